@@ -20,37 +20,35 @@ HEADER_SIZE = _length.size
 ALIVE = _length.pack(0)
 ROOM = 256 * 1024               # bytes; who packs more keeps the memory that it has taken
 
-
-_packers = []                   # functions that have made room already, and are not in use
-
-
-def _pack(values):
-    """Room is made once, and not for each packet.  Finalizers and other threads may come in between
-    (msgpack iterates over named tuples, and that may start the garbage collector), and signal
-    handlers where it is not compiled: so nobody uses the packer of another one."""
-    try:
-        pack = _packers.pop()
-    except IndexError:
-        pack = msgpack.Packer().pack
-    body = pack(values)
-    if len(body) <= ROOM:
-        _packers.append(pack)
-    return body
+# Room is made once, and not for each packet.  Finalizers and other threads may come in between
+# (msgpack iterates over named tuples, and that may start the garbage collector), and signal
+# handlers where it is not compiled: so these are functions that nobody is using.
+_packers = []
 
 
 def encode(packet, request_id=0, version=PRESENT):
     """One frame with its header, for who speaks that version (None: that is not known yet); raises
     TooLarge."""
-    former = packet.former_values if version != PRESENT else None
+    if version == PRESENT or packet.former_values is None:
+        frame = packet.frame(request_id)
+    else:
+        frame = packet.code, request_id, *packet.former_values()
     try:
-        body = _pack((packet.code, request_id, *(former or packet.values)()))
+        pack = _packers.pop()
+    except IndexError:
+        pack = msgpack.Packer().pack
+    try:
+        body = pack(frame)
     except ValueError:          # above 4 GiB
         raise TooLarge('%s is above the limit of %d bytes'
                        % (type(packet).__name__, limits.MAX_FRAME))
-    if len(body) > limits.MAX_FRAME:
+    size = len(body)
+    if size <= ROOM:
+        _packers.append(pack)
+    if size > limits.MAX_FRAME:
         raise TooLarge('%s of %d bytes is above the limit of %d'
-                       % (type(packet).__name__, len(body), limits.MAX_FRAME))
-    return _length.pack(len(body)) + body
+                       % (type(packet).__name__, size, limits.MAX_FRAME))
+    return _length.pack(size) + body
 
 
 def decode(body, known=True, version=PRESENT):

@@ -1,9 +1,9 @@
 """How a packet is declared: a class with annotations becomes a small class with slots.
 
-There is no base class and no introspection at run time.  `__init__`, `values` and `from_frame` are
-compiled once from the annotations, and so are its sizes: `largest`, in bytes (infinite if nothing
-but MAX_FRAME bounds it), `longest`, the items that its longest array may have, and
-`plain`, the bytes up to which a frame can be decoded without further care.
+There is no base class and no introspection at run time.  `__init__`, `values`, `frame` and
+`from_frame` are compiled once from the annotations, and so are its sizes: `largest`, in bytes
+(infinite if nothing but MAX_FRAME bounds it), `longest`, the items that its longest array may have,
+and `plain`, the bytes up to which a frame can be decoded without further care.
 """
 from inspect import get_annotations
 from math import inf
@@ -61,7 +61,9 @@ def _declare(cls, code, routes, new, writes=False):
             field + ('=%r' % (t.default,) if t.is_new else '') for field, t in zip(fields, types)),
                              ['self.%s = %s' % (field, field) for field in fields] or ['pass']),
         'values': _compile('values(self)', ['return (%s)' % ''.join(
-            'self.%s, ' % field for field in fields)] if fields else ['return ()']),
+            'self.%s, ' % field for field in fields)]),
+        'frame': _compile('frame(self, request_id)', ['return (%d, request_id, %s)' % (
+            code, ', '.join('self.' + field for field in fields))]),
     }
     declared = type(cls.__name__, (), body)
     declared.from_frame = staticmethod(_from_frame(declared, types))
@@ -107,14 +109,16 @@ def _from_frame(cls, types):
     """A function that makes the packet of `(code, request id, field, field…)`; None: these do not
     fit.  It is compiled when the first one comes: a process sees few of all kinds."""
     def from_first_frame(frame):
-        scope = {'_cls': cls, **scope_of(set().union(*(t.classes for t in types)))}
+        scope = {'_cls': cls, '_object': object.__new__,
+                 **scope_of(set().union(*(t.classes for t in types)))}
         names = ['v%d' % i for i in range(len(types))]
         from_frame = _compile('from_frame(frame)', [
             'if len(frame) != %d: return None' % (2 + len(types)),
             '_code, _id%s = frame' % ''.join(', ' + name for name in names),
-            'return _cls(%s) if %s else None' % (
-                ', '.join(t.convert(name) for t, name in zip(types, names)),
-                ' and '.join(t.check(name) for t, name in zip(types, names)) or 'True')], scope)
+            *[line for t, name in zip(types, names) for line in t.reader(name)],
+            'packet = _object(_cls)',
+            *['packet.%s = %s' % pair for pair in zip(cls.fields, names)],
+            'return packet'], scope)
         cls.from_frame = staticmethod(from_frame)
         return from_frame(frame)
     return from_first_frame

@@ -1,9 +1,8 @@
 """Types of the fields of packets.
 
-A type is its own check: `check(name)` gives a Python expression that is true when the value
-called `name` may cross the border.  The codec compiles the expressions of a packet into one
-function, so that each value is checked once, when it arrives, and never again.  Sequences arrive
-as tuples.
+A type is its own check: `reader(name)` gives lines of Python that return None unless the value
+called `name` may cross the border.  The codec compiles the lines of a packet into one function,
+so that each value is checked once, when it arrives, and never again.  Sequences arrive as tuples.
 """
 from collections import namedtuple
 from copy import copy
@@ -35,7 +34,8 @@ MOST_OIDS_AHEAD = 1 << 40
 
 
 class Type:
-    """A named check of one value; `expression` uses `{0}` for the value.
+    """A named check of one value; `expression` uses `{0}` for the value, and says nothing of what
+    is in it.
 
     `kind` and `detail` say the same to tools: 'int' and its maximum, 'bytes' or 'str' and the
     longest, 'Optional' or 'List' and the type of what is in it, 'Struct' and its class.
@@ -52,7 +52,7 @@ class Type:
     the same).  A field that it lacks is `New`, and has a `default`."""
 
     def __init__(self, name, expression, kind=None, detail=None, conversion=None, classes=(),
-                 largest=INTEGER, most=0, each=None, to_former=None, from_former=None):
+                 largest=INTEGER, most=0, to_former=None, from_former=None):
         self.name = name
         self.expression = expression
         self.kind = kind
@@ -63,21 +63,48 @@ class Type:
         self.most = most
         self.to_former, self.from_former = to_former, from_former
         self.is_new, self.default = False, None
-        self._each = each
 
-    def each(self, values):
-        """The same as `check`, for all items of a sequence."""
-        each = self._each or 'all([%s for {0}_ in {0}])' % self.expression.replace('{0}', '{0}_')
-        return each.format(values)
-
-    def check(self, value):
-        return self.expression.format(value)
+    def reader(self, name):
+        """Lines that check the value called `name`, and give that name to what it is converted to.
+        They have loops, as each comprehension would be a call."""
+        if self.kind == 'Optional':
+            return ['if %s is not None:' % name, *_indented(self.detail.reader(name))]
+        lines = ['if not %s: return None' % self.expression.format(name)]
+        if self.kind == 'List':
+            lines += _read_items(self.detail, name)
+        elif self.kind == 'Struct':
+            lines += _read_fields(self.detail, name)
+        return lines
 
     def convert(self, value):
         return value if self.conversion is None else self.conversion.format(value)
 
     def __repr__(self):
         return self.name
+
+
+def _indented(lines):
+    return ['    ' + line for line in lines]
+
+
+def _read_items(inner, name):
+    item, items = name + '_', name + '_all'
+    loop = ['for %s in %s:' % (item, name), *_indented(inner.reader(item))]
+    if inner.conversion is None:
+        return loop
+    return ['if %s:' % name, *_indented([
+        '%s = []' % items, *loop, '    %s.append(%s)' % (items, item),
+        '%s = _tuple(%s)' % (name, items)])]
+
+
+def _read_fields(cls, name):
+    types = cls.FIELDS.values()
+    names = ['%s_%d' % (name, place) for place in range(len(types))]
+    fields = '(%s,)' % ', '.join(names)
+    return ['%s = %s' % (fields, name),
+            *[line for t, field in zip(types, names) for line in t.reader(field)],
+            '%s = _new(%s, %s)' % (
+                name, cls.__name__, fields if any(t.conversion for t in types) else name)]
 
 
 def type_of(declared):
@@ -189,10 +216,9 @@ def List(inner, limit=None):
     """A sequence of values of one type, and of `limit` of them at most (None: of what fits in a
     frame)."""
     inner = type_of(inner)
-    bound = '' if limit is None else 'and len({0}) <= %d ' % limit
+    bound = '' if limit is None else ' and len({0}) <= %d' % limit
     most = inf if limit is None else limit
-    return Type('List(%s)' % inner,
-                '(type({0}) is tuple %sand (not {0} or %s))' % (bound, inner.each('{0}')),
+    return Type('List(%s)' % inner, '(type({0}) is tuple%s)' % bound,
                 'List', inner, _for_each(inner.conversion), inner.classes,
                 HEADER + most * inner.largest, max(most, inner.most),
                 to_former=_for_each(inner.to_former), from_former=_for_each(inner.from_former))
@@ -211,12 +237,7 @@ def Struct(name, doc='', /, **fields):
     cls = namedtuple(name, fields, defaults=[t.default for t in types if t.is_new])
     cls.__doc__ = doc
     names = ['{0}_%d' % i for i in range(len(fields))]
-    parts = ' and '.join(t.expression.replace('{0}', n) for t, n in zip(types, names))
-    # A tuple is taken apart once, so that no check indexes it again; and many of them in one go.
-    shape = 'type({0}) is tuple and len({0}) == %d' % len(fields)
-    apart = 'all([%s for %s, in %%s])' % (parts, ', '.join(names))
-    expression = '(%s and %s)' % (shape, apart % '({0},)')
-    each = 'all([%s for {0}_ in {0}]) and %s' % (shape.replace('{0}', '{0}_'), apart % '{0}')
+    expression = '(type({0}) is tuple and len({0}) == %d)' % len(fields)
     conversion = '_new(%s, {0})' % name
     if any(t.conversion for t in types):
         converted = ', '.join((t.conversion or '{0}').replace('{0}', n)
@@ -231,7 +252,7 @@ def Struct(name, doc='', /, **fields):
     cls.TYPE = Type(name, expression, 'Struct', cls, conversion,
                     {cls}.union(*(t.classes for t in types)),
                     HEADER + sum(t.largest for t in types),
-                    max(len(types), *(t.most for t in types)), each, to_former, from_former)
+                    max(len(types), *(t.most for t in types)), to_former, from_former)
     cls.FIELDS = dict(zip(fields, types))
     scope = scope_of(cls.TYPE.classes)
     cls.of = staticmethod(eval('lambda value: ' + cls.TYPE.convert('value'), scope))
