@@ -1,6 +1,7 @@
 """FileStorages as sides of a migration."""
 import os
 import struct
+from collections import OrderedDict
 from contextlib import suppress
 
 from ZODB.blob import BlobStorageMixin, FilesystemHelper
@@ -35,7 +36,7 @@ class FileSide(Side):
             if start != packed_version:
                 raise MigrationError('%s is not a FileStorage' % path)
             self.size = os.fstat(file.fileno()).st_size
-        self._places = {}       # tid: where it starts, for those that `tids` gave last
+        self._places = OrderedDict()    # tid: where it starts, for those that `tids` gave last
 
     def survey(self, update):
         """Refuse what can't be copied, and give the highest ids: before anything is changed.  Only
@@ -93,7 +94,7 @@ class FileSide(Side):
             tid = u64(transaction.tid)
             self._places[tid] = place
             if len(self._places) > _PLACES:
-                del self._places[next(iter(self._places))]
+                self._places.popitem(last=False)
             yield tid
 
     def transactions(self, start=0):

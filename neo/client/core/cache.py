@@ -6,7 +6,7 @@ scans in the way of S3-FIFO: what is new enters a small queue, and only what is 
 there, was known not long ago, or was prefetched, gets into the large one.  A hit changes one small
 integer and moves nothing.
 """
-from collections import deque
+from collections import OrderedDict, deque
 
 # What an entry costs beside its data: itself, its place in a queue and in the index.
 OVERHEAD = 300
@@ -81,7 +81,7 @@ class Cache:
         self._newest = {}               # oid -> its newest entry
         self._small = Queue()
         self._main = Queue()
-        self._ghosts = {}               # oids that left the small queue, oldest first
+        self._ghosts = OrderedDict()    # oids that left the small queue, oldest first
 
     @property
     def size(self):
@@ -265,7 +265,7 @@ class Cache:
         self._ghosts[entry.oid] = True
         # As many as entries, and not only as those in the large queue: that would never fill up.
         if len(self._ghosts) > len(self) + 100:
-            del self._ghosts[next(iter(self._ghosts))]
+            self._ghosts.popitem(last=False)
 
     def _evict_main(self):
         entry = self._main.pop()
