@@ -42,7 +42,7 @@ def highest_oid(next_oid, may_be_ahead):
 
 def without_chunks(oids):
     """Those of the objects that applications know."""
-    if max(oids, default=0) < CHUNKS:
+    if not oids or max(oids) < CHUNKS:
         return oids
     return tuple([oid for oid in oids if oid < CHUNKS])
 

@@ -17,6 +17,11 @@ def parts(keys):
     return [keys[start:start + KEYS] for start in range(0, len(keys), KEYS)]
 
 
+def as_json(oids):
+    """As `json.dumps` does it, with a tenth of the work for a few."""
+    return str(list(oids))
+
+
 def pack_oids(oids):
     return pack('>%dQ' % len(oids), *oids)
 

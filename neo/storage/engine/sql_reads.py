@@ -9,7 +9,7 @@ from ...protocol.checksum import checksum
 from ...protocol.limits import SCAN_ROWS
 from ...protocol.types import MAX_ID, Encoding, Loaded, RecordPosition, Revision, StoredRecord
 from .interface import SMALL, BrokenData, Engine, Outline
-from .rows import KEYS, parts, read_metadata
+from .rows import KEYS, as_json, parts, read_metadata
 
 _new = tuple.__new__        # of a named tuple, in half of the time
 
@@ -101,7 +101,7 @@ class SqlReads(Engine):
             return [found for oid in oids if (found := self._small_visible(oid, before))]
         last = before - 1
         return [_new(Loaded, row) for part in parts(oids)
-                for row in self._execute(self._sql.small, (last, dumps(part), last)).fetchall()
+                for row in self._execute(self._sql.small, (last, as_json(part), last)).fetchall()
                 if type(row[5]) is bytes and checksum(row[5]) == row[4] and type(row[3]) is int]
 
     def _small_visible(self, oid, before):
@@ -140,7 +140,7 @@ class SqlReads(Engine):
             return [self._below(oid, MAX_ID) for oid in oids]
         found = {}
         for part in parts(oids):
-            found.update(self._execute(self._sql.currents, (dumps(part),)).fetchall())
+            found.update(self._execute(self._sql.currents, (as_json(part),)).fetchall())
         return [found[oid] for oid in oids]
 
     def history(self, oid, before, limit):

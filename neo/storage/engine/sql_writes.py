@@ -1,6 +1,4 @@
 """How an engine on an SQL database keeps transactions on their way, and cleans up after them."""
-from json import dumps
-
 import msgpack
 
 from ...cluster.ids import without_chunks
@@ -338,5 +336,7 @@ class SqlWrites(Engine):
 
     def _missing(self, oids):
         """How many have no revision."""
-        return sum([self._execute(self._sql.missing, (dumps(part),)).fetchone()[0]
-                    for part in packing.parts(oids)])
+        missing = 0
+        for part in packing.parts(oids):
+            missing += self._execute(self._sql.missing, (packing.as_json(part),)).fetchone()[0]
+        return missing
