@@ -36,7 +36,7 @@ from .core.client import Client
 from .current import CurrentRecords
 from .history import History
 from .log import Log
-from .packing.pack import Packing
+from .packing.pack import Packer
 from .reads import Reads
 from .restoring import Restoring
 from .statistics import statistics
@@ -135,7 +135,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._reads = Reads(self._access, self._restoring)
         self._history = History(self._access, self._restoring, self._reads)
         self._current = CurrentRecords(self._history, self._reads)
-        self._packing = Packing(self._access, self._history, self._log)
+        self._packing = Packer(self._access, self._history, self._log)
         self._commits = Commits(self, self._access, self._restoring, compress,
                                 self.tryToResolveConflict)
         self._undo = Undo(self._commits, self._reads, self._history, self.tryToResolveConflict,

@@ -1,16 +1,19 @@
 """One question to several storages, by which something of the present term goes on."""
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ..cluster.context import Context, Gathering
 from ..cluster.node import Node, Peer
 from ..protocol.packets import Error
 from ..protocol.types import ErrorCode
 
-if TYPE_CHECKING:
-    from .tables import Tables
+
+class Term(Protocol):
+    """What a round has to know of the master's tables."""
+
+    terms_ended: int
+
+    def when_in_force(self, then: Callable[[], None]) -> None: ...
 
 
 class Round(Gathering):
@@ -20,7 +23,7 @@ class Round(Gathering):
 
     __slots__ = '_tables',
 
-    def __init__(self, node: Node, tables: Tables, questions: dict[Peer, Any],
+    def __init__(self, node: Node, tables: Term, questions: dict[Peer, Any],
                  then: Callable[[dict[Peer, Any]], None]) -> None:
         self._tables, ended = tables, tables.terms_ended
 

@@ -14,7 +14,7 @@ from ..client.core.client import Client
 from ..client.exception import NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..client.packing.collector import Collector
 from ..client.packing.deletions import ATTEMPTS
-from ..client.packing.pack import Packing
+from ..client.packing.pack import Packer
 from .again import Work
 from .application import Application, GaveUp, unpack
 from .turns import CutOff, Wait, follow, in_turns
@@ -249,7 +249,7 @@ class Past:
         return ()
 
 
-class Orders(Packing):
+class Orders(Packer):
 
     def __init__(self, calls: Calls, orders: list[int]) -> None:
         super().__init__(calls, None, lambda level, message: None)

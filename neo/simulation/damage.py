@@ -1,29 +1,34 @@
 """Disks on which single records can't be read any more, while another copy has them whole."""
+from collections.abc import Collection
+from random import Random
+from typing import Any
+
 from .workloads import Keepsakes
 
 RECENT = 100                    # attempts, of which one is harmed
+Place = tuple[str, int, int]    # name of a machine, tid, oid
 
 
 class Damage:
     """Strikes at random moments, from `begin` until `end`.  Do rows move meanwhile (`moves`)?"""
 
-    def __init__(self, sim, rnd, moves=False):
+    def __init__(self, sim: Any, rnd: Random, moves: bool = False) -> None:
         self.sim, self.rnd, self.moves = sim, rnd, moves
         self.pause = 3.0 if moves else 1.0      # seconds between two, on average
         self.active = False
-        self._struck = set()            # (name of a machine, tid, oid)
+        self._struck: set[Place] = set()
 
-    def begin(self):
+    def begin(self) -> None:
         self.active = True
         self._next()
 
-    def end(self):
+    def end(self) -> None:
         self.active = False
 
-    def _next(self):
+    def _next(self) -> None:
         self.sim.world.scheduler.after(self.rnd.expovariate(1 / self.pause), self._strike)
 
-    def _strike(self):
+    def _strike(self) -> None:
         if self.active:
             found = self._find()
             if found is not None:
@@ -34,11 +39,11 @@ class Damage:
                 self.sim.world.trace.note('FAULT broken record %d of %d' % (oid, tid))
             self._next()
 
-    def _disk(self, name):
+    def _disk(self, name: str) -> Any:
         return self.sim.world.machines[name].disk
 
-    def _find(self):
-        """`(name of a machine, tid, oid)` of what is committed and may be broken there, or None."""
+    def _find(self) -> Place | None:
+        """What is committed, and may be broken there."""
         primary = self.sim.primary()
         attempts = [attempt for attempt in self.sim.history.attempts[-RECENT:]
                     if attempt.told is not None and attempt.writes and not attempt.imposed
@@ -56,7 +61,7 @@ class Damage:
         return (self.rnd.choice(whole), tid, oid) if len(whole) > 1 else None
 
     @staticmethod
-    def _were_read(primary, row):
+    def _were_read(primary: Any, row: int) -> bool:
         """May another copy go since these were found to be whole?  What breaks later they do not
         know."""
         serving = primary.serving
@@ -64,10 +69,10 @@ class Damage:
         return (serving.departures.were_read(row, primary.tables.newest.rows[row])
                 or current is not None and current.task.row == row)
 
-    def _runs(self, name, ids):
+    def _runs(self, name: str, ids: Collection[str]) -> bool:
         node = self.sim.world.node(name)
         return node is not None and node.id in ids
 
-    def left(self):
-        """What is still broken: `[(name of a machine, tid, oid)]`."""
+    def left(self) -> list[Place]:
+        """What is still broken."""
         return sorted(it for it in self._struck if self._disk(it[0]).is_broken(*it[1:]))

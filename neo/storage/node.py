@@ -7,7 +7,7 @@ from ..protocol.types import ClusterState, NodeKind
 from . import (activity, checking, filling, masters, reads, serve_clients, serve_master, shrinking,
                truncation, undo)
 from .activity import Activity
-from .blind import BLIND, Blind
+from .blind_writes import BLIND, Blind
 from .conditions import Conditions
 from .engine.interface import COMMIT_ABOVE, LARGE_COMMIT, BrokenData
 from .filling import FILL, Filling
@@ -16,10 +16,10 @@ from .lending import Lending
 from .masters import Masters
 from .mending import MEND, Mending
 from .moved_rows import LEFTOVERS, MovedRows
-from .pack_slices import PACK, Packing
+from .pack_slices import PACK, PackSlices
 from .preparing import PREPARE, Preparing
 from .serve_master import CLEAN
-from .silence import SILENCE, Silence
+from .silent_clients import SILENCE, Silence
 from .state import State
 from .transactions import Transactions
 
@@ -76,7 +76,7 @@ class Storage(Node):
         self.compared = checking.Compared(self)
         self.mending = Mending(self)
         self.moved_rows = MovedRows(self)
-        self.packing = Packing(self)
+        self.packing = PackSlices(self)
         self.activity = Activity()
         self.clients = {}               # id -> Client: those announced
         self.last_announced = 0         # number of the last client announced in this term

@@ -18,7 +18,7 @@ PACK = 'pack'                   # name of this background work
 START = 0, 0                    # (oid, tid): before all revisions
 
 
-class Packing:
+class PackSlices:
 
     def __init__(self, node):
         self._node = node

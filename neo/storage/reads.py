@@ -5,7 +5,7 @@ from ..protocol.packets import (ListObjects, ListRecords, ListTransactions, Load
                                 ObjectHistory, RowsTold)
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, NodeKind, RecordPosition,
                               RowTid)
-from .along import neighbours, neighbours_of_some, told_at_once
+from .read_ahead import neighbours, neighbours_of_some, told_at_once
 from .conditions import look
 from .engine.interface import BrokenData
 from .serve_clients import park

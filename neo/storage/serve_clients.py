@@ -7,7 +7,7 @@ from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, May
                                 Vote)
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
 from . import claims
-from .along import told_at_once
+from .read_ahead import told_at_once
 from .transaction import OPEN, VOTING
 
 CLIENT = NodeKind.CLIENT

@@ -25,7 +25,7 @@ class Transactions:
         # `settle` ends them.
         self.kept = {}
         self.blind = None           # (partitions, rows that are being filled), or None
-        self.doubted = frozenset()  # rows that have become blind since `blind.py` has begun to look
+        self.doubted = frozenset()  # rows that have become blind since `Blind` has begun to look
         self._clear()
 
     def _clear(self):

@@ -14,7 +14,7 @@ from .collector import SAID, ChunkCollector, Collector
 from .deletions import is_of_pack
 
 
-class Packing:
+class Packer:
     """One pack at a time; `history` is that of the storage, and `log` its log."""
 
     def __init__(self, access, history, log):

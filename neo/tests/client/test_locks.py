@@ -7,7 +7,7 @@ import pytest
 from ...client.access import Access
 from ...client.core.client import Client
 from ...client.delivery import Delivery
-from ...client.packing.pack import Packing
+from ...client.packing.pack import Packer
 from ...client.restoring import Restoring
 from ..alarms import alarms
 
@@ -48,7 +48,7 @@ def take_again_and_again(lock):
 
 @pytest.mark.parametrize('make', [
     new_access, lambda: Delivery(None, None), lambda: Restoring(None),
-    lambda: Packing(None, None, None)], ids=['access', 'delivery', 'restoring', 'packing'])
+    lambda: Packer(None, None, None)], ids=['access', 'delivery', 'restoring', 'packing'])
 def test_an_interrupt_leaves_no_lock(make):
     rnd, lock = random.Random(1), make()._lock
     with alarms() as alarm:

@@ -18,7 +18,7 @@ from neo.protocol.types import ClusterState, NodeKind, Unfinished
 from neo.storage import serve_master, undo
 from neo.storage.complete_rows import Cells
 from neo.storage.node import Storage
-from neo.storage.pack_slices import PACK, Packing
+from neo.storage.pack_slices import PACK, PackSlices
 
 MASTER, CLIENT = NodeKind.MASTER, NodeKind.CLIENT
 
@@ -529,7 +529,7 @@ class PackedTooFar(Storage):
         self.engine = engine
 
 
-class PackingOnlyOnce(Packing):
+class PackingOnlyOnce(PackSlices):
     """What is filled later is not packed."""
 
     def lacks(self, rows):

@@ -6,7 +6,7 @@ from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, Conflict, FillProgress, Filled, ListRecords,
                                   ListTransactions, Load, Lock, RowsTold, Vote)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode
-from neo.storage.blind import BLIND
+from neo.storage.blind_writes import BLIND
 from neo.storage.filling import FILL
 
 from ..engine import samples

@@ -23,7 +23,7 @@ from neo.client.exception import NEOStorageError
 from neo.client.packing import collector
 from neo.client.packing.collector import Collector
 from neo.client.packing.deletions import Change, deletion, return_of
-from neo.client.packing.pack import Packing
+from neo.client.packing.pack import Packer
 from neo.protocol.types import Encoding
 
 from ..alarms import before_line
@@ -330,7 +330,7 @@ def test_interrupts(application):
     def interrupt():
         raise KeyboardInterrupt
     for number in count(1):
-        with before_line(number, Packing.run.__code__.__eq__, interrupt) as struck:
+        with before_line(number, Packer.run.__code__.__eq__, interrupt) as struck:
             with suppress(KeyboardInterrupt):
                 application.pack(dry_run=True)
         assert application.pack(dry_run=True).objects == 0, struck
@@ -349,7 +349,7 @@ def test_another_thread_is_interrupted_meanwhile(application, monkeypatch):
         if 'objects were deleted' in message and not said:
             said.append(message)
             lose(storage)
-    packing = Packing(storage._access, storage._history, log)
+    packing = Packer(storage._access, storage._history, log)
     packing.run(time.time() + 1, referencesf, True, False)
     assert said and application.count(gone) == 0
 
@@ -413,7 +413,7 @@ def test_what_is_put_back_during_the_pack_after_one_that_was_cut_off(application
             said.append(message)
             application.root['again'] = objects
             application.manager.commit()
-    Packing(storage._access, storage._history, log).run(time.time(), referencesf, True, False)
+    Packer(storage._access, storage._history, log).run(time.time(), referencesf, True, False)
     assert said and application.count(gone) == 30
     application.pack()
     assert application.count(gone) == 30

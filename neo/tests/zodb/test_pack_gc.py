@@ -11,7 +11,7 @@ from persistent.mapping import PersistentMapping
 from ZODB.POSException import POSKeyError
 from ZODB.serialize import referencesf
 
-from ...client.packing.pack import Packing
+from ...client.packing.pack import Packer
 from ..daemons import Cluster, wait_for
 
 
@@ -73,7 +73,7 @@ def test_the_cluster_is_told_while_somebody_packs(moment: str) -> None:
             if moment in message and not said:
                 said.append(message)
                 configured(cluster, 'pack-gc false').close()
-        packing = Packing(storage._access, storage._history, log)
+        packing = Packer(storage._access, storage._history, log)
         assert packing.run(time.time(), referencesf, True, False) is None
         assert said and storage.load(oid)
         db.close()
