@@ -16,6 +16,9 @@ ALSO_DURABLE = 'innodb_flush_log_at_trx_commit', '3'
 GALERA = ('it is a node of Galera (wsrep_on), whose locks hold on one node only: a second storage'
           ' could use the same database by way of another one. Use a server that is not replicated:'
           ' copies are what NEO makes')
+GROUP = ('it is set up for Group Replication (group_replication_group_name), whose locks hold on'
+         ' one member only: a second storage could use the same database by way of another one. Use'
+         ' a server that is not replicated: copies are what NEO makes')
 NO_LOG = ('its redo log is switched off, and a crash can break the whole database: ALTER INSTANCE'
           ' ENABLE INNODB REDO_LOG')
 
@@ -27,9 +30,12 @@ HALF_PAGES = ('%s: innodb_doublewrite of the server is %s: a power cut can break
 def check_kind(server: Server, is_there: bool) -> None:
     """Refuse what a new database should not be on; one that is there is needed."""
     found = dict(server.execute("SHOW GLOBAL VARIABLES WHERE Variable_name IN"
-                                " ('wsrep_on', 'innodb_flush_method')").fetchall()
+                                " ('wsrep_on', 'group_replication_group_name',"
+                                " 'innodb_flush_method')").fetchall()
                  + server.execute("SHOW GLOBAL STATUS LIKE 'Innodb_redo_log_enabled'").fetchall())
     doubts = [GALERA] if found.get('wsrep_on') == 'ON' else []
+    if found.get('group_replication_group_name'):
+        doubts.append(GROUP)
     if found.get('Innodb_redo_log_enabled') == 'OFF' and server.wants_durability:
         doubts.append(NO_LOG)
     if found.get('innodb_flush_method', '').lower() == 'nosync' and server.wants_durability:

@@ -6,6 +6,7 @@ import subprocess
 from importlib import metadata as packages
 from itertools import product
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
@@ -198,6 +199,19 @@ def test_a_node_of_galera(caplog):
         server.stop()
         server.start('--wsrep-on=ON')
         check_doubted(server, database, 'it is a node of Galera', caplog)
+
+
+def test_a_member_of_a_group(server, caplog):
+    """MariaDB has no Group Replication."""
+    if 'MariaDB' not in server.execute('SELECT VERSION()')[0][0]:
+        database = server.new_database()
+        server.execute("INSTALL PLUGIN group_replication SONAME 'group_replication.so'")
+        try:
+            MysqlEngine(database).close()
+            server.execute("SET GLOBAL group_replication_group_name = '%s'" % uuid4())
+            check_doubted(server, database, 'it is set up for Group Replication', caplog)
+        finally:
+            server.execute('UNINSTALL PLUGIN group_replication')
 
 
 def test_a_server_that_syncs_nothing(caplog):
