@@ -45,6 +45,14 @@ class SmallDisk:
         subprocess.run(['umount', '-l', self.folder], capture_output=True)
 
 
+class Elsewhere(MariaDB):
+    """On a machine with another name, as far as it knows: storages don't see its disk."""
+
+    def _command(self, program):
+        return ['/usr/bin/unshare', '--uts', 'sh', '-c', 'hostname elsewhere && exec "$@"', 'sh',
+                *super()._command(program)]
+
+
 class SmallServer:
     """A server of MariaDB, or of this `kind` of it, on such a disk."""
 

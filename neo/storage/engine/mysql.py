@@ -12,19 +12,19 @@ import msgpack
 
 from ...protocol.limits import MiB
 from ...protocol.types import MAX_ID, Loaded
-from . import schema
+from . import mysql_probe, mysql_space, schema
 from .guard import guard
 from .interface import SMALL, EngineError
 from .mysql_dialect import COMMENT, MysqlDialect
 from .mysql_server import LOCK_TIMEOUT, PART, ROWS, Server, describe, parse
 from .mysql_settings import check_kind, check_settings
-from .mysql_space import TABLE, space_of
 from .recent import Recent
 from .rows import parts
 from .sql import SqlEngine
 
 LOGGER = logging.getLogger(__name__)
 ENGINES = 'InnoDB', 'RocksDB'
+SPACE_TABLES = mysql_space.TABLE, mysql_probe.TABLE     # they have nothing but space
 AVERAGE = 1024          # bytes of a record, before any was read
 
 
@@ -42,7 +42,7 @@ class MysqlEngine(SqlEngine):
         try:
             check_kind(server, _is_there(server))
             _lock(server)
-            self._space = space_of(server, address)
+            self._space = mysql_space.space_of(server, address, lambda: self.gets_on())
             is_there = _is_there(server)
             self._engine = engine = _engine_of(server, engine, is_there)
             check_settings(server, engine)
@@ -235,7 +235,7 @@ class MysqlEngine(SqlEngine):
         size, = self._server.execute(
             'SELECT CAST(SUM(data_length + index_length) AS SIGNED)'
             ' FROM information_schema.tables WHERE table_schema = DATABASE()'
-            " AND table_name <> '%s'" % TABLE).fetchone()
+            " AND table_name NOT IN ('%s', '%s')" % SPACE_TABLES).fetchone()
         return size
 
 
@@ -313,8 +313,8 @@ def _is_there(server):
                               % (server.name, min(lacking)))
         return True
     for name, comment in sorted(tables.items()):
-        if (name, comment) == (TABLE, COMMENT):
-            continue                    # it has nothing but space
+        if name in SPACE_TABLES and comment == COMMENT:
+            continue
         # A creation that was cut off has left some of ours, and nothing in them.
         if not comment.startswith(COMMENT) or server.execute(
                 'SELECT 1 FROM `%s` LIMIT 1' % name).fetchone():
@@ -337,14 +337,14 @@ def _engine_of(server, wanted, is_there):
     return engine
 
 
-def _drop(server):
+def _drop(server, tables):
     """The table that says whose they are goes last, and was made last."""
-    for name in sorted([*schema.TABLES, TABLE], key='config'.__eq__):
+    for name in sorted(tables, key='config'.__eq__):
         server.execute('DROP TABLE IF EXISTS %s' % name)
 
 
 def _create(server, engine):
-    _drop(server)
+    _drop(server, schema.TABLES)
     for statement in MysqlDialect(engine).create():
         server.execute(statement)
 
@@ -377,7 +377,7 @@ def reset(database):
     def drop(server):
         _lock(server)
         if _version_of(_tables(server)) is not None or not _is_there(server):
-            _drop(server)
+            _drop(server, [*schema.TABLES, *SPACE_TABLES])
     _with_server(database, 0, drop)
 
 

@@ -1,9 +1,9 @@
-"""Space on the disk of a server of MySQL or MariaDB, as far as that can be seen.
+"""Space on the disk of a server of MySQL or MariaDB.
 
 No such server should meet a full disk.  InnoDB needs space to take back the statement that did: if
 there is none, MariaDB ends, and ends again soon after each start.  So what is written is compared
 with what is free before, and a table keeps some space, which is given back to the file system when
-a commit would not have enough.
+a commit would not have enough.  What is free is seen, told by the server, or probed.
 """
 import logging
 import os
@@ -16,6 +16,7 @@ from ...protocol.limits import FREE_SPACE_RESERVE, SPACE_BACK, SPACE_LOW, KiB, M
 from .free_space import FILE_ROW
 from .interface import EngineError, Space
 from .mysql_dialect import COMMENT
+from .mysql_probe import probe
 from .mysql_server import Address, Server
 
 LOGGER = logging.getLogger(__name__)
@@ -50,6 +51,14 @@ DISK = ("SELECT 1024 * available, 1024 * total FROM information_schema.disks"
         " WHERE @@datadir LIKE CONCAT(TRIM(TRAILING '/' FROM path), '/%%')"
         ' ORDER BY LENGTH(path) DESC LIMIT 1')
 FRESH = 1.0             # seconds for which that is good enough, as long as SPACE_LOW is free
+
+# A probe looks for so much more than is needed: the next one comes after half of it was written.
+CREDIT = 128 * MiB
+# Others may fill the disk: so much is probed before a write, if the last probe is seconds old.
+LITTLE, STALE = 8 * MiB, 5.0
+# A probe of a disk that is nearly full leaves nothing for a moment.  The next one comes after a
+# quarter of the time for which that has lasted, within these seconds.
+SOONEST, LATEST = 2.0, 60.0
 
 Disk = Callable[[], tuple[int, int]]            # how many bytes are free, of how many
 
@@ -158,12 +167,104 @@ class ServerReserve(Promises):
                 LOGGER.warning('%s; no space is kept in reserve', error)
                 self._can_grow = False
 
-    def space(self) -> Space:
+    def space(self) -> Space | None:
         self._floor = max(self._floor, self._tried())
         left, size = self._disk()
         return Space(self._name, max(0, self._free(self._floor)),
                      min(self._floor, left + self._size), 2 * sum(self._promises.values()), size,
                      self._floor)
+
+
+class ProbedReserve(ServerReserve):
+    """On a disk that can't be seen.  `probe(size)` counts the free bytes up to `size`, and takes
+    as long as to write them: so what it has found is used up before it is asked again."""
+
+    def __init__(self, name: str, probe: Callable[[int], int], size: int,
+                 execute: Callable[..., None], now: Callable[[], float] = time.monotonic) -> None:
+        self._probe, self._now, self._size = probe, now, size
+        self._known = 0                 # bytes that are free at least, unless others took them
+        # What the last probe has found, if that was all; and since when probes find so little.
+        self._found: int | None = None
+        self._short_since = self._probed_at = self._next_at = now()
+        self._has_refused = False
+        self._measure(0)
+        super().__init__(name, lambda: (self._known, 0), size, execute)
+
+    def _measure(self, needed: int) -> None:
+        # With a part of it, or a large transaction would be probed for again and again.
+        wanted = max(needed, FULL - self._size) + max(CREDIT, needed // 2)
+        self._learn(self._probe(wanted), wanted)
+
+    def _learn(self, found: int, wanted: int) -> None:
+        now = self._probed_at = self._now()
+        if self._found is None:
+            self._short_since = now
+        self._known, self._found = found, found if found < wanted else None
+        self._next_at = now + min(LATEST, max(SOONEST, (now - self._short_since) / 4))
+
+    def _need(self, size: int) -> None:
+        """Probe if that may show so many bytes.  What was written may have needed none."""
+        if self._known < size and (self._found is None or self._found >= size + LITTLE // 2
+                                   or self._now() >= self._next_at):
+            self._measure(size)
+
+    def _confirm(self, size: int) -> None:
+        """Have others left so much?"""
+        if self._now() - self._probed_at > STALE:
+            found = self._probe(size)
+            self._probed_at = self._now()
+            if found < size:
+                self._learn(found, size)
+
+    def _resized(self, before: int) -> None:
+        """The table had so many bytes."""
+        self._known += before - self._size
+        if self._found is not None:
+            self._found += before - self._size
+
+    def _tried(self) -> int:
+        return FULL if self._found is None else super()._tried()
+
+    def promise(self, ttid: int, size: int, count: int, frees: bool) -> bool:
+        self._need(self._known - self._free(AHEAD if frees else self._floor)
+                   + 2 * (size + count * FILE_ROW))
+        self._has_refused = not super().promise(ttid, size, count, frees)
+        return not self._has_refused
+
+    def wrote(self, size: int) -> None:
+        super().wrote(size)
+        self._known = max(0, self._known - 2 * size)
+
+    def make_room(self, size: int = 0) -> None:
+        self._confirm(LITTLE)
+        before = self._size
+        self._need(2 * size + (MARGIN if before else AHEAD))
+        super().make_room(size)
+        self._resized(before)
+
+    def check(self, size: int) -> None:
+        """`wrote` has taken them off already."""
+        self._need(AHEAD // 4)
+        super().check(0)
+
+    def look(self) -> None:
+        if self._has_refused:           # the error is going to tell what was found
+            self._has_refused = False
+        elif self._found is not None and self._now() >= self._next_at:
+            self._measure(0)
+        elif self._found is None and self._can_grow and self._size < KEPT:
+            self._need(KEPT - self._size + 2 * MARGIN + 1)
+            self._confirm(2 * STEP)
+        before = self._size
+        super().look()
+        self._resized(before)
+
+    def space(self) -> Space | None:
+        """None as long as probes find all that they look for."""
+        if self._found is None:
+            self._floor = FULL
+            return None
+        return super().space()
 
 
 class Told:
@@ -192,18 +293,25 @@ def _told(server: Server) -> Disk | None:
     return found and Told(server, found)
 
 
-def space_of(server: Server, address: Address) -> Promises:
-    """For the database of `server`, which has this address."""
+def space_of(server: Server, address: Address, answered: Callable[[], None]) -> Promises:
+    """For the database of `server`, which has this address.  Long work calls `answered`."""
     host, folder = server.execute('SELECT @@hostname, @@datadir').fetchone()
     is_here = host == socket.gethostname() and os.path.isdir(folder)
     name = folder if is_here else '%s:%s' % (host, folder)
     disk = partial(_seen, folder) if is_here else _told(server)
-    if disk is None:
-        LOGGER.warning('how much space is free on the disk of %s is not known. Watch it: this'
-                       ' storage ends when it is full (docs/mysql.md#a-full-disk)', host)
-        return Promises()
     found = server.execute(SIZE).fetchone()
-    return ServerReserve(name, disk, found[0] or 0 if found else 0, partial(_execute, address))
+    size, execute = found[0] or 0 if found else 0, partial(_execute, address)
+    if disk is not None:
+        return ServerReserve(name, disk, size, execute)
+    try:
+        reserve = ProbedReserve(name, partial(probe, address, answered), size, execute)
+    except EngineError as error:
+        LOGGER.warning('%s. How much space is free on the disk of %s is not known. Watch it: this'
+                       ' storage ends when it is full (docs/mysql.md#a-full-disk)', error, host)
+        return Promises()
+    LOGGER.warning("the disk of %s can't be seen. Watch it: this storage warns only just before it"
+                   ' is full (docs/mysql.md#a-full-disk)', host)
+    return reserve
 
 
 def _execute(address: Address, *statements: str) -> None:

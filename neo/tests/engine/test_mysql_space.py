@@ -2,30 +2,25 @@
 import os
 import random
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
 
-from neo.local.mariadb import DISKS, PLUGINS, MariaDB
+from neo.local.mariadb import DISKS, PLUGINS
 from neo.protocol.limits import SPACE_BACK, MiB
 from neo.protocol.types import Pack
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.mysql import MysqlEngine
-from neo.storage.engine.mysql_space import AHEAD, FULL, KEPT, STEP
+from neo.storage.engine.mysql_probe import probe
+from neo.storage.engine.mysql_server import parse
+from neo.storage.engine.mysql_space import AHEAD, FULL, KEPT, LATEST, STEP, ProbedReserve
 
-from ..full_disk import SmallServer
+from ..full_disk import Elsewhere, SmallServer
 from .samples import add, all_records, everything, lock, metadata, pack_all, record
 
 DATA = random.Random(1).randbytes(MiB)
 ROOM = 30 * MiB         # for data, before stores are refused
-
-
-class Elsewhere(MariaDB):
-    """On a machine with another name, as far as it knows."""
-
-    def _command(self, program: str) -> list[str]:
-        return ['/usr/bin/unshare', '--uts', 'sh', '-c', 'hostname elsewhere && exec "$@"', 'sh',
-                *super()._command(program)]
 
 
 @pytest.fixture(scope='module')
@@ -159,22 +154,59 @@ def test_a_server_that_tells_its_space(tmp_path: Any) -> None:
         engine.close()
         small.server.execute('CREATE USER neo@localhost', 'GRANT ALL ON neo1.* TO neo@localhost')
         engine = MysqlEngine(database.replace('root', 'neo', 1))
-        assert engine.space() is None
+        assert engine.space().size == 0         # which probes don't tell
         engine.close()
 
 
-def test_a_server_that_tells_nothing(tmp_path: Any) -> None:
-    """The error says what it is; what was acknowledged is there."""
+def test_a_disk_that_is_not_seen_is_probed(tmp_path: Any) -> None:
     with SmallServer(tmp_path, Elsewhere, '--skip-log-bin') as small:
-        database = small.server.new_database()
+        database = small.database(ROOM)
+        small.leave(4 * FULL)
+        small.server.execute('USE neo1', 'INSERT INTO probe VALUES (1)')    # as a kill leaves it
         engine = MysqlEngine(database)
-        assert engine.space() is None
-        small.leave(20 * MiB)
-        ttid = 1
+        assert engine.space() is None and commit(engine, 1)
+
+        # Others fill it at once.  The storage ends, and the next one does not.
+        small.disk.fill()
+        ttid = 2
         with pytest.raises(EngineError, match='the disk of the server is full'):
             while commit(engine, ttid, 1000, DATA[:4000]):
                 ttid += 1
         engine.close()
         engine = MysqlEngine(database)
-        assert engine.last_tid() == ttid - 1 > 0
+        assert engine.last_tid() == ttid - 1 and engine.load(0, 2)[4] == DATA
+        assert small.disk.free() > KEPT - STEP
+        engine.close()
+
+
+def test_probes_notice_what_others_take_and_give(tmp_path: Any) -> None:
+    with SmallServer(tmp_path, Elsewhere, '--skip-log-bin') as small:
+        address = parse(small.database(4 * FULL))
+        now = 0.0
+        space = ProbedReserve(
+            'disk', partial(probe, address, lambda: None), KEPT,
+            lambda *statements: small.server.execute('USE neo1', *statements), lambda: now)
+        small.disk.fill()
+        now += LATEST
+        space.make_room()
+        assert small.disk.free() >= KEPT
+        assert not space.promise(1, MiB, 1, False) and space.promise(2, 0, 1, True)
+        space.look()
+        small.disk.relieve()
+        assert not space.promise(1, MiB, 1, False)      # not each attempt is worth a probe
+        now += LATEST
+        assert space.promise(1, MiB, 1, False) and space.space() is None
+
+
+def test_no_probe_is_written_to_a_binary_log(tmp_path: Any, caplog: Any) -> None:
+    with SmallServer(tmp_path, Elsewhere, '--log-bin', '--sync-binlog=1') as small:
+        database = small.server.new_database()
+        small.leave(FULL)
+        engine = MysqlEngine(database)
+        assert engine.space() is not None and small.disk.free() > FULL - STEP
+        engine.close()
+        small.server.execute('CREATE USER neo@localhost', 'GRANT ALL ON neo1.* TO neo@localhost')
+        engine = MysqlEngine(database.replace('root', 'neo', 1))
+        assert engine.space() is None and commit(engine, 1)
+        assert 'may not set sql_log_bin' in caplog.text and 'ends when it is full' in caplog.text
         engine.close()

@@ -7,17 +7,18 @@ import pytest
 import ZODB
 
 from ...client.exception import NEOStorageError
+from ...local.mariadb import MariaDB
 from ...protocol.limits import MiB
 from ..daemons import Cluster, wait_for
-from ..full_disk import SmallServer
+from ..full_disk import Elsewhere, SmallServer
 from .test_full_disk import DATA, check, fill, letters, loads
 
 ROOM = 20 * MiB
 
 
-@pytest.fixture
-def small(tmp_path: Any) -> Iterator[Any]:
-    with SmallServer(tmp_path / 'disk') as small:
+@pytest.fixture(params=[MariaDB, Elsewhere], ids=['seen', 'probed'])
+def small(request: Any, tmp_path: Any) -> Iterator[Any]:
+    with SmallServer(tmp_path / 'disk', request.param, '--skip-log-bin') as small:
         yield small
 
 
