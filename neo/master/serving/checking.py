@@ -18,6 +18,7 @@ named as right: that goes on with another primary.  All else that was ordered is
 import logging
 from collections import Counter, deque
 
+from ...cluster.balance import rows_text
 from ...cluster.context import Context
 from ...protocol import limits
 from ...protocol.packets import Digest, FoundEqual
@@ -202,6 +203,7 @@ class Checking:
         self._left = 0                  # … and how many of them are not compared yet
         self._found = 0                 # cells that were found to be wrong or in doubt, of these
         self._in_part = False           # what was committed before a pack was not compared
+        self._alone = []                # rows of which only one copy could be read
         self._untouched = Untouched(table)
         # Rows of which nobody knows who is right.
         self.doubtful = {it.row for it in table.disputes if it.right is None}
@@ -226,9 +228,12 @@ class Checking:
         self._forget_references(tasks)
         self._said.update({task.row: self._transactions.last_told for task in tasks
                            if task.reference is not None})
-        self._tasks.extend(tasks)
+        # Else the same row is compared once more for each order that a pack has put off.
+        whole = {task.row for task in tasks if task.is_whole}
+        self._tasks = deque([task for task in self._tasks if not (
+            task.row in whole and task.is_whole and task.reference is None)] + tasks)
         self._count = self._left = len(tasks)
-        self._found, self._in_part = 0, False
+        self._found, self._in_part, self._alone = 0, False, []
         self._begin()
 
     def _forget_references(self, tasks):
@@ -265,8 +270,15 @@ class Checking:
                 self._begin()
 
     def _begin(self):
+        self._tasks = deque(sorted(self._tasks, key=self._can_wait))
         if self.current is None:
             self.go_on()
+
+    def _can_wait(self, task):
+        """Not what a client has found broken, nor a row from which a copy is to go: packs and new
+        orders could keep that from ever getting its turn."""
+        return task.start != task.last and not self._departures.is_left(
+            self._tables.newest, task.row)
 
     # -- one row after the other ------------------------------------------------------------------
     def go_on(self, busy=0.0):
@@ -383,10 +395,21 @@ class Checking:
         if task.ordered:
             self._left -= 1
             if not self._left:
-                self._node.log('the check of %d rows has ended: %s', self._count, (
-                    '%d copies are wrong or in doubt' % self._found if self._found
-                    else 'older transactions were not compared, as a pack is running: repeat the'
-                    ' check when that has ended' if self._in_part else 'all copies are equal'))
+                self._node.log('the check of %d rows has ended: %s', self._count, self._result())
+
+    def _result(self):
+        """Of what the operator has ordered, in words."""
+        if self._found:
+            text = '%d copies are wrong or in doubt' % self._found
+        elif self._in_part:
+            text = ('older transactions were not compared, as a pack is running: repeat the check'
+                    ' when that has ended')
+        else:
+            text = 'nothing wrong was found' if self._alone else 'all copies are equal'
+        if self._alone:
+            text += ('; only one copy of %s could be read, so missing records would not be noticed'
+                     ' there' % rows_text(sorted(self._alone)))
+        return text
 
     # -- what comes of it -------------------------------------------------------------------------
     def _conclude(self, comparison):
@@ -394,6 +417,8 @@ class Checking:
         bad, ids = comparison.bad, set(comparison.peers)
         row, doubtful = task.row, comparison.unclear or bad == ids
         self._found += task.ordered * len(ids if doubtful else bad | comparison.mended)
+        if task.ordered and len(ids) == 1:
+            self._alone.append(row)
         if doubtful or comparison.is_whole:
             (self.doubtful.add if doubtful else self.doubtful.discard)(row)
             self._tell_doubts([row])

@@ -45,14 +45,14 @@ class Departures:
         table = self._tables.in_force
         self._taken = {(row, id) for row, id in self._taken
                        if table.rows[row].get(id, CellState.UP_TO_DATE) not in READABLE}
-        self._read = {row: ids for row, ids in self._read.items() if self._is_left(table, row)}
+        self._read = {row: ids for row, ids in self._read.items() if self.is_left(table, row)}
 
     def out_of_date(self, table: PartitionTable) -> set[Cell]:
         """Those that are to go before they have caught up."""
         return self._taken | {(row, id) for id in table.leaving
                               for row in table.out_of_date.get(id, ())}
 
-    def _is_left(self, table: PartitionTable, row: int) -> bool:
+    def is_left(self, table: PartitionTable, row: int) -> bool:
         """Is something to go from this row?"""
         return any(state == CellState.FEEDING or id in table.leaving or (row, id) in self._taken
                    for id, state in table.rows[row].items())
@@ -64,7 +64,7 @@ class Departures:
                 self.compared(row, [id])
 
     def compared(self, row: int, ids: Iterable[str]) -> None:
-        if self._is_left(self._tables.newest, row):
+        if self.is_left(self._tables.newest, row):
             self._read.setdefault(row, set()).update(ids)
 
     def differ(self, row: int) -> None:

@@ -75,15 +75,25 @@ def check(master, peer, packet, request_id):
     ordered(master, peer, 'the check of %s begins', balance.rows_text(sorted(rows)))
     checking.order([Task(row, reference, packet.min_tid, packet.max_tid)
                     for row, reference in sorted(rows.items())])
-    answer = Check.Answer(
-        '%s: copies are compared, and what is wrong is repaired. What can\'t be repaired:'
-        ' neoctl print summary' % balance.rows_text(sorted(rows)))
     tables, disputes = master.tables, checking.disputes()
+    answer = Check.Answer(check_text(tables.in_force, sorted(rows)))
     newest = tables.newest              # it may say so, and not be in force yet
     if disputes == newest.disputes == tables.in_force.disputes:
         master.answer(peer, request_id, answer)
     else:
         master.serving.orders.write(peer, request_id, newest.with_disputes(disputes), answer)
+
+
+def check_text(table, rows):
+    """What a check of these rows does."""
+    alone = [row for row in rows if len(table.readable[row]) == 1]
+    text = '%s: %s. What can\'t be repaired: neoctl print summary' % (
+        balance.rows_text(rows), 'records are checked' if alone == rows
+        else 'copies are compared, and what is wrong is repaired')
+    if alone:
+        text += ('. Only one copy of %s can be read: it is searched for broken records, not'
+                 ' compared' % balance.rows_text(alone))
+    return text
 
 
 def checked(table, asked):

@@ -15,10 +15,10 @@ BROKEN = digest(count=1, broken=True)
 
 
 class Checked(Desk):
-    """A cluster with `storages` copies of each of two rows, and something in its history."""
+    """A cluster with `storages` copies of each row, and something in its history."""
 
-    def __init__(self, storages=2):
-        super().__init__(storages, partitions=2, replicas=storages - 1)
+    def __init__(self, storages=2, partitions=2):
+        super().__init__(storages, partitions=partitions, replicas=storages - 1)
         self.client = self.talk.client()
         finish(self.client, begin(self.client), self.storages, oids=(0, 1))
         for storage in self.storages:

@@ -47,7 +47,7 @@ def test_what_is_broken_in_all_copies_is_no_question_of_who_is_right(storages):
     desk.answer(GOOD, GOOD, upto=RecordPosition(3, 1))
     mends(desk, 60, *range(storages))
     desk.answer(GOOD, GOOD)
-    assert desk.talk.logged[-1].endswith('%d copies are wrong or in doubt' % storages)
+    assert 'has ended: %d copies are wrong or in doubt' % storages in desk.talk.logged[-1]
     assert not any('which one is right' in line for line in desk.talk.logged)
     assert [desk.condition(number) for number in range(storages)] == [''] * storages
 

@@ -53,6 +53,18 @@ def test_all_rows_are_compared_up_to_what_was_told():
     assert not desk.storages[0].hears(Digest) and desk.letters() == ['S1 UU', 'S2 UU']
 
 
+def test_a_single_copy_is_not_said_to_be_equal_to_anything():
+    desk = Checked(1)
+    desk.check()
+    assert desk.admin.take(Check.Answer)[0].message.endswith(
+        'Only one copy of rows 0-1 can be read: it is searched for broken records, not compared')
+    for _ in range(4):
+        desk.answer(GOOD)
+    assert desk.talk.logged[-1] == (
+        'the check of 2 rows has ended: nothing wrong was found; only one copy of rows 0-1 could'
+        ' be read, so missing records would not be noticed there')
+
+
 def test_the_range_is_as_long_as_the_shortest_of_all():
     desk = Checked()
     desk.check((1, None))

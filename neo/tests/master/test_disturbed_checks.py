@@ -274,3 +274,43 @@ def test_a_reference_that_feeds_stays_until_the_check_has_ended():
     write_all(*desk.storages)
     assert desk.letters() == ['S1 UU', 'S3 UU']
     assert not desk.talk.node.serving.checking.current and not desk.table.disputes
+
+
+@pytest.mark.parametrize('ordered_before', [False, True])
+def test_a_copy_that_is_to_go_does_not_wait_for_a_check_of_other_rows(ordered_before):
+    """Packs and later orders may keep that from ever coming to its row."""
+    desk = Checked(partitions=3)
+    desk.order(SetReplicas(0))
+    if ordered_before:
+        desk.check((None, 'S1'))
+        write_all(*desk.storages)
+    before, node = desk.table, desk.talk.node
+    node.tables.write(node.serving.kept_cells.keep(
+        before, before.next([*before.rows[:2], {'S1': before.rows[2]['S1']}])))
+    desk.talk.act()
+    write_all(*desk.storages)
+    desk.client.say(TableTaken(desk.table.key))
+    if not ordered_before:
+        desk.check((None, 'S1'))
+        write_all(*desk.storages)
+    rows = [desk.answer(GOOD, GOOD).row for _ in range(4)]
+    assert rows == ([0, 0, 2, 2] if ordered_before else [2, 2, 0, 0])
+    write_all(*desk.storages)
+    assert desk.letters() == ['S1 UUU', 'S2 UU.']
+
+
+def test_a_new_order_takes_the_place_of_what_was_left_of_a_former_one():
+    desk = Checked()
+    desk.check((0, 'S1'))
+    write_all(*desk.storages)
+    for _ in range(5):
+        _, request_id = desk.asked(1)
+        desk.storages[1].say(Error(ErrorCode.NOT_READY, 'not now'), request_id)
+    while desk.storages[0].hears(Digest):
+        desk.storages[0].take(Digest)
+    desk.tick()                                         # a minute later, it is begun again
+    desk.check((0, 'S2'))
+    write_all(*desk.storages)
+    desk.answer(GOOD, GOOD), desk.answer(GOOD, GOOD)
+    assert desk.talk.logged[-1].endswith('all copies are equal')
+    assert not desk.talk.node.serving.checking.current
