@@ -47,10 +47,12 @@ class BlockingClients:
             self._watched = True
             self._node.set_timer(IDLE, self._node.now + LOOK)
 
-    def look(self, rows: TableKey, undos: TableKey, undos_of: Callable[[Peer], TableKey]) -> None:
+    def look(self, rows: TableKey, undos: TableKey, undos_of: Callable[[Peer], TableKey],
+             in_force: TableKey) -> None:
         """Who keeps others waiting since the last look, or longer?  Rows that have moved wait for
         who has taken no table as new as `rows`; a pack, for who undoes by one older than `undos`,
-        as `undos_of` tells."""
+        as `undos_of` tells.  Nobody is asked for more than the table `in_force`: he may begin a
+        transaction by that one right after his answer."""
         self._watched = False
         lagging = set()
         for peer in list(self._members.clients.values()):
@@ -62,8 +64,8 @@ class BlockingClients:
             if blocking:
                 what.append('other transactions')
             if blocking or what and peer in self._lagging:
-                self._ask(peer, EndIdle(rows, undos, blocking, int(self._idle_timeout)),
-                          ' and '.join(what))
+                self._ask(peer, EndIdle(min(rows, in_force), undos, blocking,
+                                        int(self._idle_timeout)), ' and '.join(what))
             else:
                 self._say(peer, '')
         self._lagging = lagging

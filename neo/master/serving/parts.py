@@ -75,7 +75,7 @@ class Serving:
 
     def _look_at_clients(self) -> None:
         self.blocking.look(self.kept_cells.waits_for(), self.packing.waits_for(),
-                           self.packing.taken_by)
+                           self.packing.taken_by, self._master.tables.in_force.key)
 
     def taken(self, peer: Peer, rows: TableKey, undos: TableKey = BEFORE_ALL) -> None:
         """No transaction of this client is routed by a table older than `rows`, and none that

@@ -142,8 +142,9 @@ def test_who_keeps_rows_where_they_were(says_so: bool) -> None:
     assert tables.in_force.letters('S1') == '..'
 
 
-def test_who_has_nothing_open_goes_on_with_the_table_in_force() -> None:
-    """The next one is written slowly: it is asked for that already."""
+@pytest.mark.parametrize('slow', [False, True])
+def test_who_has_nothing_open_goes_on_with_the_table_in_force(slow: bool) -> None:
+    """The next one is written slowly.  It may come in force while the answer is on its way."""
     talk, client, first, second = grown()
     tables = talk.node.tables
     tables.write(tables.newest._with([(0, 'S1')], CellState.FEEDING))
@@ -154,8 +155,10 @@ def test_who_has_nothing_open_goes_on_with_the_table_in_force() -> None:
     second.say(Filled((0,), second.last(Fill)[0].upto))
     pass_time(talk, 2 * LOOK)
     key = tables.in_force.key
-    assert client.reply(EndIdle, (), None, 0, 0).key > key
     ttid = begin(client)
+    if slow:
+        write_all(first, second)
+    client.reply(EndIdle, (), None, 0, 0)
     write_all(first, second)
     finish(client, ttid, [first, second], table=key)
     lock(first)
