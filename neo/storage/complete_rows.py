@@ -54,18 +54,21 @@ class Cells:
             self._state.put(corrupted=tuple(sorted(corrupted)))
 
     def _doubt(self, node, before, table, removed):
-        """A copy that was found wrong is made anew from the beginning on, and still has what it had
-        behind that.  A forced start may take it as it is, if there is no other one."""
+        """A copy that was found wrong, or may have copied from one, is made anew from the beginning
+        on, and still has what it had behind that.  A forced start may take it as it is, if there is
+        no other one."""
         id, former = node.id, dict(self._state.doubted)
         if removed < MAX_TID:
-            self.complete |= {row: tid for row, tid in former.items()
-                              if id in table.readable[row]}
-        doubted = {row: tid for row, tid in former.items()
-                   if id in table.rows[row] and id not in table.readable[row]}
+            self.complete |= {row: max(tid, self.complete.get(row, 0))
+                              for row, tid in former.items() if id in table.readable[row]}
+        doubted = dict(former)
         for row in {*self._state.corrupted, *table.corrupted.get(id, ())}:
-            if row not in doubted and before is not None and id in before.readable[row] and (
-                    id not in table.readable[row]):
+            if row in self.complete:
+                doubted[row] = max(self.complete[row], former.get(row, 0))
+            elif before is not None and id in before.readable[row]:
                 doubted[row] = last_known(node.engine, before, id, self.complete)
+        doubted = {row: tid for row, tid in doubted.items()
+                   if id in table.rows[row] and id not in table.readable[row]}
         if doubted != former:
             self._state.put(doubted=tuple(sorted(doubted.items())))
 

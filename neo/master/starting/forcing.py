@@ -14,6 +14,7 @@ from operator import itemgetter
 from typing import Any
 
 from ...cluster import balance
+from ...cluster.cuts import as_of_now
 from ...cluster.ids import tid_text
 from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.partition_table import READABLE, PartitionTable
@@ -152,9 +153,7 @@ class Plan:
         self.rows = [self._row(cells, older.get(row, ()), states)
                      for row, cells in enumerate(table.rows)]
         self.doubted = [row for row, (copies, _) in older.items() if not self._enough(copies)]
-        # What is missing there may be in a copy that does not reach as far.
-        best = [(row, max(older[row][0].items(), key=itemgetter(1))) for row in self.doubted]
-        self.disputes = [Dispute(row, id, 0, tid) for row, (id, tid) in best if tid]
+        self.disputes = [it for row in self.doubted if (it := self._dispute(row, *older[row]))]
         self.broken = _broken(self.rows, states, MAX_TID if self.tid is None else self.tid)
 
     def _row(self, cells: Row, older: Iterable[Copies], states: States) -> Row:
@@ -163,6 +162,14 @@ class Plan:
         # One that was found wrong is read only if no other one has as much.
         read = next(filter(None, map(self._enough, older)), ())
         return row | dict.fromkeys(read, CellState.UP_TO_DATE)
+
+    def _dispute(self, row: int, copies: Copies, wrong: Copies) -> Dispute | None:
+        """Of a row that is read from `wrong` copies.  What is missing there may be in one that does
+        not reach as far; and several may be wrong in different ways."""
+        id, tid = max(copies.items(), key=itemgetter(1))
+        if tid:
+            return Dispute(row, id, 0, tid)
+        return Dispute(row, None, 0, MAX_TID) if len(self._enough(wrong)) > 1 else None
 
     def _enough(self, copies: Copies) -> list[str]:
         """Those that lack nothing of what stays."""
@@ -223,12 +230,13 @@ def _older_copies(table: PartitionTable, row: int, states: States) -> tuple[Copi
     for id, state in table.rows[row].items():
         if id in states and state in (CellState.OUT_OF_DATE, CellState.CORRUPTED):
             in_force, has = states[id].in_force, states[id].copies
-            complete = has.complete if in_force is not None and _reads(in_force, row, id) else 0
-            is_wrong = state == CellState.CORRUPTED     # which its storage may not have heard
-            copies[id] = next((it.tid for it in has.filled if it.row == row),
-                              0 if is_wrong else complete)
-            wrong[id] = next((it.tid for it in has.doubted if it.row == row),
-                             complete if is_wrong else 0)
+            reads = in_force is not None and _reads(in_force, row, id)
+            complete = dict(has.filled).get(row, has.complete if reads else 0)
+            doubted = dict(has.doubted).get(row, 0)
+            if state == CellState.CORRUPTED:            # which its storage may not have heard
+                complete, doubted = 0, max(complete, doubted)
+            copies[id] = as_of_now(table.cuts, states[id].history, complete)
+            wrong[id] = as_of_now(table.cuts, states[id].history, doubted)
     return copies, wrong
 
 

@@ -121,6 +121,16 @@ def test_an_older_copy_takes_all_rows_back():
     assert alone.talk.node.serving.transactions.last_told == 40
 
 
+def test_a_copy_that_has_missed_a_truncation_has_nothing_that_came_back_since():
+    """It has other transactions with tids from 21 to 50."""
+    both = cells({'S1': OUT, 'S2': UP}, {'S1': OUT, 'S2': UP},
+                 cuts=(Cut(HISTORY, NEW, 20, 50, (), 2),))
+    alone = Alone(table=both, last_tid=50, filled=(RowTid(0, 50), RowTid(1, 50)))
+    alone.admin.say(PlanForcedStart())
+    told = alone.admin.take(PlanForcedStart.Answer)[0].message
+    assert 'transactions after 0x0000000000000014' in told
+
+
 def test_a_copy_that_ends_before_a_pack_is_of_no_use():
     """What was current then is gone from all others."""
     both = cells({'S1': OUT, 'S2': UP}, {'S1': OUT, 'S2': UP})

@@ -6,7 +6,7 @@ import pytest
 from neo.protocol.packets import (AddStorages, Check, ForceStart, SetReplicas, Tweak)
 from neo.protocol.types import MAX_TID, CheckedRow
 
-from .clusters import ALL, SLOWLY, begin, content, copying, lose, plant, whole, write
+from .clusters import ALL, SLOWLY, begin, content, copying, cut_off, lose, plant, whole, write
 
 
 @pytest.fixture
@@ -159,3 +159,79 @@ def test_a_whole_copy_that_was_away_has_what_the_one_that_was_found_wrong_lacks(
     assert sim.run_for(60, lambda: sim.running() and (
         content(sim, 'S1') == content(sim, 'S3') == sim.expected))
     assert sim.run_for(60, lambda: len(sim.primary().tables.in_force.readable[0]) == 2)
+
+
+def force_without(sim: Any, *lost: str, back: str = '') -> None:
+    for name in lost:
+        sim.kill(name)
+        sim.world.machines[name].permanent = False
+    for name in back.split():
+        sim.restart(name)
+    sim.run_for(10)
+    sim.neoctl.ask(ForceStart())
+    assert sim.run_for(30, sim.running)
+
+
+def test_what_was_copied_from_a_wrong_copy_does_not_overrule_a_whole_one() -> None:
+    """S3 has been away, and is whole.  S4 has copied from S1, and has not heard of the check."""
+    sim = begin(5, replicas=4, masters=3)
+    sim.wait(sim.commit('C1', o0=0))
+    sim.kill('S4')
+    sim.run_for(1)
+    write(sim)
+    lose(sim, 'S1')
+    sim.kill('S3')
+    sim.run_for(5)
+    for value in range(12):
+        done = sim.commit('C1', **{'o%d' % oid: 100 + value for oid in range(4)})
+        sim.wait(done)
+        sim.tids.append(done.tid)
+    for other in 'S2', 'S5':
+        sim.world.network.cut('S4', other)
+    sim.restart('S4')
+    node = sim.world.node('S4')
+    node.fill_rate = 10 * SLOWLY
+    assert sim.run_for(60, lambda: node.filling.cells.complete.get(0, 0) >= sim.tids[15])
+    sim.kill('S4')
+    sim.world.network.mend_all()
+    sim.run_for(5)
+    sim.neoctl.ask(Check((CheckedRow(0, 'S2'),), 0, MAX_TID))
+    assert sim.run_for(60, lambda: 'S4' in sim.primary().tables.in_force.corrupted)
+    force_without(sim, 'S1', 'S2', 'S5', back='S3 S4')
+    sim.run_for(20)
+    for name in 'S3', 'S4':
+        assert content(sim, name)[:len(sim.expected)] == sim.expected
+
+
+def test_a_copy_that_was_catching_up_when_another_was_found_wrong_counts_for_what_it_has() -> None:
+    """It is made anew as well, and then both others are lost."""
+    sim = begin(3, replicas=2)
+    write(sim)
+    lose(sim, 'S1')
+    sim.kill('S3')
+    sim.run_for(5)
+    sim.wait(sim.commit('C1', o0=100))
+    cut_off(sim, 'S3')
+    sim.restart('S3')
+    sim.run_for(5)
+    sim.neoctl.ask(Check((CheckedRow(0, 'S2'),), 0, MAX_TID))
+    assert sim.run_for(60, lambda: 'S3' in sim.primary().tables.in_force.corrupted)
+    sim.run_for(2)
+    force_without(sim, 'S1', 'S2')
+    assert content(sim, 'S3') == sim.expected
+
+
+def test_two_wrong_copies_that_a_forced_start_reads_are_not_taken_for_equal() -> None:
+    sim = begin(3, replicas=2)
+    write(sim)
+    lose(sim, 'S1')
+    plant(sim, 'S3', 1, sim.tids[5], partitions=1)
+    cut_off(sim, 'S2')
+    sim.neoctl.ask(Check((CheckedRow(0, 'S2'),), 0, MAX_TID))
+    assert sim.run_for(60, lambda: sim.primary().tables.in_force.readable[0] == ('S2',))
+    sim.run_for(2)
+    force_without(sim, 'S2')
+    sim.run_for(2)
+    assert 'copies differ' in sim.neoctl.conditions().get('S1', '')
+    sim.neoctl.compare(CheckedRow(0, 'S3'))
+    assert sim.run_for(60, lambda: content(sim, 'S1') == content(sim, 'S3'))

@@ -4,7 +4,7 @@ import pytest
 from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, Identify, RemoveAbove,
                                   RequestTerm, RowsTold, Settle, Store, TableChanged,
                                   TableInForce, Unlock, WriteTable)
-from neo.protocol.types import ClusterState, ErrorCode, NodeKind, RowTid, TableKey
+from neo.protocol.types import ClusterState, Cut, ErrorCode, NodeKind, RowTid, TableKey
 
 from ..engine import samples
 from .filled import (FAR, again, beginning, cells, complete, copied, fill, from_s2, put_in_force,
@@ -145,6 +145,19 @@ def test_a_copy_that_was_found_wrong_has_nothing_of_what_was_removed(script):
     master.ask(Settle(()))
     master.ask(RemoveAbove(HISTORY, 50, 100))
     assert master.ask(RequestTerm(2, CANDIDATE)).copies.doubted == ((0, 50),)
+
+
+def test_a_wrong_copy_that_was_made_anew_beyond_what_it_had_counts_for_that(script):
+    """A start is forced with it, and is cut off: the next one must not remove more."""
+    script.commit(script.a, script.m, TTID, 100, record(0))
+    put_in_force(script, cells(1, 2, 'CUOO'))
+    put_in_force(script, cells(1, 3, 'OUOO'))
+    script.s2.add(900, 200, record(0))
+    copied(script, 200, 0)
+    fill(script, 300, 0, since=300)
+    cut = Cut(HISTORY, b'n' * 16, 200, 200, (script.node.identity,))
+    put_in_force(script, cells(1, 4, 'UUOO')._replace(cuts=(cut,)))
+    assert 0 not in lacks(script, 2)
 
 
 def test_blind_writes_and_what_was_copied_are_known_as_told(script):
