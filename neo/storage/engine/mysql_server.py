@@ -56,7 +56,7 @@ DATABASE = re.compile(
 URL = re.compile(r'\w+://')             # which would be taken for a user and a password
 SETTINGS = {            # the query, as in ?driver=pymysql&durable=no, and what can be said there
     'driver': DRIVERS, 'durable': ('yes', 'no'), 'timeout': tuple(map(str, range(1, 3601))),
-    'ssl-ca': None, 'ssl-cert': None, 'ssl-key': None}
+    'probe': ('yes', 'no'), 'ssl-ca': None, 'ssl-cert': None, 'ssl-key': None}
 
 Address = namedtuple('Address', 'user password name socket host port settings')
 

@@ -303,15 +303,15 @@ def space_of(server: Server, address: Address, answered: Callable[[], None]) -> 
     size, execute = found[0] or 0 if found else 0, partial(_execute, address)
     if disk is not None:
         return ServerReserve(name, disk, size, execute)
-    try:
-        reserve = ProbedReserve(name, partial(probe, address, answered), size, execute)
-    except EngineError as error:
-        LOGGER.warning('%s. How much space is free on the disk of %s is not known. Watch it: this'
-                       ' storage ends when it is full (docs/mysql.md#a-full-disk)', error, host)
-        return Promises()
-    LOGGER.warning("the disk of %s can't be seen. Watch it: this storage warns only just before it"
-                   ' is full (docs/mysql.md#a-full-disk)', host)
-    return reserve
+    why = 'the database has no ?probe=yes'
+    if address.settings.get('probe') == 'yes':
+        try:
+            return ProbedReserve(name, partial(probe, address, answered), size, execute)
+        except EngineError as error:
+            why = str(error)
+    LOGGER.warning('how much space is free on the disk of %s is not known (%s). Watch it: this'
+                   ' storage ends when it is full (docs/mysql.md#a-full-disk)', host, why)
+    return Promises()
 
 
 def _execute(address: Address, *statements: str) -> None:

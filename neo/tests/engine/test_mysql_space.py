@@ -198,10 +198,14 @@ def test_probes_notice_what_others_take_and_give(tmp_path: Any) -> None:
         assert space.promise(1, MiB, 1, False) and space.space() is None
 
 
-def test_no_probe_is_written_to_a_binary_log(tmp_path: Any, caplog: Any) -> None:
+def test_probes_are_asked_for_and_not_logged(tmp_path: Any, caplog: Any) -> None:
     with SmallServer(tmp_path, Elsewhere, '--log-bin', '--sync-binlog=1') as small:
         database = small.server.new_database()
         small.leave(FULL)
+        engine = MysqlEngine(database)
+        assert engine.space() is None and 'no ?probe=yes' in caplog.text
+        engine.close()
+        database += '?probe=yes'
         engine = MysqlEngine(database)
         assert engine.space() is not None and small.disk.free() > FULL - STEP
         engine.close()
