@@ -98,7 +98,7 @@ class Forcing:
             self._orders.refuse_forced(str(refusal))
             return None
         assert self._orders.forced is not None
-        self._orders.forced.plan = plan
+        self._orders.forced.losses = plan.text()
         for id in states:
             members.enlist(members.storages[id])
         last = max([cut.last for cut in former.cuts] + [_last(state) for state in states.values()])

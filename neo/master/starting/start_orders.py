@@ -1,16 +1,10 @@
 """Operators who have ordered that the cluster starts, and wait for that."""
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
 
 from ...cluster.node import Node, Peer
 from ...protocol.packets import ForceStart, PlanForcedStart, SetClusterState
 from ...protocol.types import ErrorCode
 from ..status import Status
-
-if TYPE_CHECKING:
-    from .forcing import Plan
 
 
 class ForcedStart:
@@ -18,7 +12,7 @@ class ForcedStart:
 
     def __init__(self, peer: Peer, request_id: int, is_question: bool) -> None:
         self.peer, self.request_id, self.is_question = peer, request_id, is_question
-        self.plan: Plan | None = None       # once it is carried out
+        self.losses: str | None = None      # in words, once it is carried out
 
 
 class StartOrders:
@@ -70,7 +64,7 @@ class StartOrders:
         order, self.forced = self.forced, None
         if order is not None and order.peer.connection in self._node.peers:
             self._node.answer(order.peer, order.request_id, ForceStart.Answer(
-                'the cluster runs%s' % (order.plan and '. ' + order.plan.text() or '')))
+                'the cluster runs' + ('' if order.losses is None else '. ' + order.losses)))
         requests, self._requests = self._requests, []
         for peer, request_id in requests:
             self._node.answer(peer, request_id, SetClusterState.Answer('the cluster is running'))
