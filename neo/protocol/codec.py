@@ -10,7 +10,7 @@ from struct import Struct
 
 import msgpack
 
-from . import limits, packets                   # noqa: F401 (declares the packets)
+from . import limits, long_frames, packets      # noqa: F401 (declares the packets)
 from .declare import BY_CODE, announced
 from .errors import ProtocolError, TooLarge
 from .versions import MAGIC, PREAMBLE_SIZE, PRESENT, VERSIONS, agree, foreign
@@ -68,8 +68,7 @@ def decode(body, known=True, version=PRESENT):
         _check_sizes(cls, body, known)
     try:
         frame = msgpack.unpackb(
-            body, use_list=False, max_array_len=cls.longest, max_map_len=0, max_ext_len=0,
-            list_hook=None if len(body) <= limits.FEW_VALUES else _counting())
+            body, use_list=False, max_array_len=cls.longest, max_map_len=0, max_ext_len=0)
     except Exception as e:      # msgpack raises several kinds: all of them mean bad bytes
         raise ProtocolError('not a packet: %s' % _brief(e))
     if version != PRESENT and cls.from_former is not None:
@@ -94,6 +93,9 @@ def _check_sizes(cls, body, known):
     size = len(body)
     if size > cls.largest:
         raise ProtocolError('%s of %d bytes' % (cls.__name__, size))
+    if size > limits.FEW_VALUES:
+        long_frames.check(body)
+        return
     if announced(size, cls.longest) <= (limits.UNPACK_SPARE if known else
                                         limits.UNPACK_SPARE_UNIDENTIFIED):
         return
@@ -103,19 +105,6 @@ def _check_sizes(cls, body, known):
         unpacker.skip()
     except Exception as e:
         raise ProtocolError('not a packet: %s' % _brief(e))
-
-
-def _counting():
-    """A function that is called with each array when that is made, the inner ones first."""
-    left = limits.MAX_VALUES
-
-    def count(items):
-        nonlocal left
-        left -= limits.VALUES_OF_STRUCT + len(items)
-        if left < 0:
-            raise ProtocolError('more than %d values' % limits.MAX_VALUES)
-        return items
-    return count
 
 
 def _brief(error):

@@ -96,7 +96,7 @@ def _sizes(types):
     if announced(limits.MAX_FRAME, longest) > limits.UNPACK_SPARE:
         plain = 3 * int((limits.UNPACK_SPARE / 3 / POINTER) ** .5)
         assert announced(plain, inf) <= limits.UNPACK_SPARE
-    return {'largest': largest, 'longest': longest, 'plain': min(plain, largest)}
+    return {'largest': largest, 'longest': longest, 'plain': min(plain, largest, limits.FEW_VALUES)}
 
 
 def announced(size, longest):

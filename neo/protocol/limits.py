@@ -19,13 +19,14 @@ MAX_FRAME_READER = 8 * MiB
 # bytes per item, once for each level.  It is looked at before where it could be more.
 UNPACK_SPARE_UNIDENTIFIED = 256 * KiB
 UNPACK_SPARE = 16 * MiB
-# Some 100 bytes of memory and a microsecond may come of each 3 bytes of a frame, where these are a
-# struct in a list.  Those of a long one count as VALUES_OF_STRUCT, and what is in them as one each:
-# 16 million objects of a transaction, or a million structs, take a second or two.
+# What is made of one frame takes no more memory than so many ids in a list: 640 MB.  Any other
+# value counts as six of them, for the time that it takes, and with its bytes: 16 million objects of
+# a transaction, or a million small structs, take a second or two.
 MAX_VALUES = 16_000_000
-VALUES_OF_STRUCT = 16
-# Frames up to this can't hold as much, and are not counted.
-FEW_VALUES = MiB
+VALUE_SIZE = 40
+SINGLE_VALUE_SIZE = 6 * VALUE_SIZE
+# Frames up to this can't take as much, and are not counted: chunks of rows to copy are among them.
+FEW_VALUES = 2 * MiB
 # One object, with room for the rest of its frame.
 MAX_OBJECT = MAX_FRAME - MiB
 # Texts that people write: cluster and node names, addresses, messages of errors.
@@ -148,6 +149,9 @@ PROGRESS_INTERVAL = 5.0
 # A pack waits for rows that are being copied, since that would have to begin again: but not for who
 # has come no further for so long, maybe for want of the space that it frees.
 FILL_STUCK = 30.0
+# A row that is copied waits so long for a transaction whose vote conflicts with it.  The client has
+# heard of that conflict from another copy, and has aborted or stored again long before.
+FILL_PATIENCE = 60.0
 # While clients are active, a storage copies for so much of the time.
 FILL_SHARE = 0.5
 # A chunk that took longer counts as this: a process that was stopped does not pause for as long.
@@ -166,6 +170,8 @@ STORED_AT_ONCE = 500
 # Bytes of transactions that are restored one by one and committed together: large enough for the
 # cost of a commit not to show.
 RESTORE_BATCH = MiB
+# Transactions that are committed together, above what a batch has: each is told to every client.
+MAX_IMPORTED = 20_000
 # Loads in flight from one client to one storage.
 LOAD_WINDOW = 256
 # Objects that come along with one that refers to them, of 4 KiB at most.  With more of them, pages

@@ -222,8 +222,9 @@ def gave_way(node, peer, packet, request_id):
 def abort(node, peer, packet, request_id):
     for ttid in packet.ttids if node.space.without else ():
         node.space.without.pop(ttid, None)
-    ended = [txn for txn in map(node.transactions.by_ttid.get, dict.fromkeys(packet.ttids))
-             if txn is not None and txn.client is peer.data and txn.tid is None]
+    ended = list(dict.fromkeys(
+        txn for txn in map(node.transactions.by_ttid.get, packet.ttids)
+        if txn is not None and txn.client is peer.data and txn.tid is None))
     for txn in ended:
         if txn.vote is not None:
             node.refuse(peer, txn.vote, ErrorCode.UNKNOWN_TTID, 'aborted')

@@ -74,8 +74,9 @@ class Transaction:
         return [*self.writes, *(oid for oid in self.checks if oid not in self.writes)]
 
     def locks(self):
-        """How many: one that may be shared takes as much memory as two others."""
-        return len(self.writes) + 2 * len(self.checks)
+        """How many: one that may be shared takes as much memory as two others, and a tid that is
+        imposed, with its metadata, as one."""
+        return len(self.writes) + 2 * len(self.checks) + len(self.imposed)
 
     def group_of(self, oid):
         """Imports of one client replace whatever is there, in their order: they need not exclude
@@ -85,7 +86,9 @@ class Transaction:
     def impose(self, tids):
         """These tids are chosen by the client, which imports them."""
         self.group = self.client.id
+        known = len(self.imposed)
         self.imposed.update(tids)
+        self.client.locked += len(self.imposed) - known
 
     def fits(self, first, tid):
         """Are all tids that are imposed here among those of the transaction?"""

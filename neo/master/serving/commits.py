@@ -6,7 +6,7 @@ from ...cluster.cuts import binding
 from ...cluster.ids import highest_oid, tid_text, without_chunks
 from ...cluster.node import Refused, handles
 from ...cluster.roles import gives_orders
-from ...protocol.limits import CLOCK_TOLERANCE, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
+from ...protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
 from ...protocol.packets import (ClientIsSilent, Finish, Invalidate, Lock, MayBeAhead, Sync,
                                  TakeOids, TakeTtids, Unlock)
 from ...protocol.types import CHUNKS, MAX_TID, MOST_AHEAD, ClusterState, ErrorCode, NodeKind
@@ -62,6 +62,8 @@ def finish(master, peer, packet, request_id):
                       ' ended' % ttid)
     if ttid in transactions.parked:
         raise Refused(ErrorCode.REFUSED, 'transaction %#x is being finished already' % ttid)
+    if packet.imposed:
+        check_count(len(packet.imposed), MAX_IMPORTED, 'transactions')
     if tables.pending:
         # Who has to have voted is known when the cells of who was lost are out of date.
         transactions.park(peer, packet, request_id)

@@ -51,6 +51,7 @@ def still_works(talk, storages):
     ({'oids': (), 'imposed': ((1001, (1,)), (1000, (2,)))}, 'is not above'),
     ({'oids': (), 'imposed': ((0, (1,)),)}, 'is not above'),
     ({'oids': (), 'imposed': ((MAX_TID + 1, (1,)),)}, 'above the highest'),
+    ({'oids': (), 'imposed': [(1000 + i, ()) for i in range(limits.MAX_IMPORTED + 1)]}, 'at once'),
     ({'ttid': first_ttid(2)}, 'was not begun here by this client'),
     ({'ttid': first_ttid(1) + 999}, 'was not begun here by this client'),
 ])

@@ -10,12 +10,12 @@ import msgpack
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from neo.protocol import limits, packets
+from neo.protocol import limits, long_frames, packets
 from neo.protocol.checksum import NO_DATA
 from neo.protocol.codec import ALIVE, HEADER_SIZE, Decoder, decode, encode
 from neo.protocol.errors import ProtocolError, TooLarge, VersionMismatch
 from neo.protocol.limits import CHECKS_AT_ONCE, RECORDS_AT_ONCE
-from neo.protocol.types import MAX_ID, Imported, Pack, Record, Table
+from neo.protocol.types import MAX_ID, Pack, Record, Table
 from neo.protocol.versions import FORMER, VERSIONS, agree, preamble
 
 from .values import PACKETS, any_packet, packets_of
@@ -227,24 +227,44 @@ def test_a_frame_takes_no_more_memory_than_its_bytes_justify(cls, known, size, l
     assert peak(refuse) < limit
 
 
+def long_frame(count, item, behind=b''):
+    """An Abort with a list of so many items."""
+    return b'\x93%c\0\xdd%s%s%s' % (
+        packets.Abort.code, struct.pack('>I', count + bool(behind)), item * count, behind)
+
+
 def test_a_long_frame_has_no_more_values_than_a_node_can_take():
     """Each of them takes many times its bytes, and time."""
-    def frame(count):
-        return encode(packets.Finish(1, (1, 1), (), (), (), [Imported(1, ())] * count), 1)[
-            HEADER_SIZE:]
-    most = limits.MAX_VALUES // (2 * limits.VALUES_OF_STRUCT + 3)
-    assert len(decode(frame(most - 10))[0].imposed) == most - 10
-    with pytest.raises(ProtocolError, match='more than 16000000 values'):
-        decode(frame(most + 10))
-    oids = packets.Invalidate(1, [0] * 10 ** 6)         # a large transaction of a site
-    assert len(decode(encode(oids)[HEADER_SIZE:])[0].oids) == 10 ** 6
+    most = limits.MAX_VALUES
+    data = b'\xc6' + struct.pack('>I', limits.MAX_OBJECT)      # they are counted before they come
+    text = b'\xdb' + struct.pack('>I', limits.MAX_OBJECT)
+    for frame in (long_frame(most + 1, b'\0'), long_frame(most // 5, b'\x90'),
+                  long_frame(most // 3 * 2, b'\0', data), long_frame(most // 5, b'\0', text)):
+        with pytest.raises(ProtocolError, match='more than 16000000 values'):
+            decode(frame)
 
 
-def test_an_array_is_no_longer_than_that_either():
-    """It is refused before there is memory for what it announces."""
-    count = limits.MAX_VALUES + 1
-    with pytest.raises(ProtocolError, match='exceeds max_array_len'):
-        decode(b'\x93%c\0\xdd%s%s' % (packets.Abort.code, struct.pack('>I', count), bytes(count)))
+@pytest.mark.parametrize('item', [b'\x80', b'\xe0', b'\xc7\0\5', b'\xdd\0\x10\0\0' * 20],
+                         ids=['maps', 'negative numbers', 'extensions', 'unfinished arrays'])
+def test_nothing_is_made_of_a_long_frame_that_is_no_packet(item):
+    frame = long_frame(limits.FEW_VALUES // len(item) + 1, item)
+    assert peak(lambda: pytest.raises(ProtocolError, decode, frame)) < 1 << 20
+
+
+def test_a_long_frame_of_a_site():
+    """A transaction of a million objects, of which the last one is large."""
+    oids = (*range(10 ** 6), 1 << 40, *[1 << 62] * 300)
+    record = Record(1, None, None, 0, b'c' * 16, bytes(limits.FEW_VALUES), None)
+    packet = packets.Vote(1, (record,), (), oids, ((None, ' ', b'u', bytes(300), b'', (1, 2)),))
+    assert decode(encode(packet, 1)[HEADER_SIZE:]) == (packet, 1)
+
+
+@given(any_packet)
+def test_every_packet_could_be_a_long_one(packet):
+    body = encode(packet, 1)[HEADER_SIZE:]
+    long_frames.check(body)
+    with pytest.raises(ProtocolError):
+        long_frames.check(body[:1])
 
 
 def test_a_packet_of_many_bytes_is_shown_in_few():

@@ -300,6 +300,15 @@ def test_a_lock_that_is_shared_counts_twice():
     script.a.store(TTID + 1, *map(record, range(5)))
 
 
+def test_a_tid_that_is_imposed_counts_as_a_lock():
+    """Else one object could have any number of them."""
+    script = limited(max_locked=4)
+    script.a.store(TTID, *[record(1, None, tid=tid) for tid in (201, 202, 203)])
+    assert script.a.ask(Store(TTID, (record(1, None, tid=204),), ())).error == ErrorCode.REFUSED
+    script.a.abort(TTID)
+    assert script.node.clients['C1'].locked == 0
+
+
 def test_metadata_of_votes_are_bounded():
     script = limited(client_in_memory=10_000)
 

@@ -1,0 +1,50 @@
+"""What a long frame would take in memory, found without making anything of it.
+
+msgpack makes all that a frame says before any type is checked: 40 bytes of a number of one byte, 70
+of an empty map.  So a frame of 256 MiB could take more than a machine has.
+"""
+import re
+
+from . import limits
+from .errors import ProtocolError
+
+# Most values of long frames are ids, one after the other: so many are passed in one step.
+RUN = 256
+NUMBERS = re.compile(rb'(?:\xce....|\xcd..|\xcf.{8}|\xcc.|[\0-\x7f]){%d}' % RUN, re.DOTALL)
+# By the first byte of a value, how many follow it: of None, bools and numbers …
+PLAIN = {**dict.fromkeys([*range(0x80), 0xc0, 0xc2, 0xc3], 0),
+         0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8, 0xcb: 8}
+# … and those that say how long it is.  No packet has values of other kinds.
+BYTES = {0xc4: 1, 0xc5: 2, 0xc6: 4}
+TEXTS = {**dict.fromkeys(range(0xa0, 0xc0), 0), 0xd9: 1, 0xda: 2, 0xdb: 4}
+ARRAYS = {**dict.fromkeys(range(0x90, 0xa0), 0), 0xdc: 2, 0xdd: 4}
+SIZED = BYTES | TEXTS | ARRAYS
+WIDEST = 4              # bytes of each character of a text in memory, if one of them needs so many
+
+
+def check(body: bytes | memoryview) -> None:
+    """Raises ProtocolError if it is too much, or if arrays lack items that they announce."""
+    place, wanted, room = 0, 1, limits.MAX_VALUES * limits.VALUE_SIZE
+    while wanted and room >= 0:
+        if place >= len(body):
+            raise ProtocolError('not a packet: it ends too early')
+        first = body[place]
+        place, wanted, room = place + 1, wanted - 1, room - limits.SINGLE_VALUE_SIZE
+        if first in PLAIN:
+            place += PLAIN[first]
+            continue
+        if first not in SIZED:
+            raise ProtocolError('not a packet: a value of type %#x' % first)
+        end = place + SIZED[first]
+        length = int.from_bytes(body[place:end], 'big') if end > place else (
+            first & (0x1f if first in TEXTS else 0x0f))
+        place = end
+        if first in ARRAYS:
+            while length >= RUN and room >= 0 and (run := NUMBERS.match(body, place)):
+                place, length, room = run.end(), length - RUN, room - RUN * limits.VALUE_SIZE
+            wanted += length
+        else:
+            place += length
+            room -= length * WIDEST if first in TEXTS else length
+    if room < 0:
+        raise ProtocolError('more than %d values, or as much in memory' % limits.MAX_VALUES)
