@@ -4,11 +4,15 @@ What they have locked there was not compared with what is current, which was not
 were readable all the same, it might become the only copy, and nobody would see a conflict.  Most of
 them have ended when it is copied.  With the others that is compared now: no upload, and nobody who
 hangs, keeps a row from being read for as long as it lasts.
+
+A vote that conflicts with what was copied can't be taken back here.  Its client has heard of the
+conflict from another copy: if it does nothing about that, the primary disconnects it.
 """
 from typing import Any
 
+from ..protocol.limits import FILL_PATIENCE
 from . import serve_clients
-from .transaction import OPEN, VOTED, VOTING, Transaction
+from .transaction import ENDED, OPEN, VOTED, VOTING, Transaction
 
 BLIND = 'blind'                 # timer, and name of this background work
 PATIENCE = 2.0                  # seconds in which most have ended
@@ -22,6 +26,7 @@ class Blind:
         self._left: list[Transaction] = []      # to be looked at, the next one last
         self._rows: frozenset[int] = frozenset()        # of that one …
         self._oids: list[int] | None = None     # … and what it has locked; None: it is not begun
+        self._conflicts: dict[Transaction, float] = {}      # since when their votes do
 
     def holds_up(self) -> None:
         """Rows that have been copied wait for the end of transactions."""
@@ -35,6 +40,8 @@ class Blind:
         copied = self._node.filling.copied.keys()
         self._left = [txn for txn in self._node.transactions.by_ttid.values()
                       if not txn.blind.isdisjoint(copied)]
+        self._conflicts = {txn: since for txn, since in self._conflicts.items()
+                           if txn.blind and txn.state is not ENDED}
         if self._left:
             self._node.want_slices(BLIND)
 
@@ -51,6 +58,10 @@ class Blind:
             return
         if agrees:
             txn.blind -= self._rows - transactions.doubted
+        elif txn.state is VOTED and (
+                node.now - self._conflicts.setdefault(txn, node.now) >= FILL_PATIENCE):
+            node.silence.report(txn.client, 'keeps rows from becoming readable, by transaction %#x'
+                                ' that conflicts with them' % txn.ttid)
         self._left.pop()
         self._oids = None
         if not self._left:
@@ -59,7 +70,7 @@ class Blind:
 
     def stop(self) -> None:
         """The primary is lost."""
-        self._left, self._oids = [], None
+        self._left, self._oids, self._conflicts = [], None, {}
         self._node.no_slices(BLIND)
 
 

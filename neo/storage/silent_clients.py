@@ -73,7 +73,7 @@ class Silence:
         else:
             txn.blocks_since = min(now, max(txn.heard, txn.blocks_since) + late)
         if txn.tid is None and self._is_mute(txn.client):
-            self._report(txn.client)
+            self.report(txn.client)
         elif txn.tid is not None or (txn.waiting and txn.asked != txn.round):
             txn.blocks_since = None             # in finish, or it waits itself, rightly
         elif txn.blocks_since is None:
@@ -87,7 +87,7 @@ class Silence:
                     self.tell(txn)
                 self._question(txn)
             elif silent >= LOCK_PATIENCE:
-                self._report(txn.client)
+                self.report(txn.client)
             elif silent >= LOCK_PATIENCE / 2:
                 self._question(txn)
 
@@ -120,9 +120,10 @@ class Silence:
             txn.questioned = True
             self._node.ask(peer, DoesWait(txn.ttid), Question(txn))
 
-    def _report(self, client):
+    def report(self, client, why='blocks other transactions, and does not answer'):
+        """The primary disconnects it."""
         node = self._node
         if not client.reported and node.master is not None:
             client.reported = True
-            node.log('%s blocks other transactions, and does not answer', client.id)
+            node.log('%s %s', client.id, why)
             node.send(node.master, ClientIsSilent(client.id))

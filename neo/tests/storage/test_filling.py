@@ -3,8 +3,8 @@ import pytest
 
 from neo.cluster import events
 from neo.protocol import limits
-from neo.protocol.packets import (ClusterStateChanged, Conflict, FillProgress, Filled, ListRecords,
-                                  ListTransactions, Load, Lock, RowsTold, Vote)
+from neo.protocol.packets import (ClientIsSilent, ClusterStateChanged, Conflict, FillProgress,
+                                  Filled, ListRecords, ListTransactions, Load, Lock, RowsTold, Vote)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode
 from neo.storage.blind_writes import BLIND
 from neo.storage.filling import FILL
@@ -151,6 +151,21 @@ def test_what_lasts_is_told_of_conflicts_with_what_was_copied(script):
         assert script.b.quiet() and not script.m.hears(Filled)
     script.b.abort(TTID + 1)
     assert script.m.take(Filled).rows == (3,)
+
+
+def test_a_vote_that_conflicts_keeps_a_row_from_being_filled_for_a_minute(script):
+    script.s2.add(900, 10, record(2))
+    script.a.voted(TTID, record(2, 7))
+    copied(script, 10, 2)
+    look_again(script)
+    script.wait(limits.FILL_PATIENCE - 5)
+    script.slices()
+    assert not script.m.hears(ClientIsSilent)
+    script.wait(6)
+    script.slices()
+    assert script.m.take(ClientIsSilent).client == 'C1' and not script.m.hears(Filled)
+    script.announce(removed=['C1'])
+    assert script.m.take(Filled).rows == (2,)
 
 
 def test_what_is_missed_while_blind_writes_are_compared_counts(script):
