@@ -9,6 +9,7 @@ from .sql_copies import SqlCopies
 from .sql_packs import SqlPacks
 from .sql_reads import SqlReads
 from .sql_writes import SqlWrites
+from .undo_chains import UndoChains
 
 
 class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
@@ -29,6 +30,7 @@ class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
 
     def __init__(self):
         self._written = []      # (function, statement, values) of all changes since the commit
+        self._chains = UndoChains()
 
     # -- life -----------------------------------------------------------------------------
     def _read_state(self):
@@ -78,7 +80,6 @@ class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
 
     def _change(self):
         """To be called before anything is changed."""
-        self._ends = None
         if not self._changed:
             self._begin()
             self._changed = True

@@ -107,7 +107,7 @@ class SqlCopies(Engine):
             *after, *(end or EVERYTHING), map_of(partitions, rows)[0], partitions), amount)
         if not keys:
             return end and tuple(end)
-        self._write_many(sql.drop_record, keys)
+        self._drop_records(keys)
         self._uncount({oid for oid, tid in keys})
         oid, tid = keys[-1]
         return tid, oid

@@ -93,7 +93,7 @@ class SqlPacks(Engine):
         for key, data_tid in special.left_by(removed):
             self._take_data(*key, data_tid)
         self._write_many(sql.drop_large, larges)
-        self._write_many(sql.drop_record, removed)
+        self._drop_records(removed)
         self._space.removed(len(removed))
         return removed, amount
 

@@ -16,10 +16,6 @@ _new = tuple.__new__        # of a named tuple, in half of the time
 
 class SqlReads(Engine):
 
-    # Where the data of an (oid, tid) are that points to another one, as the last read of many has
-    # found it: a chain of undos is followed once.  None: something has changed since.
-    _ends: dict[tuple[int, int], int] | None = None
-
     # -- one object -----------------------------------------------------------------------
     def load(self, oid, before):
         if self._hidden.ranges:
@@ -82,19 +78,21 @@ class SqlReads(Engine):
     def _follow(self, oid, tid, data_tid):
         """`(its tid, encoding, checksum, data, large)` of the revision pointed to, None if it
         has no data."""
-        ends, passed = self._ends, []
+        ends, passed = self._chains.ends(oid), []
         # Tids only get lower on the way: there is no circle, whatever was stored.
         while type(data_tid) is int and data_tid < tid:
-            tid = ends.get((oid, data_tid), data_tid) if ends else data_tid
+            tid = ends.get(data_tid, data_tid)
             row = self._execute(self._sql.revision, (oid, tid)).fetchone()
             if row is None or self._hidden.around(tid):
-                return None
+                break
             encoding, sum, data, data_tid, large = row
             if data is not None or large is not None:
-                if ends is not None:
-                    ends.update(dict.fromkeys(passed, tid))
+                self._chains.followed(oid, passed, tid)
                 return tid, encoding, sum, data, large
-            passed.append((oid, tid))
+            passed.append(tid)
+        if passed:
+            self._chains.followed(oid, passed, passed[-1])
+        return None
 
     def small(self, oids, before):
         if self._hidden.ranges:
@@ -144,7 +142,6 @@ class SqlReads(Engine):
         return [found[oid] for oid in oids]
 
     def history(self, oid, before, limit):
-        self._ends = {}
         history, last = [], before - 1
         while len(history) < limit:
             wanted = limit - len(history)
@@ -238,7 +235,6 @@ class SqlReads(Engine):
         return found, after if next is None else next
 
     def _records(self, span, wanted, everything, partitions, max_rows, max_bytes, top):
-        self._ends = {}
         sql = self._sql
         end = None
         found, size, left = [], 0, max_rows

@@ -192,6 +192,7 @@ class SqlWrites(Engine):
         if ttid in self._locks.locked:
             self._change()
             locked = self._locks.drop(ttid)
+            self._chains.clear()
             self._hide(locked.first, locked.tid)
 
     def locked(self):
@@ -234,6 +235,7 @@ class SqlWrites(Engine):
 
     def truncate(self, first, last):
         self._change()
+        self._chains.clear()
         inside, last = self._hidden.around_all(first, last)
         for at in inside:
             self._show(at)
@@ -299,7 +301,7 @@ class SqlWrites(Engine):
         start = self._removed.pop(('range', first), (first, 0))
         keys, done = self._some(sql.records_between, (*start, last), amount)
         if keys:
-            self._write_many(sql.drop_record, keys)
+            self._drop_records(keys)
             self._uncount({oid for oid, tid in keys})
             self._removed['range', first] = tuple(keys[-1][::-1])
         if keys or start != (first, 0):
@@ -327,8 +329,12 @@ class SqlWrites(Engine):
         row = self._execute(self._sql.revision, (oid, tid)).fetchone()
         if row is not None:
             self._write(self._sql.drop_large, row[-1:])
-            self._write(self._sql.drop_record, (oid, tid))
+            self._drop_records([(oid, tid)])
             self._uncount({oid})
+
+    def _drop_records(self, keys):
+        self._chains.removed(keys)
+        self._write_many(self._sql.drop_record, keys)
 
     def _uncount(self, oids):
         """A revision of each was removed."""

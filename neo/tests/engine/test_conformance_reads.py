@@ -316,3 +316,21 @@ def test_earlier_transactions(engine):
         add(engine, tid, tid, [metadata()])
     assert [engine.earlier(MAX_ID, count) for count in (1, 2, 3, 4)] == [30, 20, 10, 10]
     assert engine.earlier(30, 1) == 20 and engine.earlier(10, 1) is None
+
+
+def test_a_chain_of_undos_that_was_read_leads_elsewhere_after_a_truncation(engine):
+    add(engine, 1, 1, [], [record(5, b'first')])
+    for data in None, b'second':
+        add(engine, 2, 2, [], [record(5, data, data_tid=None if data else 1)])
+        for tid in range(3, 20):
+            add(engine, tid, tid, [], [record(5, None, data_tid=tid - 1)])
+        assert engine.load(5, MAX_ID)[4] == (data or b'first')
+        engine.truncate(2, 19)
+
+
+def test_what_users_write_is_no_sql(engine):
+    text = b"'); DROP TABLE obj; -- \\' \" %s ? \0 \xbf'"
+    add(engine, 1, 1, [metadata(5)._replace(status="'", user=text, description=text)],
+        [record(5, text)])
+    (found,), _ = all_transactions(engine)
+    assert found[2:5] == ("'", text, text) and engine.load(5, MAX_ID)[4] == text

@@ -57,6 +57,11 @@ def test_a_chain_of_undos_is_followed_once(path, monkeypatch):
     assert [it.size for it in engine.history(5, MAX_ID, count)] == [4] * count
     assert len(engine.records(0, None, MAX_ID, 1, [0], count, 10 ** 6)[0]) == count
     assert len(asked) < 5 * count
+    add(engine, count + 1, count + 1, [], [record(5, None, data_tid=count)])
+    engine.commit()
+    del asked[:]
+    assert all([it.has_data for it in engine.outlines([(5, MAX_ID)] * count)])
+    assert engine.load(5, MAX_ID)[4] == engine.load(5, 2)[4] and len(asked) < 5 * count
     engine.close()
 
 
