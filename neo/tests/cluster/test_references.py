@@ -5,6 +5,7 @@ import persistent
 import pytest
 import ZODB
 from BTrees.OOBTree import OOBTree
+from hypothesis import given, strategies as st
 from persistent.mapping import PersistentMapping
 from persistent.wref import WeakRef
 from ZODB.MappingStorage import MappingStorage
@@ -84,3 +85,13 @@ def test_a_long_record_is_not_looked_through() -> None:
     reference = b'C\x08' + b'\0' * 7 + b'\x05'
     assert references(Encoding.PLAIN, bytes(AROUND_LOOKED) + reference) == []
     assert references(Encoding.PLAIN, bytes(AROUND_LOOKED - 10) + reference) == [5]
+
+
+PIECES = st.sampled_from([b'\x80\3', b'(', b'c', b'a.b', b'\n', b'C\x08\0\0', b'\x28\xb5\x2f\xfd'])
+
+
+@given(st.sampled_from(Encoding), st.lists(PIECES | st.binary(max_size=8)), st.booleans())
+def test_any_record(encoding: int, pieces: list[bytes], is_compressed: bool) -> None:
+    data = zlib.compress(b''.join(pieces)) if is_compressed else b''.join(pieces)
+    assert all([0 <= oid < 1 << 48 for oid in references(encoding, data)])
+    assert class_name(encoding, data).isascii()

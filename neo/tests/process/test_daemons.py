@@ -8,6 +8,7 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import contextmanager
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
@@ -192,6 +193,15 @@ def test_a_log_file_leaves_stderr_alone(tmp_path, free):
         assert process.communicate(timeout=TIMEOUT) == (None, '')
         assert process.returncode == 0
         assert log.stat().st_mode & 0o007 == 0
+
+
+def test_who_listens_everywhere_without_tls_is_warned(free):
+    arguments = '-c', 'test', '-b', free().replace('127.0.0.1', '0.0.0.0'), '-m', free()
+    with subprocess.Popen(command('neoadmin', *arguments), env=environment(),
+                          stderr=subprocess.PIPE, text=True) as process:
+        said = ''.join(takewhile(lambda line: 'no primary master' not in line, process.stderr))
+        process.terminate()
+    assert 'WARNING who has no certificate can connect to 0.0.0.0' in said
 
 
 # -- a whole cluster --------------------------------------------------------------------------

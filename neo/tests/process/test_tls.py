@@ -188,3 +188,9 @@ def test_a_secret_instead(tmp_path: Path) -> None:
         asked = '-a', str(cluster.admin_port), 'print', 'cluster', '--secret-file'
         assert run('neoctl', *asked, tmp_path / 'node').stdout == 'RUNNING\n'
         assert 'of an operator' in run('neoctl', *asked, tmp_path / 'client').stderr
+        (tmp_path / 'wrong').write_text('client: known to nobody at all')
+        with pytest.raises(ClusterRefused, match='another secret') as refused:
+            open_db('wrong')
+        shown = [str(refused.value), *[daemon.log() for daemon in cluster.daemons], *[
+            Path('/proc/%d/cmdline' % daemon.pid).read_text() for daemon in cluster.daemons]]
+        assert 'known to' not in ''.join(shown)

@@ -38,6 +38,15 @@ def test_both_know_it(tmp_path: Path, size: int) -> None:
     assert other.open(one.seal(b'more')) == (b'more', b'')
 
 
+def test_it_is_not_sent(tmp_path: Path) -> None:
+    sides = [session(tmp_path, ALL, calls) for calls in (True, False)]
+    sent, heard = [side.seal(b'hello') for side in sides], b''
+    while any(sent):
+        heard += b''.join(sent)
+        sent = [side.open(came)[1] if came else b'' for side, came in zip(sides, sent[::-1])]
+    assert heard.count(b'hello') == 2 and b'of all' not in heard
+
+
 @pytest.mark.parametrize('ours, role', [
     ('client: of all applications', 'client'), ('read-only client: of all the reports',
                                                 'read-only client'), (ALL, 'node')])

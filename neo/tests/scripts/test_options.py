@@ -10,9 +10,11 @@ import pytest
 
 from neo import __version__
 from neo.master.leading.state import State
+from neo.protocol.types import Protection
 from neo.runtime.listening import ListenError
 from neo.runtime.statefile import StateFile
 from neo.scripts import checks, neoadmin, neomaster, neostorage, options
+from neo.scripts.daemon import protection_of
 from neo.scripts.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, read
 from neo.storage import engine
 from neo.storage.engine.interface import EngineError
@@ -517,7 +519,8 @@ def test_what_is_worth_knowing(tmp_path):
     (['-b', '192.0.2.1', '--ca', 'a', '--cert', 'b', '--key', 'c'], False),
     (['-b', 'no-such-host.invalid'], False)])
 def test_who_can_be_reached_without_tls_is_warned(arguments, is_exposed):
-    assert bool(checks.exposed(parsed(STORAGE, *BASE, *arguments))) == is_exposed
+    given = parsed(STORAGE, *BASE, *arguments)
+    assert bool(checks.exposed(given)) == (protection_of(given) == Protection.OPEN) == is_exposed
 
 
 # -- help -----------------------------------------------------------------------------------------
