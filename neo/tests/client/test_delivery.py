@@ -244,6 +244,7 @@ def test_interrupts_at_any_moment(core, delivery):
             delivery.deliver()
             assert not core.invalidations and not delivery.tells()
             assert core.last_tid >= last - 1 and delivery.db.behind() == 0
+            last = core.last_tid        # `happens` may have been cut off, and may be again
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, before)
