@@ -68,7 +68,7 @@ class Reads:
         core = self._access.core
         if core.cache.use(entry):
             following = core.ahead.next(core.cache, encoding, data)
-            if following:
+            if following or core.ahead.gathered:
                 try:
                     self._access.call(Client.follow, following, before)
                 except NEOStorageError:

@@ -183,6 +183,9 @@ AROUND_LOOKED = 16 * KiB
 LOADS_AT_ONCE = 1000
 # Objects that are asked for ahead and have not come.
 AHEAD_WINDOW = 10_000
+# Seconds, about a round trip: what is asked for ahead so soon after the last request or answer
+# waits for more.  A request costs as much as fifteen objects in it.
+AHEAD_PAUSE = 0.0005
 # Objects to be prefetched that a thread hands over to its client together: others wait for about
 # 5 ms.
 PREFETCHED_AT_ONCE = 5_000

@@ -1,8 +1,9 @@
 """Reading ahead: what the application will probably ask for next is in the cache by then.
 
 An object brings those that it refers to along (`around` of Load).  When one of these is used in its
-turn, what it refers to is asked for at once, without waiting, and brings others again.  So are
-objects in rows of other storages, and what the application has named itself (prefetch).
+turn, what it refers to is asked for without waiting, and brings others again.  So are objects in
+rows of other storages, and what the application has named itself (prefetch).  While it uses them
+faster than requests are answered, what they refer to is gathered into one request.
 What nobody uses costs time as well, so there is a balance: when most of what came along was for
 nothing, only a load now and then still tries.
 """
@@ -34,6 +35,9 @@ class Ahead:
         self._left_out = 0
         self.coming: dict[int, Fetch] = {}              # oid -> what brings it
         self.later: deque[tuple[Sequence[int], int]] = deque()      # to prefetch, and `before`
+        self.gathered: dict[int, None] = {}     # oids to be asked for together …
+        self._before = 0                        # … as of this snapshot
+        self.talked = 0.0               # when the last ones were asked for, or have come
 
     def around(self, cache: Any, oid: int) -> int:
         """How many may come along with this one, which is about to be asked for."""
@@ -63,6 +67,20 @@ class Ahead:
             return []
         return [oid for oid in references(encoding, data)[:self._most]
                 if oid not in self.coming and not cache.knows(oid)]
+
+    def follow(self, client: Any, oids: Iterable[int], before: int) -> None:
+        """Fetch what `next` has given: at once, or with others."""
+        if before != self._before:
+            self.fetch_gathered(client)
+            self._before = before
+        self.gathered.update(dict.fromkeys(oids))
+        if len(self.gathered) >= self._most or client.now - self.talked >= limits.AHEAD_PAUSE:
+            self.fetch_gathered(client)
+
+    def fetch_gathered(self, client: Any) -> None:
+        if self.gathered:
+            oids, self.gathered, self.talked = self.gathered, {}, client.now
+            self.fetch(client, oids, self._before)
 
     def prefetch(self, client: Any, oids: Sequence[int], before: int) -> None:
         """Begin to load what the application has named.  More than the cache can hold would push
@@ -156,6 +174,7 @@ class Fetch(Operation):
     def answered(self, client: Any, peer: Any, answer: Any) -> None:
         if self.done:
             return
+        client.ahead.talked = client.now
         came = {loaded.oid for loaded in answer.records}
         if not (make_sense(answer.records, self.before)
                 and (came.issubset(self.oids) or not self.wanted)

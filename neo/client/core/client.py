@@ -57,6 +57,7 @@ class Client(ClientNode):
         entry = self.cached(oid, before)
         if entry is not None:
             return succeeded(entry.record())
+        self.ahead.fetch_gathered(self)
         load, coming = loads.LoadObject(oid, before), self.ahead.coming.get(oid)
         if coming is None or before > self.heard + 1:       # what comes is no answer to that
             return self.operations.attempt(self, load)
@@ -70,7 +71,7 @@ class Client(ClientNode):
 
     def follow(self, oids, before):
         """An object that came along is used: what it refers to will be next."""
-        self.ahead.fetch(self, oids, before)
+        self.ahead.follow(self, oids, before)
 
     def prefetch(self, oids, before):
         """Begin to load what is not in the cache; nobody waits for it.  What has no room is asked

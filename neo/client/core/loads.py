@@ -70,6 +70,7 @@ class LoadObject(Read):
             self.entry = client.cache.add(oid, tid, next_tid, encoding, checksum, data,
                                           data_tid)
         if around:
+            client.ahead.talked = client.now
             keep(client, from_readable(around, self.peer.id, self.readable), self.known)
         if answer.elsewhere:
             client.ahead.fetch(client, answer.elsewhere, self.packet.before)

@@ -250,7 +250,8 @@ class ClientNode(Node):
         if entry is None:
             self.cache.misses += 1
         elif self.cache.use(entry):
-            self.ahead.fetch(self, self.ahead.next(self.cache, entry.encoding, entry.data), before)
+            following = self.ahead.next(self.cache, entry.encoding, entry.data)
+            self.ahead.follow(self, following, before)
         return entry
 
     def report(self, packet):

@@ -88,6 +88,7 @@ class Conversation(driven.Driven):
         del self.parties[effect.connection]
 
     def do(self, method, *args):
+        self.client.now = self.now
         operation = getattr(self.client, method)(*args)
         self.act()
         return operation

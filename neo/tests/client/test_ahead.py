@@ -37,6 +37,12 @@ def conversation(**options: Any) -> tuple[Conversation, Any]:
     return c, c.up(last_tid=10)
 
 
+def uses(c: Conversation, oid: int) -> bool:
+    """As an application that takes its time.  Was it there?"""
+    c.wait(2 * limits.AHEAD_PAUSE)
+    return bool(c.load(oid).done)
+
+
 def test_what_has_come_along_takes_no_message() -> None:
     c, (storage,) = conversation()
     c.load(1)
@@ -85,22 +91,50 @@ def test_what_is_used_is_followed() -> None:
     c, (storage,) = conversation()
     c.load(1)
     brings(storage, loaded(2, data=referring(3, 4, 1)))
-    assert c.load(2).done
+    assert uses(c, 2)
     tells(storage, loaded(3, data=referring(5)), loaded(4), oids=(3, 4))
     assert c.load(2).done and c.load(4).done and not storage.heard
-    assert c.load(3).done
+    assert uses(c, 3)
     waits = c.load(5)
     tells(storage, loaded(5, data=referring(6)), oids=(5,))
-    assert waits.done
+    assert waits.done and uses(c, 4)
     storage.hears(LoadSome, oids=(6,))
     assert not c.client.ahead.next(c.client.cache, 0, referring(2, 6))
+
+
+@pytest.mark.parametrize('until', ['one is needed', 'another is needed', 'a pause', 'they are many',
+                                   'another snapshot'])
+def test_what_is_followed_in_a_hurry_is_asked_for_together(until: str) -> None:
+    c, (storage,) = conversation()
+    c.load(1)
+    brings(storage, loaded(2, data=referring(12)), loaded(3, data=referring(13)), loaded(4),
+           loaded(5, data=referring(*range(20, 48))))
+    assert c.load(2).done and c.load(3).done and not storage.heard
+    if until == 'one is needed':
+        waits = c.load(13)
+        tells(storage, loaded(12), loaded(13), oids=(12, 13), before=11)
+        assert waits.done
+    elif until == 'another is needed':
+        c.load(7)
+        storage.hears(LoadSome, oids=(12, 13))
+        storage.hears(Load, oid=7)
+    elif until == 'a pause':
+        assert uses(c, 4)
+        storage.hears(LoadSome, oids=(12, 13))
+    elif until == 'they are many':
+        assert c.load(5).done
+        storage.hears(LoadSome, oids=(12, 13, *range(20, 48)))
+    else:
+        assert c.do('load_before', 4, 9).done
+        storage.hears(LoadSome, oids=(12, 13), before=11)
+    assert not storage.heard
 
 
 def test_what_is_followed_brings_others() -> None:
     c, (storage,) = conversation()
     c.load(1)
     brings(storage, loaded(2, data=referring(3)))
-    assert c.load(2).done
+    assert uses(c, 2)
     tells(storage, loaded(3, data=referring(4)), loaded(4), oids=(3,), around=30)
     assert c.load(3).done and c.load(4).done and not storage.heard
     c.do('prefetch', [7], 11)
@@ -111,7 +145,7 @@ def test_what_is_followed_brings_nothing_that_may_be_out_of_date_there() -> None
     c, (one, two) = conversation(storages=2)
     c.load(2)
     brings(one, loaded(4, data=referring(6)))
-    assert c.load(4).done
+    assert uses(c, 4)
     tells(one, loaded(6), loaded(1), loaded(8), oids=(6,))
     assert c.load(8).done and not c.load(1).done
     two.hears(Load)
