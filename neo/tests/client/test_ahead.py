@@ -97,7 +97,7 @@ def test_what_is_used_is_followed() -> None:
     assert uses(c, 3)
     waits = c.load(5)
     tells(storage, loaded(5, data=referring(6)), oids=(5,))
-    assert waits.done and uses(c, 4)
+    assert waits.done and not c.load(6).done
     storage.hears(LoadSome, oids=(6,))
     assert not c.client.ahead.next(c.client.cache, 0, referring(2, 6))
 
