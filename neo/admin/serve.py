@@ -1,8 +1,8 @@
 """What an admin node does for neoctl."""
 from ..cluster.context import Context
 from ..cluster.node import IN_DOUBT, Refused, handles
-from ..protocol.packets import (AddStorages, Check, DescribeCluster, DescribeIds, DropStorage,
-                                Error, ForceStart, KillNode, PlanForcedStart, Retire,
+from ..protocol.packets import (AddStorages, Check, DescribeCluster, DescribeConflicts, DescribeIds,
+                                DropStorage, Error, ForceStart, KillNode, PlanForcedStart, Retire,
                                 SetClusterState, SetPackGc, SetPrimary, SetReplicas, Shrink,
                                 Truncate, Tweak)
 from ..protocol.types import ErrorCode, NodeKind
@@ -74,7 +74,8 @@ def describe(admin, peer, packet, request_id):
 
 
 @handles(SetClusterState, ForceStart, AddStorages, Tweak, DropStorage, SetReplicas, KillNode, Check,
-         Retire, Truncate, Shrink, SetPackGc, SetPrimary, PlanForcedStart, sender=CTL)
+         Retire, Truncate, Shrink, SetPackGc, SetPrimary, PlanForcedStart, DescribeConflicts,
+         sender=CTL)
 def pass_on(admin, peer, packet, request_id):
     if admin.primary is None:
         raise Refused(ErrorCode.NOT_READY, admin.why())

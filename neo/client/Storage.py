@@ -41,6 +41,7 @@ from .reads import Reads
 from .restoring import Restoring
 from .statistics import statistics
 from .undo import Undo
+from .usage import Usage
 
 _storages = weakref.WeakValueDictionary()       # id -> Storage
 _numbers = count(1)
@@ -220,6 +221,10 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         if not here[0]:
             begin_anew()
         return statistics(self._access.session)
+
+    def usage(self):
+        """A Usage, with which `neoctl top` counts what fills the database."""
+        return Usage(self._access, self._history)
 
     # A wrapper, which hears of transactions for its database, looks for that here if it has none.
     db = NoDatabase()

@@ -2,6 +2,7 @@
 import threading
 import weakref
 from collections import deque
+from contextlib import suppress
 from functools import partial
 from pickle import dumps
 
@@ -95,6 +96,11 @@ class Pending:
             found = self.run(_store_and_vote, self.records, self.metadata)
             if found is not None:
                 return found
+
+    def not_resolved(self, oid):
+        """Have it counted that the conflict of this object is the end."""
+        with suppress(NEOStorageError):
+            self.session.call(Client.not_resolved, self.core, oid)
 
     def begin_again(self, error):
         """… under the next primary, with all that was written (docs/design/transactions.md)."""
@@ -282,10 +288,14 @@ class Commits:
             if not conflicts:
                 return
             for oid, base, serial, is_check in conflicts:
-                # Where copies differ, each says that the revision of the other one is not current.
-                if is_check or (oid, serial) in merged:
-                    raise _conflict(oid, base, serial, is_check)
-                self._merge(pending, oid, base, serial)
+                try:
+                    # Where copies differ, each says that the revision of the other is not current.
+                    if is_check or (oid, serial) in merged:
+                        raise _conflict(oid, base, serial, is_check)
+                    self._merge(pending, oid, base, serial)
+                except ConflictError:
+                    pending.not_resolved(oid)
+                    raise
                 merged.add((oid, serial))
 
     def _merge(self, pending, oid, base, serial):
@@ -337,6 +347,7 @@ class Commits:
                 pending.begin_again(error)
                 # ZODB knows which objects were resolved by the vote that it had: none is any more.
                 for conflict in pending.run(Client.vote, pending.metadata):
+                    pending.not_resolved(conflict[0])
                     raise _conflict(*conflict)
 
     def abort(self, transaction):

@@ -1,9 +1,10 @@
 """What neoctl hears from the admin node."""
 from ..cluster.addresses import readable
 from ..cluster.node import handles
-from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, Error, ForceStart,
-                                Identify, KillNode, PlanForcedStart, Retire, SetClusterState,
-                                SetPackGc, SetPrimary, SetReplicas, Shrink, Truncate, Tweak)
+from ..protocol.packets import (AddStorages, Check, DescribeCluster, DescribeConflicts, DropStorage,
+                                Error, ForceStart, Identify, KillNode, PlanForcedStart, Retire,
+                                SetClusterState, SetPackGc, SetPrimary, SetReplicas, Shrink,
+                                Truncate, Tweak)
 from ..protocol.types import NodeKind
 
 ADMIN = NodeKind.ADMIN
@@ -21,7 +22,7 @@ def accepted(ctl, peer, answer, context):
 
 
 @handles(DescribeCluster.Answer, SetClusterState.Answer, ForceStart.Answer,
-         PlanForcedStart.Answer, AddStorages.Answer,
+         PlanForcedStart.Answer, DescribeConflicts.Answer, AddStorages.Answer,
          Check.Answer, Tweak.Answer, DropStorage.Answer, SetReplicas.Answer, KillNode.Answer,
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
          sender=ADMIN)

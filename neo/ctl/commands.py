@@ -10,7 +10,7 @@ from ..cluster.roles import NODES
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
                                 KillNode, Retire, SetClusterState, SetPackGc, SetPrimary,
                                 SetReplicas, Shrink, Truncate, Tweak)
-from ..protocol.limits import MAX_NAME
+from ..protocol.limits import MAX_NAME, TOP_ROWS
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
 from . import awaited, show
 from .tids import tid, tid_to_keep
@@ -51,6 +51,12 @@ def lifetime(text):
     if not 0 < number(text) <= MOST_LIFETIME:
         raise argparse.ArgumentTypeError(
             '%r is not a number of days from 1 to %d' % (text, MOST_LIFETIME))
+    return int(text)
+
+
+def limit(text):
+    if not 0 < number(text) <= TOP_ROWS:
+        raise argparse.ArgumentTypeError('%r is not a number from 1 to %d' % (text, TOP_ROWS))
     return int(text)
 
 
@@ -300,6 +306,7 @@ def add_commands(parser, parent):
     prints = group('print', 'show the state of the cluster')
     _add_print(prints, add)
     add(commands, 'watch', None, 'show the summary and the nodes, as they are now, until Ctrl-C')
+    _add_top(commands, add)
     sets = group('set', 'change the cluster')
     _add_set(sets, add)
     parser.elsewhere = {'status': 'print summary', **{name: 'set ' + name for name in sets.choices},
@@ -341,6 +348,20 @@ def _add_print(what, add):
     sub.add_argument('--check', action='store_true', help='print one line for monitoring, and exit'
                      ' with 0 if all is well, 1 if something needs attention, 2 if the cluster does'
                      ' not serve, 3 if no admin node answers')
+
+
+def _add_top(commands, add):
+    sub = add(commands, 'top', None, 'show which classes and transactions fill the database, and'
+              ' which objects conflict most. All records are read, in the background')
+    sub.add_argument('topic', nargs='?', choices=('classes', 'transactions', 'conflicts'),
+                     help='show only these (default: all three). `conflicts` reads no records')
+    either = sub.add_mutually_exclusive_group()
+    either.add_argument('--since', type=tid, metavar='TIME', help='show the growth of classes since'
+                        ' then, and only later transactions and conflicts: "2026-12-31 14:30"'
+                        ' (UTC), a UNIX timestamp or a tid')
+    either.add_argument('--days', type=days, metavar='N', help='the same for the last N days')
+    sub.add_argument('--limit', type=limit, metavar='N', default=10,
+                     help='rows of each table (default: 10)')
 
 
 def _add_set(what, add):

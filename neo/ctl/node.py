@@ -1,7 +1,7 @@
 """The node that neoctl is: it connects to an admin node, asks once, and leaves."""
 from ..cluster.addresses import readable
 from ..cluster.node import IN_DOUBT, Node, handler_table
-from ..protocol.packets import DescribeCluster, Identify, SetClusterState
+from ..protocol.packets import DescribeCluster, DescribeConflicts, Identify, SetClusterState
 from ..protocol.types import ClusterState, NodeKind
 from . import answers
 
@@ -59,7 +59,7 @@ class Ctl(Node):
 
     def doubt(self):
         """Who has given an order that was not answered is to know that."""
-        ordered = self.was_asked and type(self.request) is not DescribeCluster
+        ordered = self.was_asked and type(self.request) not in (DescribeCluster, DescribeConflicts)
         return ('. ' + IN_DOUBT) * ordered
 
     def stop(self):

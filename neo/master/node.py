@@ -3,6 +3,7 @@
     cluster, members, storages            which cluster this is, who is there, and who belongs to it
     admission, disconnections, suspicion  who comes, goes, or says nothing
     status, announcements, activity       what is told to whom
+    conflicts                             on which objects clients conflict
     tables, past_cells                    the partition tables on their way, in force, and before
     outdating                             which cells are out of date, and why
     leading/                              who of several masters leads, and what the others do
@@ -21,10 +22,11 @@ from ..cluster.node import Node, handler_table
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import ClusterState, NodeKind
-from . import activity, admission, disconnections, outdating
+from . import activity, admission, conflicts, disconnections, outdating
 from .activity import Activity
 from .announcements import Announcements
 from .cluster import Cluster
+from .conflicts import ConflictHistory
 from .leading import candidate, confirmation, hand_over, voter
 from .leading.candidate import PATIENCE, Candidate
 from .leading.election import CANVASS, Election
@@ -85,6 +87,7 @@ class Master(Node):
         self.storages = Storages(members, tables)
         self.announcements = Announcements(self, status, members, tables, self.storages)
         self.activity = Activity(self, members)
+        self.conflicts = ConflictHistory()
         tables.learn()
         members.name_masters()
         if state.is_member:
@@ -347,6 +350,7 @@ class Master(Node):
 
     def step_down(self, reason):
         """Another master leads, or tries to."""
+        self.conflicts.forget()
         if self.phase == STOPPING:
             self.stopping.leave()
             return
@@ -366,6 +370,7 @@ class Master(Node):
 
     def serve(self, last_told, last_given, next_oid):
         """Every storage that is needed is ready."""
+        self.conflicts.begin(self.now)
         members, tables = self.members, self.tables
         self.serving = serving = Serving(self, last_told, last_given, next_oid)
         self.status.change(RUNNING)
@@ -401,5 +406,5 @@ class Master(Node):
         self.hand_over.end_term()
 
     handlers = handler_table(
-        activity, candidate, commits, confirmation, filling, forcing, hand_over, orders, outcomes,
-        outdating, packing, reports, retiring, truncation, voter)
+        activity, candidate, commits, confirmation, conflicts, filling, forcing, hand_over, orders,
+        outcomes, outdating, packing, reports, retiring, truncation, voter)

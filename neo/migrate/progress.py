@@ -23,33 +23,31 @@ def fitting(line, stream):
     return line if len(line) < columns or not columns else line[:columns - 2] + '…'
 
 
-class Progress:
-    """Shows a position that goes from `start` to `size`, in bytes or in transactions."""
+class Line:
+    """Where progress is shown, and how often."""
 
     def __init__(self, stream, clock=time.monotonic, terminal=None):
         self._stream = stream
         self._clock = clock
         self._terminal = stream.isatty() if terminal is None else terminal
         self._shown = ''
+        self._next = None
 
-    def start(self, doing, position, size, in_bytes):
-        """What is done from now on; a `size` of None is not known."""
-        self._doing = doing
-        self._from = position
-        self._size = size
-        self._in_bytes = in_bytes
-        self._since = self._clock()
-        self._next = self._since + (0 if self._terminal else IN_LOG)
-
-    def update(self, position, transactions):
+    def is_due(self):
+        """Is it time to `show` another one?"""
         now = self._clock()
-        if now >= self._next:
-            self._next = now + (ON_TERMINAL if self._terminal else IN_LOG)
-            self._show(self._line(position, transactions, now - self._since))
+        if self._next is None:
+            self._begin(now)
+        return self._is_due(now)
 
-    def end(self, position, transactions):
-        """Show where it ended, and leave that line alone."""
-        self._show(self._line(position, transactions, self._clock() - self._since), last=True)
+    def _begin(self, now):
+        self._next = now + (0 if self._terminal else IN_LOG)
+
+    def _is_due(self, now):
+        if now < self._next:
+            return False
+        self._next = now + (ON_TERMINAL if self._terminal else IN_LOG)
+        return True
 
     def clear(self):
         """Make room for a message: the line that changes is shown again below it."""
@@ -58,7 +56,7 @@ class Progress:
             self._stream.flush()
             self._shown = ''
 
-    def _show(self, line, last=False):
+    def show(self, line, last=False):
         if self._terminal:
             line = fitting(line, self._stream)
             # The rest of a longer line is wiped.
@@ -67,6 +65,28 @@ class Progress:
         else:
             self._stream.write(line + '\n')
         self._stream.flush()
+
+
+class Progress(Line):
+    """Shows a position that goes from `start` to `size`, in bytes or in transactions."""
+
+    def start(self, doing, position, size, in_bytes):
+        """What is done from now on; a `size` of None is not known."""
+        self._doing = doing
+        self._from = position
+        self._size = size
+        self._in_bytes = in_bytes
+        self._since = self._clock()
+        self._begin(self._since)
+
+    def update(self, position, transactions):
+        now = self._clock()
+        if self._is_due(now):
+            self.show(self._line(position, transactions, now - self._since))
+
+    def end(self, position, transactions):
+        """Show where it ended, and leave that line alone."""
+        self.show(self._line(position, transactions, self._clock() - self._since), last=True)
 
     def _line(self, position, transactions, elapsed):
         speed = (position - self._from) / elapsed if elapsed else 0

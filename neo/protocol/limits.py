@@ -285,6 +285,12 @@ COMPRESS_ABOVE = 512            # below, compression costs more time than it sav
 SLOW = 1.0
 # The last ones that a client keeps until it is asked, and those that the primary keeps.
 SLOW_OF_CLIENT, SLOW_OF_ALL = 5, 20
+# Objects that conflict most, and as many classes: those that a client tells at once, and those that
+# the primary keeps of each hour.  It adds up all hours within about 10 ms.
+CONFLICTS_KEPT, CONFLICT_HOURS = 100, 24
+CONFLICTS_TOLD = 1.0            # a client tells so long after the first one, with all that followed
+# Classes that `neoctl top` tells apart (Plone has some hundreds), and rows of its tables.
+TOP_CLASSES, TOP_ROWS = 10_000, 1000
 
 # -- storage --------------------------------------------------------------------------------
 # Stores are refused below this, so that locks don't meet a full disk.

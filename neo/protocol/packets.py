@@ -5,16 +5,17 @@ On one connection, packets arrive in the order in which they were sent; several 
 rest on that.
 """
 from .declare import packet, request
-from .limits import (AROUND, CHECKS_AT_ONCE, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES, MAX_OPEN,
-                     MAX_PARTITIONS, RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT, UNDO_OBJECTS)
-from .types import (Address, Ballot, Bool, CheckedRow, Checksum, ClusterStateType, Copies, Count,
-                    Data, Database, Durations, EncodingType, ErrorCodeType, Filling, Imported,
-                    Label, List, Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId,
-                    NodeInfo, NodeKindType, ObjectSerial, Oid, Optional, Origin, Pack, Packing,
-                    Part, ProtectionType, Record, RecordPosition, Revision, RowCopy, RowTid, Rows,
-                    Session, SlowOperation, Span, StorageActivity, StorageId, StoredMetadata,
-                    StoredRecord, Table, TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished,
-                    Uuid)
+from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES,
+                     MAX_OPEN, MAX_PARTITIONS, RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT,
+                     UNDO_OBJECTS)
+from .types import (Address, Ballot, Bool, CheckedRow, Checksum, ClusterStateType, Conflicts,
+                    Copies, Count, Data, Database, Durations, EncodingType, ErrorCodeType, Filling,
+                    Imported, Label, List, Loaded, Machine, MasterId, Member, Metadata, Name, New,
+                    NodeId, NodeInfo, NodeKindType, ObjectSerial, Oid, Optional, Origin, Pack,
+                    Packing, Part, ProtectionType, Record, RecordPosition, Revision, RowCopy,
+                    RowTid, Rows, Session, SlowOperation, Span, StorageActivity, StorageId,
+                    StoredMetadata, StoredRecord, Table, TableKey, Term, Text, Tid, Time, Ttid,
+                    Undone, Unfinished, Uuid)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -545,6 +546,7 @@ class ListRecords:
     rows: Rows
     packed: Pack
     around: New(Bool, False)
+    background: New(Bool, False)    # of a client: it waits while other clients need the time
 
     class Answer:
         records: List(StoredRecord)
@@ -579,6 +581,7 @@ class ListObjects:
     start: Oid
     before: Tid
     rows: Rows
+    background: New(Bool, False)    # as in `ListRecords`
 
     class Answer:
         records: List(StoredRecord)
@@ -699,6 +702,22 @@ class DescribeActivity:
         written: Count
         storages: List(StorageActivity, MAX_NODES)
         slow: List(SlowOperation, SLOW_OF_ALL)      # the last one is the last
+
+
+@packet(code=53, route='client -> master', new=True, writes=True)
+class ConflictsMet:
+    """Those that the sender has not told before, by object and by class."""
+    conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)
+
+
+@request(code=54, route='ctl -> admin, admin -> master', new=True)
+class DescribeConflicts:
+    """The objects and the classes that have conflicted most since then, over all clients."""
+    since: Time
+
+    class Answer:
+        since: Time                 # from when on they are counted: a full hour, or all it knows
+        conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)      # those that were met most come first
 
 
 @request(code=63, route='ctl -> admin, admin -> master')

@@ -186,6 +186,10 @@ Data = _sized('Data', 'bytes', limits.MAX_OBJECT)
 Bytes = _sized('Bytes', 'bytes', limits.MAX_METADATA)
 
 
+def as_label(value):
+    """The beginning of these bytes, such as the user of a transaction, as a text."""
+    return value[:UTF8 * limits.MAX_NAME].decode(errors='replace')[:limits.MAX_NAME]
+
 
 def as_reason(text):
     """As much of it as may be told to everybody."""
@@ -384,6 +388,10 @@ application has waited for long.  `client` is whose, as the primary says, and `w
 took the time.""",
                        time=Time, client=Label, microseconds=Count, oid=Optional(Oid),
                        class_name=Label, user=Label, description=Label, where=Label)
+Conflicts = Struct('Conflicts', """Of an object, or of a whole class if `oid` is None: how many were
+`met`, by how many a transaction has `failed`, and how long commits took to learn of them.""",
+                   oid=Optional(Oid), class_name=Label, met=Count, failed=Count,
+                   microseconds=Count)
 
 # -- objects and transactions -----------------------------------------------------------------
 Record = Struct('Record', """A revision on its way to a storage.  `base` is the tid it was made from

@@ -58,6 +58,8 @@ Checksum: Type
 Data: Type
 Bytes: Type
 
+def as_label(value: Any) -> Any: ...
+
 def as_reason(text: Any) -> Any: ...
 
 def Optional(inner: Any) -> Any: ...
@@ -295,6 +297,17 @@ class SlowOperation(NamedTuple):
     def of(value: Any) -> SlowOperation: ...
     @staticmethod
     def of_former(value: Any) -> SlowOperation: ...
+
+class Conflicts(NamedTuple):
+    oid: int | None
+    class_name: str
+    met: int
+    failed: int
+    microseconds: int
+    @staticmethod
+    def of(value: Any) -> Conflicts: ...
+    @staticmethod
+    def of_former(value: Any) -> Conflicts: ...
 
 class Record(NamedTuple):
     oid: int

@@ -7,7 +7,7 @@ import sys
 from .. import __version__
 from ..cluster.printable import printable
 from ..cluster.summary import Nothing
-from ..ctl import completion
+from ..ctl import completion, top
 from ..ctl.commands import Misused, NotAvailable, add_commands, message, named, names_nodes
 from ..protocol.packets import DescribeCluster, ForceStart, PlanForcedStart
 from ..runtime.ask import TIMEOUT, NoAnswer
@@ -63,7 +63,7 @@ def add_general(parser, hidden=False):
 
 
 def pack(options, answers, tls):
-    # Nothing else needs a client.
+    # Most commands need no client.
     from . import packing
     garbage = packing.pack(answers(DescribeCluster()), options.timeout, options.days, options.gc,
                            options.dry_run, tls)
@@ -71,6 +71,15 @@ def pack(options, answers, tls):
         print(json.dumps(packing.data(garbage)))
     else:
         print('\n'.join(packing.lines(garbage, options.dry_run)))
+
+
+def show_top(options, answers, tls):
+    from .top import survey
+    found = survey(options, answers, tls)
+    if getattr(options, 'json', False):
+        print(json.dumps(found, indent=2, ensure_ascii=False))
+    else:
+        print('\n'.join(map(printable, top.lines(found, options.limit))))
 
 
 def certify(options):
@@ -139,6 +148,9 @@ def run(options):
     options.timeout = options.timeout or TIMEOUT
     if options.command == 'pack':
         pack(options, answers, tls)
+        return 0
+    if options.command == 'top':
+        show_top(options, answers, tls)
         return 0
     if options.command == 'watch':
         from . import watching

@@ -12,7 +12,7 @@ from .conditions import Conditions
 from .engine.interface import COMMIT_ABOVE, LARGE_COMMIT, BrokenData
 from .filling import FILL, Filling
 from .full_disk import SPACE, Space
-from .lending import Lending
+from .lending import SCAN, Lending
 from .masters import Masters
 from .mending import MEND, Mending
 from .moved_rows import LEFTOVERS, MovedRows
@@ -72,6 +72,7 @@ class Storage(Node):
         self.background_share = background_share
         self.filling = Filling(self)
         self.lending = Lending()
+        self.scans = Lending(SCAN, background_share)
         self.blind = Blind(self)
         self.compared = checking.Compared(self)
         self.mending = Mending(self)
@@ -190,6 +191,7 @@ class Storage(Node):
         self.parked = {}
         self.filling.stop(self)
         self.lending.stop()
+        self.scans.stop()
         self.blind.stop()
         self.mending.stop()
         self.moved_rows.stop()
@@ -236,7 +238,7 @@ class Storage(Node):
     def has_active_clients(self):
         """Is there anybody to whom time has to be left?"""
         return any(client.peer is not None and self.now - client.peer.heard < ACTIVE
-                   for client in self.clients.values())
+                   and not client.in_background for client in self.clients.values())
 
     # -- timers and durability ------------------------------------------------------------------
     def lazily(self, most=COMMIT_ABOVE):

@@ -121,6 +121,17 @@ def chunk_for(node, peer):
     return amounts.chunk_rows, amounts.chunk
 
 
+def scan_must_wait(node, peer, packet, request_id):
+    """Is this chunk for a client served later, as others need the time?"""
+    peer.data.in_background = packet.background
+    return packet.background and node.scans.must_wait(node, peer, packet, request_id)
+
+
+def small_chunk_for(node, peer):
+    """For who asks for one after the other: what others wait for each time is less."""
+    return [amount // 4 + 1 for amount in chunk_for(node, peer)]
+
+
 def check_packed(node, packet):
     """Who copies one after the other, while some go, would not get what belongs together."""
     pack = node.table.last_pack
@@ -163,12 +174,15 @@ def list_records(node, peer, packet, request_id):
         check_packed(node, packet)
         if node.lending.must_wait(node, peer, packet, request_id):
             return
+    elif scan_must_wait(node, peer, packet, request_id):
+        return
     if range_must_wait(node, peer, packet, packet.stop, request_id):
         return
+    chunk = (small_chunk_for if packet.background else chunk_for)(node, peer)
     try:
         records, next = node.engine.records(
             packet.start, packet.after_oid, packet.stop, node.partitions, packet.rows,
-            *(chunk := chunk_for(node, peer)), MAX_ID if peer.kind == STORAGE else MAX_OID)
+            *chunk, MAX_ID if peer.kind == STORAGE else MAX_OID)
     except BrokenData as error:
         refusal = node.conditions.broken(error)
         if not packet.around or error.position is None:
@@ -183,10 +197,10 @@ def list_records(node, peer, packet, request_id):
 
 @handles(ListObjects, sender=CLIENT, phase=RUNNING)
 def list_objects(node, peer, packet, request_id):
-    if range_must_wait(node, peer, packet, packet.before, request_id):
+    if scan_must_wait(node, peer, packet, request_id) or range_must_wait(
+            node, peer, packet, packet.before, request_id):
         return
-    # Who packs asks for one after the other: what others wait for each time is less.
-    rows, size = [amount // 4 + 1 for amount in chunk_for(node, peer)]
+    rows, size = small_chunk_for(node, peer)
     node.answer(peer, request_id, ListObjects.Answer(*look(
         node, node.engine.objects, packet.start, packet.before, node.partitions, packet.rows,
         rows, size)))

@@ -18,7 +18,7 @@ class Client:
     """A client that the primary has announced; the `data` of its Peer."""
 
     __slots__ = ('id', 'identity', 'peer', 'transactions', 'locked', 'described', 'parked',
-                 'reported', 'may_be_ahead')
+                 'reported', 'may_be_ahead', 'in_background')
 
     def __init__(self, id, identity):
         self.id = id
@@ -30,6 +30,7 @@ class Client:
         self.parked = 0             # reads that wait
         self.reported = False       # as silent, to the primary
         self.may_be_ahead = False   # what it imports: see MayBeAhead
+        self.in_background = False  # its last scan was: no time has to be left to it
 
 
 def number(id):

@@ -41,6 +41,7 @@ class BeginAgain(Begin):
         super().resume(client)
         if self.done and self.error is None:
             self.result.took += self.former.took
+            self.result.took_to_conflict = self.former.took_to_conflict
             if self.former.is_routed:
                 # What an undo restores is not packed from here on.
                 self.result.keep_routing(client)

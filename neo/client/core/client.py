@@ -120,9 +120,10 @@ class Client(ClientNode):
         """Result: `(StoredMetadata…, next)`, or Regroup."""
         return self.attempt(scans.TransactionsChunk(ListTransactions(start, stop, rows)))
 
-    def list_records(self, rows, start, after_oid, stop):
+    def list_records(self, rows, start, after_oid, stop, background=False):
         """Result: `(StoredRecords, next)`, or Regroup."""
-        return self.attempt(scans.RecordsChunk(ListRecords(start, after_oid, stop, rows, NO_PACK)))
+        return self.attempt(scans.RecordsChunk(
+            ListRecords(start, after_oid, stop, rows, NO_PACK, False, background)))
 
     def begin_undo(self, transaction):
         """To be called before `prepare_undo`, and now and then while that goes on: as long as
@@ -143,9 +144,9 @@ class Client(ClientNode):
         these rows, or None: there are none; or Regroup."""
         return self.attempt(undo_reads.Earlier(rows, before, count))
 
-    def list_objects(self, rows, start, before):
+    def list_objects(self, rows, start, before, background=False):
         """Result: `(StoredRecords, next)`, or Regroup."""
-        return self.attempt(scans.ObjectsChunk(ListObjects(start, before, rows)))
+        return self.attempt(scans.ObjectsChunk(ListObjects(start, before, rows, background)))
 
     def measure(self):
         """Result: `(objects, bytes)`."""
@@ -240,6 +241,10 @@ class Client(ClientNode):
         if not transaction.described:
             transaction.describe(self, metadata)
         return transaction.vote(self)
+
+    def not_resolved(self, transaction, oid):
+        """The conflict of this object, which `vote` has given, makes the transaction fail."""
+        self.conflicts.not_resolved(self, transaction, oid)
 
     def finish(self, transaction):
         """Result: the tid.  Errors: OutcomeUnknown; with any other one it is not committed."""

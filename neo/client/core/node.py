@@ -24,6 +24,7 @@ Each part keeps its own state, and is given the client with each call:
     cache_refresh.py            … and since another process has saved its cache
     pack_orders.py              what the primary is told about packs
     activity.py                 … and about how long applications wait; how often what was done
+    conflicts.py                … and on which objects transactions conflict
     slow.py                     commits and reads that have taken long
     legacy.py                   what a client takes over from one that it replaces
 
@@ -41,6 +42,7 @@ from .ahead import Ahead
 from .batching import Batching
 from .cache import Cache
 from .changes import Changes
+from .conflicts import ConflictReports
 from .finish import Finishing, Outcomes
 from .import_batch import ImportQueue
 from .invalidations import Invalidations
@@ -95,6 +97,7 @@ class ClientNode(Node):
             Links(), Operations(), Outcomes(), ImportQueue())
         self.restoring = Batching()
         self.activity, self.slow = Activity(), Slow(slow_after)
+        self.conflicts = ConflictReports()
         self.keeping = None             # the last KeepGarbage
         self.replaces = False           # … another one, and ZODB has not been told of that yet
         # A primary has lacked what was heard.  Maybe an old copy of the database was restored: then

@@ -99,7 +99,7 @@ class ObjectsChunk(Chunk):
         return self.packet.start, self.packet.before
 
     def makes_sense(self, answer: Any) -> bool:
-        start, before, _ = self.packet.values()
+        start, before = self.ids()
         oids = [record.oid for record in answer.records]
         return _within(oids, start, MAX_ID) and _ascending(oids) and (
             all([record.tid < before for record in answer.records])) and (

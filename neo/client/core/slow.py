@@ -7,8 +7,8 @@ from math import inf
 from typing import Any
 
 from ...cluster.references import class_name
-from ...protocol.limits import MAX_NAME, SLOW_OF_CLIENT
-from ...protocol.types import SlowOperation
+from ...protocol.limits import SLOW_OF_CLIENT
+from ...protocol.types import SlowOperation, as_label
 
 PAUSE = 1.0                     # seconds between two lines of the log
 MB = 1e6
@@ -49,8 +49,8 @@ class Slow:
             where += ', %.2f s of it on %s' % (lock, slowest)
         _, user, description, _ = transaction.metadata
         self._add(client, 'commit', SlowOperation(
-            client.now, '', int((before + (finish or 0)) * 1e6), None, '', _text(user),
-            _text(description), where))
+            client.now, '', int((before + (finish or 0)) * 1e6), None, '', as_label(user),
+            as_label(description), where))
 
     def read(self, client: Any, load: Any, seconds: float) -> None:
         """A LoadObject."""
@@ -58,7 +58,7 @@ class Slow:
         where = 'with others' if load.peer is None else 'from %s' % load.peer.id
         if load.tried:
             where += ', after %s' % ', '.join(sorted(load.tried))
-        name = class_name(encoding, data)[:MAX_NAME]
+        name = class_name(encoding, data)
         self._add(client, 'read of object %#x%s' % (load.id, name and ' (%s)' % name),
                   SlowOperation(client.now, '', int(seconds * 1e6), load.id, name, '', '', where))
 
@@ -73,7 +73,3 @@ class Slow:
         client.log('slow %s: %.2f s (%s)%s%s', what, slow.microseconds / 1e6, slow.where, by,
                    others)
         self._said, self._unsaid = client.now, 0
-
-
-def _text(value: bytes) -> str:
-    return value[:4 * MAX_NAME].decode(errors='replace')[:MAX_NAME]

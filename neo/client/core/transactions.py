@@ -39,6 +39,7 @@ class Transaction:
         self.operation = None           # what the application waits for
         self.waited = 0.0               # seconds, for nodes that are not there …
         self.took = 0.0                 # … and for whatever it was
+        self.took_to_conflict = 0.0     # the same when it met its last conflict
         self.importing = None           # the Import it belongs to
         self.imports = ()               # of an import: (tid, oids) for each transaction
         self.described = False          # its metadata are known …
@@ -190,7 +191,7 @@ class Transaction:
     def vote(self, client, internal=False):
         conflicts = self.unresolved(client)
         if conflicts:
-            client.activity.conflicts += len(conflicts)
+            client.conflicts.met(client, self, conflicts)
             return succeeded(conflicts)
         self.worked = client.now
         if self.state != VOTING:        # else its thread was interrupted, and votes again
@@ -268,8 +269,8 @@ class Transaction:
             unresolved = self.unresolved(client)
             if unresolved:
                 self.become(OPEN)
-                client.activity.conflicts += len(unresolved)
                 self.operation.succeed(client, unresolved)
+                client.conflicts.met(client, self, unresolved)
 
     def give_way(self, client, part):
         part.give_way(client)

@@ -4,8 +4,8 @@ from typing import Any
 import pytest
 
 from ...client.core.begin_again import BeginAgain
-from ...protocol.packets import Conflict, Finish, Load, TellActivity, Vote
-from ...protocol.types import Durations, ErrorCode, ObjectSerial
+from ...protocol.packets import Conflict, ConflictsMet, Finish, Load, TellActivity, Vote
+from ...protocol.types import Conflicts, Durations, ErrorCode, ObjectSerial
 from .conversation import METADATA, Conversation, begun, record
 
 
@@ -133,6 +133,32 @@ def test_what_is_aborted_is_no_commit_and_conflicts_are_counted() -> None:
     c.do('abort', txn)
     found = told(c)
     assert (seconds(found.commits), found.conflicts, found.written) == ((0, 0), 1, 0)
+
+
+def reported(c: Conversation) -> list[Conflicts]:
+    c.master.heard.clear()
+    c.wait(1.1)
+    return [it for packet, _ in c.master.heard if type(packet) is ConflictsMet
+            for it in packet.conflicts]
+
+
+def test_conflicts_are_told_with_their_class_and_the_time_that_they_took() -> None:
+    c, storage = up()
+    c.load(2)
+    storage.loads(5, oid=2, data=b'capp\nFolder\n.')
+    txn = c.begin()
+    c.do('store', txn, record(1, 5)._replace(data=b'capp\nPage\n.'))
+    c.do('check', txn, 2, 5)
+    c.do('vote', txn, METADATA)
+    later(c, .5)
+    storage.says(Conflict(txn.ttid, 0, (ObjectSerial(1, 8), ObjectSerial(2, 8))))
+    c.client.not_resolved(txn, 2)
+    c.do('abort', txn)
+    found = reported(c)
+    assert [it[:4] for it in found] == [(2, 'app.Folder', 1, 1), (1, 'app.Page', 1, 0),
+                                        (None, 'app.Folder', 1, 1), (None, 'app.Page', 1, 0)]
+    assert {round(it.microseconds / 1e6, 3) for it in found} == {.25}
+    assert not reported(c)
 
 
 def test_reads_that_the_application_has_waited_for() -> None:

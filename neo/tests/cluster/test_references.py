@@ -59,6 +59,13 @@ def test_the_class_is_told() -> None:
     assert class_name(Encoding.PLAIN, b'nothing') == class_name(Encoding.ZLIB, b'nothing') == ''
 
 
+def test_the_class_of_what_others_have_wrapped() -> None:
+    assert class_name(Encoding.PLAIN, b'.z' + zlib.compress(b'capp\nPage\n.')) == 'app.Page'
+    assert class_name(Encoding.PLAIN, b'.z nothing') == ''
+    assert class_name(Encoding.BLOB, b'') == 'ZODB.blob.Blob'
+    assert class_name(Encoding.PLAIN, b'c%s\nPage\n.' % (b'a' * 300)) == 'a' * 255
+
+
 def test_of_python_2() -> None:
     # (U\x08oid, class)
     data = b'\x80\x02cpersistent.mapping\nPersistentMapping\nq\x01.\x80\x02}U\x04dataU\x08' + (

@@ -88,6 +88,7 @@ def test_commands(cluster: Any, folder: Path, tmp_path: Path) -> None:
     refused = run('neoctl', *admin, 'print', 'cluster')
     assert refused.returncode == 1 and 'the other side speaks TLS' in refused.stderr
     assert run('neoctl', *admin, *options, 'pack').returncode == 0
+    assert 'Classes by bytes' in run('neoctl', *admin, 'top', *options).stdout
     copied = run('neomigrate', '-s', cluster.masters, '-d', tmp_path / 'copy.fs', '-c', 'test',
                  *options)
     assert copied.returncode == 0, copied.stderr

@@ -1,10 +1,11 @@
-"""What another storage copies from here takes no more than half of the time from clients."""
+"""What another storage copies from here takes no more than half of the time from clients, and
+what a client scans in the background no more than its share."""
 import pytest
 
 from neo.protocol.limits import FILL_BUSY
-from neo.protocol.packets import ListRecords, NodesChanged
+from neo.protocol.packets import ListObjects, ListRecords, NodesChanged
 from neo.protocol.types import NO_PACK, NodeInfo, NodeKind, NodeState
-from neo.storage.lending import LEND
+from neo.storage.lending import LEND, SCAN
 
 from .script import ROWS, TTID, Script, record
 
@@ -71,3 +72,29 @@ def test_who_has_gone_is_not_answered(script):
     script.other.leave()
     script.wait(.1)
     assert LEND not in script.timers
+
+
+SCANS = [ListRecords(1, None, 101, ROWS, NO_PACK, False, True), ListObjects(0, 101, ROWS, True)]
+
+
+@pytest.mark.parametrize('scan', SCANS)
+def test_a_scan_gets_the_background_share_while_a_client_is_active(script, scan):
+    scanner = script.client('C2')
+    assert scanner.answer_to(scanner.say(scan)).records
+    later = scanner.say(scan)
+    script.now += .05
+    script.fire(SCAN)
+    assert script.timers[SCAN] - script.now == pytest.approx(.1, abs=.01)       # a third
+    assert not scanner.answer_to(later)
+    assert script.other.answer_to(ask(script))          # who copies does not wait for it
+    assert script.c.answer_to(script.c.say(ListObjects(0, 101, ROWS)))
+    script.wait(.11)
+    assert scanner.answer_to(later).records
+
+
+@pytest.mark.parametrize('scan', SCANS)
+def test_a_scan_does_not_wait_for_itself(script, scan):
+    script.c.leave()
+    scanner = script.client('C2')
+    for _ in range(3):
+        assert scanner.answer_to(scanner.say(scan)).records

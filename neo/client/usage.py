@@ -1,0 +1,153 @@
+"""What fills the database: bytes by class, and the largest transactions.
+
+Records come in chunks, for which storages give their background share, and are only counted.  No
+pickle is loaded.  docs/design/operators.md says why it is done here.
+"""
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from heapq import heappush, heappushpop
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from ..cluster.references import class_name
+from ..protocol.limits import TOP_CLASSES
+from ..protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord, as_label
+from . import blob_record
+from .asked import Asked
+from .core.client import Client
+from .iteration import merged
+
+OTHERS = '(others)'             # the name of all classes beyond TOP_CLASSES
+SHOWN_EVERY = 500               # records
+BLOB = Encoding.BLOB
+
+# Called with the number of records that were read, and the last one.
+Watcher = Callable[[int, StoredRecord], None]
+
+
+@dataclass(slots=True)
+class ClassUsage:
+    """Bytes are as they are stored, those of blobs included."""
+    objects: int = 0                # that exist now …
+    current: int = 0                # … and their bytes
+    former_objects: int = 0         # the same at the time `since`
+    former: int = 0
+    revisions: int = 0              # all that are stored …
+    stored: int = 0                 # … their bytes …
+    growth: int = 0                 # … and the bytes of those from `since` on
+
+
+class Written(NamedTuple):
+    """What is stored of a transaction."""
+    bytes: int
+    tid: int
+    objects: int
+    main_class: str                 # that has most of the bytes
+
+
+class Usage:
+    """As of the last transaction when it is made.  Each `count_…` is a scan that fills in its part
+    of `classes`; the name of a class that can't be told is empty.  They raise NEOStorageError."""
+
+    def __init__(self, access: Any, history: Any) -> None:
+        self._access, self._history = access, history
+        self.last_tid: int = history.last_tid()
+        self.classes: dict[str, ClassUsage] = {}
+        self._largest: list[Written] = []               # a heap
+
+    def count_current(self, watch: Watcher) -> None:
+        for usage, size in self._objects(self.last_tid + 1, watch):
+            usage.objects += 1
+            usage.current += size
+
+    def count_former(self, since: int, watch: Watcher) -> None:
+        """What there was before this tid; of no use if a pack has removed some of that."""
+        for usage, size in self._objects(min(since, self.last_tid + 1), watch):
+            usage.former_objects += 1
+            usage.former += size
+
+    def count_history(self, start: int, since: int, keep: int, watch: Watcher) -> None:
+        """Revisions from tid `start` on.  From tid `since` on they are growth, and the `keep`
+        largest transactions are kept."""
+        records = self._scan(_Revisions(self.last_tid + 1), (start, None), watch)
+        for tid, written in groupby(records, attrgetter('tid')):
+            objects, sizes = 0, dict[str, int]()
+            for record in written:
+                if record.oid >= CHUNKS:
+                    continue
+                objects += 1
+                # Neither a deletion nor an undo has bytes of its own.
+                if record.data is not None and record.data_tid is None:
+                    name, usage, size = self._measure(record)
+                    usage.revisions += 1
+                    usage.stored += size
+                    sizes[name] = sizes.get(name, 0) + size
+            if tid >= since and sizes:
+                for name, size in sizes.items():
+                    self.classes[name].growth += size
+                (heappush if len(self._largest) < keep else heappushpop)(self._largest, Written(
+                    sum(sizes.values()), tid, objects, max(sizes, key=sizes.__getitem__)))
+
+    def largest(self) -> Iterator[tuple[Written, str, str]]:
+        """The transactions that were kept, the largest first, with the beginnings of their user and
+        their description."""
+        for written in sorted(self._largest, reverse=True):
+            info = self._access.run(Client.transaction_info, written.tid)
+            yield (written, '', '') if info is None else (
+                written, as_label(info.user), as_label(info.description))
+
+    def table(self) -> Any:
+        """The partition table in force, which tells of packs."""
+        return self._history.table()
+
+    def _objects(self, before: int, watch: Watcher) -> Iterator[tuple[ClassUsage, int]]:
+        for record in self._scan(_Objects(before), 0, watch):
+            if record.oid >= CHUNKS:        # they come last, and have counted with their blobs
+                return
+            if record.data is not None:
+                yield self._measure(record)[1:]
+
+    def _scan(self, fetch: Any, position: Any, watch: Watcher) -> Iterator[StoredRecord]:
+        records = merged(partial(Asked, self._access), self._history.groups(), fetch, position)
+        for number, record in enumerate(records):
+            if not number % SHOWN_EVERY:
+                watch(number, record)
+            yield record
+
+    def _measure(self, record: Any) -> tuple[str, ClassUsage, int]:
+        """The name of its class, what is known of that, and its bytes."""
+        encoding, data = record.encoding, record.data
+        name = class_name(encoding, data)
+        if name not in self.classes:
+            name = name if len(self.classes) < TOP_CLASSES else OTHERS
+            self.classes.setdefault(name, ClassUsage())
+        size = len(data) + (blob_record.parse(data).size if encoding == BLOB else 0)
+        return name, self.classes[name], size
+
+
+class _Objects:
+    """How to fetch each object as it was before a tid; a position is an oid."""
+
+    stop = MAX_ID
+    order = attrgetter('oid')
+
+    def __init__(self, before: int) -> None:
+        self._before = before
+
+    def __call__(self, core: Client, rows: tuple[int, ...], position: int) -> Any:
+        return core.list_objects(rows, position, self._before, background=True)
+
+
+class _Revisions:
+    """How to fetch all revisions; a position is (tid, oid or None)."""
+
+    order = attrgetter('tid')
+
+    def __init__(self, stop: int) -> None:
+        self.stop = stop
+
+    def __call__(self, core: Client, rows: tuple[int, ...], position: Any) -> Any:
+        tid, after_oid = position
+        return core.list_records(rows, tid, after_oid, self.stop, background=True)
