@@ -16,6 +16,9 @@ class Pending:
     def vote(self) -> list[Any]:
         return [(1, self.base, 9 - self.base, False)]
 
+    def not_resolved(self, oid: int) -> None:
+        assert oid == 1
+
 
 def test_copies_that_differ_do_not_keep_a_transaction_for_ever(
         monkeypatch: pytest.MonkeyPatch) -> None:
