@@ -19,8 +19,7 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         raise Refused(ErrorCode.REFUSED, 'this is a master of cluster %s; neoctl is served by'
                       ' an admin node' % master.cluster.name)
     master.cluster.check_name(packet)
-    if packet.kind in (MASTER, STORAGE) and (
-            would_forget(peer, master.tables.newest) or would_forget(peer, master.state.table)):
+    if packet.kind in (MASTER, STORAGE) and would_forget(peer, _last_table(master)):
         raise Refused(ErrorCode.VERSION, FORGETS)
     # Of whatever history a storage is: it may be the only way for others to hear of it.
     if packet.kind != MASTER and not master.cluster.is_another(packet, None):
@@ -49,6 +48,12 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
     else:
         master.keep_waiting(peer, packet, request_id)
         master.send(peer, ClusterStateChanged(master.phase, master.reason))
+
+
+def _last_table(master: Any) -> Any:
+    """Of a master that follows, `tables` has what it knew before that."""
+    return max(filter(None, (master.tables.newest, master.state.table)),
+               key=lambda table: (table.term, table.ptid), default=None)
 
 
 def _identify_storage(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

@@ -4,8 +4,8 @@ import pytest
 from neo.cluster import events, roles
 from neo.protocol.limits import CANDIDATE_TIME, CANVASS_DELAY_MAX
 from neo.protocol.packets import (Canvass, CompareMasters, Error, Identify, Ping, RequestTerm,
-                                  WriteTable)
-from neo.protocol.types import Address, ErrorCode, Member, NodeKind
+                                  TableInForce, WriteTable)
+from neo.protocol.types import Address, ErrorCode, Member, NodeKind, TableKey
 from neo.protocol.versions import FORMER
 
 from .conversation import Conversation, Party, grant, table, write
@@ -142,6 +142,20 @@ def test_no_vote_for_who_would_forget_what_the_table_says():
     party.reply(Identify, 'M3', 'M1', None, None, 0, 0, 0, 0)
     assert not party.open and not party.hears(CompareMasters)
     assert talk.asks_for_term(second, 7)
+
+
+def test_the_former_release_is_taken_again_once_the_table_says_nothing_new():
+    """Also by a follower that has last learned of tables while they did."""
+    talk = Masters(Store())
+    second = talk.caller(SECOND)
+    assert talk.asks_for_term(second, 5)
+    for ptid, collects in (1, False), (2, True):
+        second.say(WriteTable(b'c' * 16, b'h' * 16, 2, table('S1', 'S2', term=5)._replace(
+            ptid=ptid, collects=collects), MEMBERS))
+        second.say(TableInForce(TableKey(5, ptid)))
+        if not collects:
+            talk.node.tables.learn()    # as when it starts
+        assert talk.storage(version=FORMER).hears(Error) != collects
 
 
 def test_a_promise_is_kept_by_who_starts_again():
