@@ -87,7 +87,8 @@ def class_stub(cls: Any) -> str:
             *['@property\ndef %s(self) -> Any: ...' % name for name, value in vars(cls).items()
               if isinstance(value, property)],
             *['@staticmethod\ndef %s(value: Any) -> %s: ...' % (name, cls.__name__)
-              for name in ('of', 'of_former')]])
+              for name in ('of', 'of_former')],
+            '@staticmethod\ndef as_former(value: %s) -> Any: ...' % cls.__name__])
     if issubclass(cls, IntEnum):
         return block('class %s(IntEnum):' % cls.__name__,
                      ['%s = %d' % (member.name, member) for member in cls])

@@ -21,14 +21,24 @@ def of_first_version(packed):
 
 
 FORGETS = 'this node runs the former release, and the cluster uses newer features: upgrade it'
+DISPUTED = 'copies differ, or are being compared with one that was named as right'
+
+
+def newer_features(table):
+    """What this Table, or PartitionTable, says that the former release does not know, in words."""
+    return [text for text, is_used in (
+        ('pack-gc is false', not table.collects),
+        ('a storage is drained or being dropped', table.leaving),
+        ('the cluster was truncated by this release', any(cut.term for cut in table.cuts)),
+        (DISPUTED, table.disputes)) if is_used]
 
 
 def would_forget(peer, table):
     """Is `peer` a node of the former release, which does not know all of what this Table, or
     PartitionTable, says?  None says nothing.  It may forget disputes: they end by themselves, and
     do not keep an upgrade waiting."""
-    return peer.version != PRESENT and table is not None and bool(
-        not table.collects or table.leaving or any(cut.term for cut in table.cuts))
+    return peer.version != PRESENT and table is not None and any(
+        feature != DISPUTED for feature in newer_features(table))
 
 
 class PartitionTable:

@@ -75,7 +75,7 @@ class Master(Node):
         self.phase = RECOVERING
 
         # What it knows.
-        state = self.state = State(store, cluster, self.identity)
+        state = self.state = State(store, cluster, self.identity, self.log)
         self.cluster = Cluster(self, cluster)
         self.fellows = Fellows(address, masters)
         members = self.members = Members(
@@ -130,6 +130,10 @@ class Master(Node):
         if not self.state.is_member:
             self.state.put()            # its identity
             self.durable()
+        else:
+            self.log(self.state.going_back)
+            if self.state.is_converted:
+                self.durable()
         if self.fellows:
             self.links.call()
             self.election.begin()

@@ -236,7 +236,7 @@ def scope_of(classes):
 def Struct(name, doc='', /, **fields):
     """A class of named tuples, which cross the border as arrays with a type for each place.  `of`
     makes one of nested tuples that were one before, `of_former` of those that the former version of
-    the protocol had."""
+    the protocol had, and `as_former` gives these."""
     types = [type_of(field) for field in fields.values()]
     cls = namedtuple(name, fields, defaults=[t.default for t in types if t.is_new])
     cls.__doc__ = doc
@@ -262,6 +262,8 @@ def Struct(name, doc='', /, **fields):
     cls.of = staticmethod(eval('lambda value: ' + cls.TYPE.convert('value'), scope))
     cls.of_former = staticmethod(eval('lambda value: _class.of(%s)' % (
         from_former or '{0}').format('value'), {'_class': cls, **scope}))
+    cls.as_former = staticmethod(eval('lambda value: ' + (to_former or '{0}').format('value'),
+                                      scope))
     return cls
 
 

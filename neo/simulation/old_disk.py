@@ -1,8 +1,8 @@
 """A disk that is put back to an older copy: as an operator does who restores a backup, or a machine
 that has lied about what it had written."""
+from ..cluster.going_back import of_stored
 from ..cluster.partition_table import PartitionTable
 from ..protocol.limits import LAZY_COMMIT
-from ..protocol.types import Table
 
 LONG_ENOUGH = 3 * LAZY_COMMIT       # seconds, for the others to have on their disks what was told
 
@@ -52,7 +52,7 @@ class OldDisk:
     def _has_copies(self):
         """Is each row that is read here also read elsewhere?"""
         with self.machine.disk.unobserved() as engine:
-            id, table = engine.get('id'), Table.of(engine.get('in_force'))
+            id, table = engine.get('id'), of_stored(engine.get('in_force'))
         return all(readable != (id,) for readable in PartitionTable.unpack(table).readable)
 
     def put_back(self):

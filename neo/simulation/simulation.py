@@ -3,6 +3,7 @@ from random import Random
 
 from ..admin.node import Admin
 from ..client.core.client import Client
+from ..cluster.going_back import stored
 from ..master.node import Master
 from ..protocol.limits import AMOUNTS, AROUND
 from ..protocol.types import ClusterState
@@ -192,7 +193,8 @@ class Simulation:
         states = [store.load() for store in stores if store is not None]
         known = {member.id: member.identity for member in primary.members.known.values()}
         return len(table.voters()) > 2 and all(
-            state is not None and state['in_force'] == table.pack() for state in states) and (
+            state is not None and state['in_force'] == stored(table.pack())
+            for state in states) and (
             {known[id] for id in table.masters} == {state['identity'] for state in states})
 
     def run_for(self, seconds, stop=None):

@@ -153,8 +153,7 @@ def is_durable(process, packet):
     if node.kind == NodeKind.STORAGE:
         forgets = node.engine.changed
     elif machine.store is not None:
-        saved = machine.store.load()
-        forgets = any(saved[name] != getattr(node.state, name) for name in node.state.NAMES)
+        forgets = machine.store.load() != node.state.as_stored()
     else:
         forgets = False
     if forgets:

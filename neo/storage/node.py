@@ -44,7 +44,7 @@ class Storage(Node):
         super().__init__(rnd)
         self.engine = engine
         self.amounts = amounts
-        self.state = State(engine, cluster, self.identity)
+        self.state = State(engine, cluster, self.identity, self.log)
         self.identity = self.state.identity
         self.cluster = cluster
         self.masters = Masters(masters)
@@ -92,6 +92,8 @@ class Storage(Node):
         self.log('%s', self.engine.description)
         self.log('storage %s of cluster %s on %s:%d', self.id or '(new)', self.cluster,
                  *self.address)
+        if self.state.is_member:
+            self.log(self.state.going_back)
         if self.engine.changed:
             self.lazily()
         self.tidy()

@@ -1,10 +1,20 @@
 """What a storage remembers for life, as named values of its engine (docs/architecture.md, "Who may
 serve")."""
+from ..cluster.going_back import going_back_text, obstacles_in, of_stored, stored
 from ..cluster.partition_table import of_first_version
-from ..protocol.types import NO_PACK, Member, Table, TableKey
+from ..protocol.types import NO_PACK, Member, TableKey
 from .engine.interface import EngineError
 
 FORMAT = 3                      # of the named values; a higher one was written by a later version
+FORMER_FORMAT = 2               # is written as long as the former release would miss nothing
+TABLES = 'table', 'in_force'
+# Values that the former release does not read, and must not ignore.  It may ignore the other two,
+# `origins` and `passed`.
+OBSTACLES = {
+    'broken': 'records are broken',
+    'unnamed': 'records are broken',
+    'doubted': 'a copy that was found wrong is being made anew',
+}
 
 
 class State:
@@ -12,10 +22,13 @@ class State:
 
     Nothing is written before a master has a claim to this database, so that one which was started
     with a wrong cluster name by mistake stays new.
+
+    `obstacles` say why the former release can't open the database; `log(text)` is called when they
+    change.
     """
 
     NAMES = {
-        'format': FORMAT,
+        'format': FORMER_FORMAT,
         'cluster': None,        # name of the cluster
         'cluster_id': None,     # random, from the creation of the cluster
         'history': None,        # likewise, till it is truncated: a new one then
@@ -44,8 +57,8 @@ class State:
         'cells': (),            # what is being filled: ((tid up to which it is complete, rows)…)
     }
 
-    def __init__(self, engine, cluster, identity):
-        self._engine = engine
+    def __init__(self, engine, cluster, identity, log=lambda text: None):
+        self._engine, self._log = engine, log
         for name, default in self.NAMES.items():
             value = engine.get(name)
             setattr(self, name, default if value is None else value)
@@ -56,33 +69,53 @@ class State:
             raise EngineError('the database belongs to cluster %s, not to %s'
                               % (self.cluster, cluster))
         self.is_new = self.cluster is None
+        read = of_first_version if self.format == 1 else of_stored
+        self.table = self.table and read(self.table)
+        self.in_force = self.in_force and read(self.in_force)
+        self.members = tuple([Member.of(member) for member in self.members])
+        self.obstacles = self._obstacles()
         if self.is_new:
             self.cluster, self.identity = cluster, identity
-        elif self.format < FORMAT:
-            self._upgrade()
-        self.table = self.table and Table.of(self.table)
-        self.in_force = self.in_force and Table.of(self.in_force)
-        self.members = tuple([Member.of(member) for member in self.members])
+        elif self.format != FORMER_FORMAT:
+            self._convert()
 
-    def _upgrade(self):
-        former = Table.of_former
+    def _convert(self):
+        """To the oldest format that says it all; what has that already is not written again."""
         if self.format == 1:
-            former = of_first_version
             pack, rows = self.packed
-            self.put(packed=((*pack, 0), rows), cells_packed=NO_PACK)
-        self.put(format=FORMAT, **{name: former(getattr(self, name))
-                                   for name in ('table', 'in_force') if getattr(self, name)})
+            self._write(packed=((*pack, 0), rows), cells_packed=NO_PACK)
+        self._write(format=self._format())
+        self._write(**{name: getattr(self, name) for name in TABLES if getattr(self, name)})
 
     def put(self, **values):
         """Change values; those of a new database are written for the first time."""
         if self.is_new:
             self.is_new = False
-            values = {'format': FORMAT, 'cluster': self.cluster, 'identity': self.identity,
-                      **values}
+            self._write(format=self._format(), cluster=self.cluster, identity=self.identity)
+        self._write(**values)
+        obstacles = self._obstacles()
+        if obstacles != self.obstacles:
+            self.obstacles = obstacles
+            self._write(format=self._format())
+            self._log(self.going_back)
+
+    def _write(self, **values):
         for name, value in values.items():
             assert name in self.NAMES
-            self._engine.put(name, value)
+            self._engine.put(name, stored(value) if name in TABLES else value)
             setattr(self, name, value)
+
+    def _obstacles(self):
+        return obstacles_in(self.table, self.in_force) + sorted(
+            {text for name, text in OBSTACLES.items() if getattr(self, name)})
+
+    def _format(self):
+        return FORMAT if self.obstacles else FORMER_FORMAT
+
+    @property
+    def going_back(self):
+        """Whether that is possible, in words."""
+        return going_back_text('database', self.obstacles)
 
     @property
     def is_member(self):

@@ -2,11 +2,13 @@
 (docs/design/masters.md)."""
 from typing import Any
 
+from ...cluster.going_back import going_back_text, obstacles_in, of_stored, stored
 from ...cluster.partition_table import of_first_version
 from ...protocol.packets import WriteTable
-from ...protocol.types import Member, Table, TableKey
+from ...protocol.types import Member, TableKey
 
 FORMAT = 4                      # a higher one was written by a later version
+FORMER_FORMAT = 3               # is written as long as the former release would miss nothing
 OLDEST = 2                      # that can be read
 
 
@@ -14,19 +16,13 @@ class StateError(Exception):
     """The state can't be used by this master; the message says why."""
 
 
-def _upgraded(found):
-    """These values, as this version has them."""
-    former = {2: of_first_version, 3: Table.of_former}.get(found['format'])
-    if former is not None:
-        found.update({name: former(found[name]) for name in ('table', 'in_force') if found[name]},
-                     format=FORMAT)
-    return found
-
-
 class State:
     """Named values as attributes; `put` changes them, and `commit` makes them durable in `store`,
     which has `load()`, a dictionary or None, and `save(dictionary)`.  Without a store nothing is
     durable, and this master has no vote.
+
+    `obstacles` say why the former release can't open the store; `log(text)` is called when they
+    change.
 
     Raises StateError.
     """
@@ -54,19 +50,23 @@ class State:
     members: tuple[Member, ...]
     in_force: Any
 
-    def __init__(self, store, cluster, identity):
-        self._store = store
-        self._changed = False
+    def __init__(self, store, cluster, identity, log=lambda text: None):
+        self._store, self._log = store, log
         values = self.NAMES | {'cluster': cluster, 'identity': identity}
         found = store.load() if store is not None else None
         if found is not None:
             self._check(found, cluster)
-            values.update(_upgraded(found))
+            values.update(found)
+        format = values.pop('format')
         for name, value in values.items():
             setattr(self, name, value)
-        self.table = self.table and Table.of(self.table)
-        self.in_force = self.in_force and Table.of(self.in_force)
+        read = of_first_version if format == 2 else of_stored
+        self.table = self.table and read(self.table)
+        self.in_force = self.in_force and read(self.in_force)
         self.members = tuple(Member.of(member) for member in self.members)
+        self.obstacles = obstacles_in(self.table, self.in_force)
+        # Then it is to be committed in the format that it needs now.
+        self.is_converted = self._changed = found is not None and format != self.format
 
     def _check(self, found, cluster):
         if found.get('format', 0) > FORMAT:
@@ -95,11 +95,30 @@ class State:
             assert name in self.NAMES
             setattr(self, name, value)
         self._changed = True
+        obstacles = obstacles_in(self.table, self.in_force)
+        if obstacles != self.obstacles:
+            self.obstacles = obstacles
+            if self.is_durable:
+                self._log(self.going_back)
 
     def commit(self):
         if self._changed and self._store is not None:
-            self._store.save({name: getattr(self, name) for name in self.NAMES})
+            self._store.save(self.as_stored())
         self._changed = False
+
+    def as_stored(self):
+        """The dictionary for the store."""
+        return {name: getattr(self, name) for name in self.NAMES} | {
+            'table': stored(self.table), 'in_force': stored(self.in_force)}
+
+    @property
+    def format(self):
+        return FORMAT if self.obstacles else FORMER_FORMAT
+
+    @property
+    def going_back(self):
+        """Whether that is possible, in words."""
+        return going_back_text('state file', self.obstacles)
 
     def takes(self, packet):
         """Is this WriteTable of the same cluster as the one it knows, and not of the past?"""

@@ -68,11 +68,12 @@ class Truncation:
                 'nothing was committed after ' + tid_text(last) if last
                 else 'the cluster has no transactions')))
             return
-        # Nodes of the former version would take what comes back for what was removed.
+        # Nodes of the former version would take what comes back for what was removed.  The cut has
+        # nothing then that is lost with them, or in their format: cuts are compared.
         term = table.term if all(it.knows(FindLast) for it in self._members.obedient()) else 0
         # No tid is given any more until that is in force, and then this term ends.
         cut = Cut(self._tables.history_of(table), node.rnd.randbytes(16), last,
-                  transactions.last_given, (), term, table.last_pack.tid)
+                  transactions.last_given, (), term, table.last_pack.tid if term else 0)
         self._orders.append(Order(peer, request_id, cut))
         ordered(node, peer, 'all %s is to be removed', (
             'after %s' % tid_text(last) if last else 'that was committed'))

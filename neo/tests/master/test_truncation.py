@@ -6,7 +6,7 @@ from neo.protocol.packets import (Check, Digest, Error, FindLast, FindTransactio
                                   Identify, Lock, OrderPack, PackProgress, RemoveAbove, RequestTerm,
                                   Settle, TableInForce, TableTaken, Truncate, Unlock, WriteTable)
 from neo.protocol.types import (MAX_TID, NO_PACK, CheckedRow, ClusterState, Cut, ErrorCode,
-                                Imported, NodeKind, RowTid, Span, Unfinished)
+                                Imported, NodeKind, RowTid, Span, Table, Unfinished)
 from neo.protocol.versions import FORMER, PRESENT
 
 from .conversation import (CLUSTER, Conversation, Party, begin, finish, grant, lock, running, table,
@@ -114,6 +114,24 @@ def test_what_was_found_in_the_former_history_is_not_packed():
     talk.step(events.Speaks(client.connection, FORMER))
     client.say(OrderPack(tids[0], tids[1]))
     assert 'was brought back' in client.take(Error)[0].message
+
+
+def test_a_cut_beside_the_former_release_is_the_same_on_each_disk():
+    talk, storages, client, admin, tids = committing(3)
+    client.say(OrderPack(tids[0], 0))
+    while any(storage.hears(WriteTable) for storage in storages):
+        for storage in storages:
+            write(storage)
+        client.say(TableTaken(talk.node.tables.in_force.key))
+    for storage in storages:
+        storage.say(PackProgress(talk.node.tables.in_force.last_pack, 1000, 0))
+        talk.step(events.Speaks(storage.connection, FORMER))
+    admin.say(Truncate(tids[1]))
+    for storage in storages:
+        storage.reply(FindTransactions, (0,))
+    written = write(storages[0]).table
+    assert written.cuts and written.last_pack.tid == tids[0]
+    assert Table.of_former(Table.as_former(written)) == written
 
 
 def test_no_tid_is_given_once_it_is_ordered():

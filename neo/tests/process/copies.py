@@ -1,9 +1,10 @@
 """What the storages of a cluster have: is it all, and is it the same?"""
 from contextlib import ExitStack, closing
 
+from ...cluster.going_back import of_stored
 from ...cluster.partition_table import PartitionTable
 from ...protocol.limits import CHUNK, CHUNK_ROWS
-from ...protocol.types import MAX_TID, NodeKind, NodeState, Table
+from ...protocol.types import MAX_TID, NodeKind, NodeState
 from ...runtime.ask import NoAnswer
 from ...storage.engine import open_engine
 from ..daemons import wait_for
@@ -89,8 +90,8 @@ def check_copies(cluster):
                    for database in cluster.databases]
         for engine in engines:
             assert not engine.locked()
-        table = max((PartitionTable.unpack(Table.of(engine.get('in_force'))) for engine in engines),
-                    key=lambda table: table.key)
+        table = max((PartitionTable.unpack(of_stored(engine.get('in_force')))
+                     for engine in engines), key=lambda table: table.key)
         by_id = {engine.get('id'): engine for engine in engines}
         for row, readable in enumerate(table.readable):
             first, *others = [(name, history(by_id[name], table.partitions, row))

@@ -1,16 +1,18 @@
-"""A cluster of the former release is upgraded node by node, while clients commit."""
+"""A cluster of the former release is upgraded node by node, and goes back, while clients commit."""
 import random
 import socket
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
+import ZODB
 
 from ...protocol.versions import FORMER, PREAMBLE_SIZE, PRESENT, preamble
 from ..daemons import Cluster, wait_for
 from ..former import Releases
 from .clients import Bank
 from .copies import check_copies, stop, wait_complete
+from .test_hand_over import committing, get_on
 
 
 @pytest.fixture
@@ -37,24 +39,82 @@ def upgrade(cluster: Cluster, releases: Releases, daemon: Any) -> None:
     wait_complete(cluster)
 
 
-@pytest.mark.parametrize('seed', range(2))
-def test_node_by_node(releases: Releases, seed: int) -> None:
-    """In any order, with clients of both releases: nobody notices, and nothing is lost."""
-    with Cluster(storages=2, replicas=1, masters=3, admin=True, spawn=releases) as cluster:
+def go_back(cluster: Cluster, releases: Releases, daemon: Any, kill: bool = False) -> None:
+    assert speaks(daemon) == PRESENT
+    releases.upgraded.remove(daemon.name)
+    if kill:
+        daemon.kill()
+    else:
+        assert daemon.stop() == 0, daemon.log()
+    daemon.start()
+    wait_complete(cluster)
+    assert speaks(daemon) == FORMER
+
+
+@pytest.mark.parametrize('seed, mysql', [(0, None), (1, [1])])
+def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) -> None:
+    """There and back, in any order, with clients of both releases: nothing is lost.  With the
+    second seed, nodes are killed on the way back."""
+    with Cluster(storages=2, replicas=1, masters=3, admin=True, spawn=releases,
+                 mysql=mysql) as cluster:
         wait_complete(cluster)
         releases.upgraded.add('client0')
         clients = Bank(cluster, seed)
         clients.wait_transfers(20)
-        for daemon in random.Random(seed).sample(cluster.daemons, len(cluster.daemons)):
+        rnd = random.Random(seed)
+        for daemon in rnd.sample(cluster.daemons, len(cluster.daemons)):
             upgrade(cluster, releases, daemon)
             clients.wait_everybody()
         # Now that all speak the same, a primary that leads is one of this release.
         cluster.restart()
         clients.wait_everybody()
+        wait_complete(cluster)
+        for daemon in rnd.sample(cluster.daemons, len(cluster.daemons)):
+            go_back(cluster, releases, daemon, kill=bool(seed))
+            clients.wait_everybody()
         clients.finish()
         wait_complete(cluster)
         stop(cluster)
         check_copies(cluster)
+
+
+def test_no_way_back_while_a_newer_feature_is_used(releases: Releases) -> None:
+    releases.upgraded.update(['master1', 'master2', 'master3', 'storage1', 'storage2', 'admin',
+                              'ctl0', 'ctl1'])
+    with Cluster(storages=2, replicas=1, masters=3, admin=True, spawn=releases) as cluster:
+        wait_complete(cluster)
+        files = {cluster.storages[0]: 'database', cluster.master_daemons[0]: 'state file'}
+        assert cluster.ctl('set', 'pack-gc', 'false')[1] == 0
+        for daemon, file in files.items():
+            cluster.wait_log(daemon, "the former release can't open this %s: pack-gc is" % file)
+            assert daemon.stop() == 0
+            releases.upgraded.remove(daemon.name)
+            assert daemon.start().wait() != 0
+            assert 'written by a later version' in daemon.log()
+            releases.upgraded.add(daemon.name)
+            daemon.start()
+            wait_complete(cluster)
+        assert cluster.ctl('set', 'pack-gc', 'true')[1] == 0
+        for daemon, file in files.items():
+            cluster.wait_log(daemon, 'the former release can open this ' + file)
+            go_back(cluster, releases, daemon)
+
+
+def test_no_request_fails_while_nodes_of_this_release_restart() -> None:
+    """Without caches, so that each commit reads as well."""
+    with Cluster(storages=3, replicas=1, masters=3, admin=True) as cluster:
+        wait_complete(cluster)
+        db = ZODB.DB(cluster.client(cache_size=0), cache_size=0)
+        with committing(db) as threads:
+            for daemon in cluster.daemons:
+                get_on(threads)
+                assert daemon.stop() == 0, daemon.log()
+                get_on(threads)
+                daemon.start()
+                wait_complete(cluster)
+            get_on(threads)
+        assert any('hands over to this master' in it.log() for it in cluster.master_daemons)
+        db.close()
 
 
 def test_what_was_stored_is_there(releases: Releases) -> None:

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from neo.cluster.partition_table import PartitionTable
-from neo.master.leading.state import FORMAT, OLDEST, State, StateError
+from neo.master.leading.state import FORMAT, FORMER_FORMAT, OLDEST, State, StateError
 from neo.protocol.types import CellState, Member, Table
 from neo.runtime.statefile import SavedState, StateFile
 
@@ -40,6 +40,13 @@ def written(path, **values):
     file, state = opened(path)
     state.put(**values)
     state.commit()
+    file.close()
+
+
+def saved(path, **values):
+    """As another version has written it."""
+    file = StateFile(path)
+    file.save(State.NAMES | {'cluster': 'test', 'identity': IDENTITY} | values)
     file.close()
 
 
@@ -101,7 +108,7 @@ def test_one_of_another_cluster_is_refused(path):
 
 @pytest.mark.parametrize('format, version', [(FORMAT + 1, 'later'), (OLDEST - 1, 'earlier')])
 def test_one_of_another_version_is_refused(path, format, version):
-    written(path, format=format)
+    saved(path, format=format)
     with pytest.raises(StateError, match=version + ' version'):
         opened(path)
 
@@ -109,10 +116,37 @@ def test_one_of_another_version_is_refused(path, format, version):
 def test_one_of_an_earlier_version(path):
     """Of a pack, it did not know up to where nothing refers to what was collected."""
     table = 3, 5, 0, ((('S1', int(CellState.UP_TO_DATE)),),), (), (), 900, (900, 1000)
-    written(path, format=2, table=table, in_force=table)
+    saved(path, format=2, table=table, in_force=table)
     file, state = opened(path)
     assert state.table == state.in_force == Table(*table[:-1], (900, 1000, 0))
-    assert state.format == FORMAT
+    assert state.format == FORMER_FORMAT
+    file.close()
+
+
+def test_it_has_the_former_format_unless_a_table_says_more(path):
+    file, said = StateFile(path), []
+    state = State(file, 'test', IDENTITY, said.append)
+    newer = TABLE._replace(collects=False)
+    for values, format in (({'table': TABLE, 'in_force': TABLE}, FORMER_FORMAT),
+                           ({'table': newer}, FORMAT), ({'in_force': newer}, FORMAT),
+                           ({'table': TABLE}, FORMAT), ({'in_force': TABLE}, FORMER_FORMAT)):
+        state.put(**values)
+        state.commit()
+        again = State(SavedState(path), 'test', IDENTITY)
+        assert (again.table, again.in_force) == (state.table, state.in_force)
+        assert file.load()['format'] == format and not again.is_converted
+    assert file.load()['table'] == file.load()['in_force'] == TABLE[:8]
+    assert said == ["the former release can't open this state file: pack-gc is false",
+                    'the former release can open this state file']
+    file.close()
+
+
+def test_one_that_has_the_new_format_without_need(path):
+    saved(path, format=FORMAT, table=TABLE, in_force=TABLE)
+    file, state = opened(path)
+    assert state.table == state.in_force == TABLE and state.is_converted
+    state.commit()
+    assert (file.load()['format'], file.load()['table']) == (FORMER_FORMAT, TABLE[:8])
     file.close()
 
 
