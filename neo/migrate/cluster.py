@@ -3,7 +3,6 @@ from collections import deque
 from itertools import chain
 
 from transaction.interfaces import TransientError
-from ZODB.utils import p64, u64
 
 from .sides import NO_BLOB_DIR, MigrationError, StorageSide
 
@@ -30,10 +29,9 @@ class NEOSide(StorageSide):
             self.size += 1
             update(self.size, self.size)
 
-    def tids(self):
+    def tids(self, start=0):
         # Records are asked for only where somebody iterates over a transaction.
-        return self._steady(lambda start: map(
-            lambda transaction: u64(transaction.tid), self.storage.iterator(p64(start))), int)
+        return self._steady(super().tids, int, start)
 
     def transactions(self, start=0):
         return self._steady(super().transactions, lambda past: past.tid, start)

@@ -53,6 +53,15 @@ def difference(ours: Past, theirs: Past) -> str | None:
     return difference_of_blobs(ours.blobs, theirs.blobs)
 
 
+def is_rest_of(packed: Past, whole: Past) -> bool:
+    """Is it the same transaction, but for what packs have removed, or copied into it?"""
+    data = {oid: data for oid, data, _ in whole.revisions}
+    return (packed[2:5] == whole[2:5]
+            and (packed.status == 'p' or len(packed.revisions) == len(data))
+            and all([oid in data and data[oid] == ours for oid, ours, _ in packed.revisions])
+            and all([whole.blobs.get(oid) == blob for oid, blob in packed.blobs.items()]))
+
+
 def lacks_what_was_packed(one: Past, other: Past) -> bool:
     """Has a pack removed something of the transaction `one`, or before it, that `other` has?"""
     if one.tid == other.tid and {oid for oid, *_ in one.revisions} < {

@@ -2,12 +2,12 @@
 import os
 import struct
 from collections import OrderedDict
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from ZODB.blob import BlobStorageMixin, FilesystemHelper
 from ZODB.FileStorage import FileIterator, FileStorage, packed_version
 from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
-from ZODB.utils import u64
+from ZODB.utils import p64, u64
 
 from .missing_files import Mentions, MissingFiles
 from .sides import NO_BLOB_DIR, Highest, MigrationError, Side, StorageSide, not_in_order
@@ -15,6 +15,7 @@ from .sides import NO_BLOB_DIR, Highest, MigrationError, Side, StorageSide, not_
 _OID = struct.Struct('>Q26xQ')          # of the header of a record: its oid, the length of its data
 _POINTER = 8                            # what stands there if it has no data
 OF_PYTHON_2 = b'FS21'
+_FIRST = len(packed_version)            # the place of the first transaction
 _PLACES = 10_000                        # transactions whose places are remembered
 
 
@@ -36,7 +37,7 @@ class FileSide(Side):
             if start != packed_version:
                 raise MigrationError('%s is not a FileStorage' % path)
             self.size = os.fstat(file.fileno()).st_size
-        self._places = OrderedDict()    # tid: where it starts, for those that `tids` gave last
+        self._places = OrderedDict()    # tid: where it starts, of those that were read last
 
     def survey(self, update):
         """Refuse what can't be copied, and give the highest ids: before anything is changed.  Only
@@ -44,7 +45,7 @@ class FileSide(Side):
         highest, count = Highest(self.name), 0
         missing, mentions = MissingFiles(self.files), Mentions(self.name, b'ZODB.blob')
         with open(self.name, 'rb') as file:
-            for _, transaction in self._read(4):
+            for transaction in self._read():
                 highest.begin(u64(transaction.tid))
                 for place in self._look_at(file, transaction, highest.see, mentions):
                     missing.look(self._record(transaction, place))
@@ -88,19 +89,14 @@ class FileSide(Side):
         except (CorruptedError, StopIteration):
             raise self._damaged(place)
 
-    def tids(self):
-        self._places.clear()
-        for place, transaction in self._read(4):
-            tid = u64(transaction.tid)
-            self._places[tid] = place
-            if len(self._places) > _PLACES:
-                self._places.popitem(last=False)
-            yield tid
+    def tids(self, start=0):
+        for transaction in self._read(start):
+            yield u64(transaction.tid)
 
     def transactions(self, start=0):
-        """All from this tid on, which must be one of the last that `tids` gave, or 0."""
+        """All from this tid on."""
         last = 0
-        for place, transaction in self._read(self._places[start] if start else 4):
+        for transaction in self._read(start):
             if u64(transaction.tid) <= last:
                 raise not_in_order(self.name, u64(transaction.tid), last)
             records = iter(transaction)
@@ -119,14 +115,23 @@ class FileSide(Side):
         """The data that an undo goes back to may be those that only the file has."""
         return oid, data, None if (data_tid, oid) in self.superseded else data_tid
 
-    def _read(self, place):
-        """`(where it starts, transaction)`; `position` is where it ends."""
-        transactions = FileIterator(self.name, pos=place)
-        self.size = transactions._file_size
+    def _read(self, start=0):
+        """Transactions from this tid on; `position` is where each ends."""
+        transactions = FileIterator(self.name)
+        self.size, places = transactions._file_size, self._places
+        place = places.get(start, _FIRST)
+        if os.pread(transactions._file.fileno(), 8, place) != p64(start):
+            place = _FIRST              # a pack has replaced the file
+        transactions._pos = place
         try:
             for transaction in transactions:
-                self.position = transactions._pos
-                yield place, transaction
+                self.position, tid = transactions._pos, u64(transaction.tid)
+                if tid >= start:
+                    start = 0           # one that goes back is not to be passed over
+                    places[tid] = place
+                    if len(places) > _PLACES:
+                        places.popitem(last=False)
+                    yield transaction
                 place = self.position
         except CorruptedError:
             pass                # a header that is not whole: maybe one on its way
@@ -141,7 +146,11 @@ class FileSide(Side):
         with open(self.name, 'rb') as file:
             file.seek(place + 16)
             # A header that is not whole, or one with the mark of a transaction before its end.
-            return file.read(1) in (b'', b'c')
+            if file.read(1) in (b'', b'c'):
+                return True
+        with closing(FileIterator(self.name, pos=place)) as again, suppress(CorruptedError):
+            return next(again, None) is not None        # it has ended meanwhile
+        return False
 
     def _damaged(self, place):
         return MigrationError('%s is damaged at byte %d' % (self.name, place))

@@ -99,21 +99,29 @@ class Migration:
     def total(self):
         return self.skipped + self.compared + self.copied
 
+    def begin(self):
+        """From what the destination has now."""
+        self.last = self.destination.last_tid()
+        self.skipped = self.compared = self.copied = 0
+        self._batches.clear()
+
     def run(self, quick=False):
         """Compare what is in the destination, and copy the rest."""
         self.quick = quick
-        self.last = self.destination.last_tid()
+        self.begin()
         start = self._skip() if quick and self.last else 0
-        transactions = self._read(start)
+        transactions = self.read(start)
         if self.last:
             self._start('comparing')
             self._compare(transactions, start)
             self._end(self.compared)
-        self._start('copying')
         self._copy(transactions)
-        self._end(self.copied)
 
-    def _read(self, start=0):
+    def copy_from(self, start):
+        """Copy all from this tid on, which follows the last one that is there."""
+        self._copy(self.read(start))
+
+    def read(self, start=0):
         with reading(self.source):
             yield from map(self.destination.fit, self.source.transactions(start))
 
@@ -121,7 +129,7 @@ class Migration:
         """Read back what was copied, and compare counts and checksums with what was read."""
         assert self.to_check
         if self._batches:
-            number, total = 0, self.copied
+            number, total = 0, sum([copied.count for copied in self._batches])
             self.progress.start('checking', 0, total, False)
             there = self.destination.transactions(self._batches[0].first)
             for copied in self._batches:
@@ -133,6 +141,7 @@ class Migration:
                 if self.stop():
                     raise Interrupted
             self.progress.end(number, number)
+            self._batches.clear()
         self.checked = True
 
     def verify(self):
@@ -140,7 +149,7 @@ class Migration:
         self.skipped = self.compared = self.copied = 0
         self.source.position = 0
         self._start('verifying')
-        transactions = self._read()
+        transactions = self.read()
         self._compare(transactions, 0)
         missing = next(transactions, None)
         if missing is not None:
@@ -213,6 +222,8 @@ class Migration:
         return None
 
     def _copy(self, transactions):
+        self._start('copying')
+        self.left_out = False
         # Without some of the batches if the user does not want to wait for them; those that are on
         # their way then are waited for.
         for batch in self.destination.write(self._wanted(transactions)):
@@ -224,6 +235,7 @@ class Migration:
             self.progress.update(batch.position, self.copied)
         if self.left_out:
             raise Interrupted
+        self._end(self.copied)
 
     def _wanted(self, transactions):
         for batch in batches(transactions, self.batch):

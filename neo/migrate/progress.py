@@ -32,6 +32,7 @@ class Line:
         self._terminal = stream.isatty() if terminal is None else terminal
         self._shown = ''
         self._next = None
+        self._status, self._status_at = '', -IN_LOG
 
     def is_due(self):
         """Is it time to `show` another one?"""
@@ -48,6 +49,13 @@ class Line:
             return False
         self._next = now + (ON_TERMINAL if self._terminal else IN_LOG)
         return True
+
+    def status(self, line):
+        """How a job is that has no end.  A log has it when it is new, and not too often."""
+        now = self._clock()
+        if self._terminal or line != self._status and now - self._status_at >= IN_LOG:
+            self._status, self._status_at = line, now
+            self.show(line)
 
     def clear(self):
         """Make room for a message: the line that changes is shown again below it."""

@@ -208,19 +208,22 @@ class StorageSide(Side):
         self.check_files(missing)
         return highest
 
-    def tids(self):
-        for transaction in self.storage.iterator():
+    def tids(self, start=0):
+        for transaction in self._iterate(start):
             yield u64(transaction.tid)
 
     def transactions(self, start=0):
         """All from this tid on."""
+        for transaction in self._iterate(start):
+            past = self.read(transaction, transaction)
+            self.position += 1
+            yield past._replace(revisions=[self._known(*r) for r in past.revisions])
+
+    def _iterate(self, start):
         # It is a read of the whole past: nothing starts before the first one.
         transactions = self.storage.iterator(start and p64(start) or None)
         try:
-            for transaction in transactions:
-                past = self.read(transaction, transaction)
-                self.position += 1
-                yield past._replace(revisions=[self._known(*r) for r in past.revisions])
+            yield from transactions
         finally:
             getattr(transactions, 'close', bool)()
 

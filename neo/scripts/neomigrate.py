@@ -13,6 +13,7 @@ from ZODB.POSException import POSError
 
 from .. import __version__
 from ..migrate.filestorage import FileSide, NewFileSide
+from ..migrate.following import Following
 from ..migrate.migration import Interrupted, Migration, survey
 from ..migrate.progress import Progress
 from ..migrate.sides import (MigrationError, StorageSide, check_masters, is_cluster, is_uri, reason,
@@ -45,6 +46,9 @@ def parser():
                         help='name of the cluster')
     result.add_argument('--quick', action='store_true', help='compare only the last transactions'
                         ' of a destination that is not empty (default: all)')
+    result.add_argument('--follow', action='store_true', help='go on to copy what is new into the'
+                        ' cluster, also after a pack of the source. Ctrl-C copies the rest, and'
+                        ' ends it')
     how = result.add_mutually_exclusive_group()
     how.add_argument('--verify', action='store_true', help='compare everything at the end (default:'
                      ' read back what was copied, and compare checksums)')
@@ -125,6 +129,10 @@ def check_sides(options):
             'two clusters are given: one side must be a FileStorage or a URI' if clusters
             else 'neither %s nor %s is a list of masters (HOST:PORT …)' % (
                 options.source, options.destination))
+    if options.follow and is_cluster(options.source):
+        raise MigrationError('--follow copies into a cluster, not out of one')
+    if options.follow and options.verify:
+        raise MigrationError('--verify needs a source that does not change: run it after --follow')
 
 
 # -- the work -------------------------------------------------------------------------------
@@ -168,7 +176,7 @@ def migrate(options, progress, stop):
         stop.listen()           # before this, there is nothing to be ended in good order
         migration = Migration(source, destination, progress, stop,
                               to_check=not (options.no_check or options.verify))
-        run(migration, options)
+        run(migration, options, unavailable)
         report(migration)
 
 
@@ -183,8 +191,14 @@ def writing(name):
         raise MigrationError('%s: %s' % (name, error.strerror or error))
 
 
-def run(migration, options):
+def run(migration, options, unavailable):
     try:
+        if options.follow:
+            # It calls a file truncated whenever a transaction is being written.
+            logging.getLogger('ZODB.FileStorage').setLevel(logging.ERROR)
+            Following(migration, unavailable).run()
+            migration.progress.clear()
+            return
         migration.run(options.quick)
         if options.verify:
             migration.verify()

@@ -1,0 +1,137 @@
+"""Copying from a database that goes on to serve, and may be packed: `neomigrate --follow`.
+
+A pack keeps the tids, and of each object the revision that was current at its time.  So whatever it
+has removed, the transactions above the last one that was copied complete the copy.  It only has to
+be made sure that they are of the same history.
+"""
+import io
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from itertools import takewhile
+
+from ZODB.POSException import POSError
+
+from .comparison import difference, is_rest_of
+from .migration import Differ, Interrupted, Migration, reading
+from .progress import Progress
+from .sides import MigrationError, Past
+
+PAUSE = 0.25            # seconds between two looks at a source that has nothing new
+MANY = 1000             # transactions, for which it is shown how far the copy is
+
+
+class Following:
+    """`failed(error)` hears why the source can't be read just now."""
+
+    def __init__(self, migration: Migration, failed: Callable[[Exception], None]) -> None:
+        self._migration, self._failed = migration, failed
+        self._source, self._destination = migration.source, migration.destination
+        self._progress = migration.progress
+        self._is_unsure = False         # of how far the last copy has come
+
+    def run(self) -> None:
+        """Until the user wants it to end, and then once more.  Raises Interrupted if that is before
+        it has caught up."""
+        migration, stop = self._migration, self._migration.stop
+        self.begin()
+        has_caught_up, said = False, None
+        while not stop():
+            try:
+                behind = self.catch_up()
+            except Differ:
+                raise
+            except Interrupted:
+                break
+            except (MigrationError, POSError, OSError) as error:
+                # Its server is restarted, or a pack has just removed a file.
+                if not has_caught_up or stop():
+                    raise
+                if str(error) != said:
+                    self._failed(error)
+                said, behind = str(error), 0
+            else:
+                has_caught_up, said = True, None
+            if not behind:
+                time.sleep(PAUSE)
+        if not has_caught_up:
+            raise Interrupted
+        migration.stop = lambda: False
+        self.catch_up()
+        migration.progress = self._progress
+
+    def begin(self, is_known: bool = False) -> None:
+        """Look at what was copied before."""
+        migration = self._migration
+        migration.begin()
+        if migration.last:
+            migration.skipped, migration.compared = self._compare(is_known)
+        self._is_unsure = False
+
+    def catch_up(self) -> int:
+        """Copy what is new, and read it back.  Gives how many transactions that were."""
+        migration = self._migration
+        if self._is_unsure:
+            self.begin(is_known=True)
+        behind, first = self._missing()
+        self._progress.status('following: %s' % (
+            '%d transaction%s behind' % (behind, 's' * (behind > 1)) if behind else 'up to date'))
+        if behind:
+            if self._destination.last_tid() != migration.last:
+                raise Differ('somebody else has committed to %s, or truncated it. To begin again:'
+                             ' neoctl truncate 0x0' % self._destination.name)
+            migration.progress = self._progress if behind >= MANY else Progress(io.StringIO())
+            self._is_unsure = True
+            migration.copy_from(first)
+            self._is_unsure = False
+            if migration.to_check:
+                migration.check()
+        return behind
+
+    def _missing(self) -> tuple[int, int]:
+        """How many transactions the destination lacks, and the tid of the first one."""
+        last = self._migration.last
+        with reading(self._source):
+            tids = self._source.tids(last)
+            first = next(tids, None)
+            is_there = first == last
+            if is_there:
+                first = next(tids, None)
+            count = (first is not None) + sum(1 for _ in tids)
+        if last and not is_there:
+            self._compare(is_known=True)
+        return count, first or 0
+
+    def _compare(self, is_known: bool) -> tuple[int, int]:
+        """Differ unless the destination has the beginning of the source, as it was before packs.
+        Gives how many transactions were not compared, and how many were.  Of a source that
+        `is_known`, a pack may have left none."""
+        source, last = self._source, self._migration.last
+        tids, count = deque[int](maxlen=self._migration.tail), 0
+        with reading(source):
+            for tid in takewhile(last.__ge__, source.tids()):
+                tids.append(tid)
+                count += 1
+            if not (tids and tids[-1] == last or (tids or is_known) and self._is_packed(last)):
+                raise Differ('the last transaction of %s, %#018x, is not in %s' % (
+                    self._destination.name, last, source.name))
+        if tids:
+            theirs = self._destination.transactions(tids[0])
+            for ours in takewhile(lambda past: past.tid <= last, self._migration.read(tids[0])):
+                self._find(ours, theirs)
+        return count - len(tids), len(tids)
+
+    def _is_packed(self, tid: int) -> bool:
+        """Was the source packed beyond this tid?"""
+        following = next(self._source.tids(tid), None)
+        return following is not None and next(self._source.transactions(following)).status == 'p'
+
+    def _find(self, ours: Past, theirs: Iterator[Past]) -> None:
+        found = next((past for past in theirs if past.tid >= ours.tid), None)
+        if found is None or found.tid != ours.tid:
+            how: str | None = 'it is in %s only' % self._source.name
+        else:
+            how = None if is_rest_of(ours, found) else difference(ours, found)
+        if how:
+            raise Differ('%s has another history: transaction %#018x differs: %s' % (
+                self._destination.name, ours.tid, how))
