@@ -7,7 +7,7 @@ from ..cluster.ids import node_order, utc
 from ..cluster.node import Node, Refused, handler_table
 from ..protocol import limits
 from ..protocol.packets import DescribeActivity, DescribeCluster, DescribeIds, Identify
-from ..protocol.types import ClusterState, ErrorCode, NodeKind
+from ..protocol.types import BackupAge, ClusterState, ErrorCode, NodeKind
 from . import follow, serve
 from .activity import Activity
 
@@ -48,8 +48,9 @@ class Admin(Node):
     kind = NodeKind.ADMIN
     has_page = False                    # is `latest` asked for?
 
-    def __init__(self, rnd, cluster, masters, address, name=''):
+    def __init__(self, rnd, cluster, masters, address, name='', backup_max_age=0):
         super().__init__(rnd)
+        self.backup_max_age = backup_max_age    # seconds; 0: no limit
         self.cluster, self.address, self.name = cluster, address, name
         self.seek = seek.Seek(masters, remind=True)
         self.ids = None                 # the last DescribeIds.Answer, if there is a page
@@ -157,16 +158,22 @@ class Admin(Node):
                 condition='; '.join(filter(None, (silence, condition))))
         return tuple(sorted(nodes.values(), key=lambda info: node_order(info.id)))
 
-    def description(self, last_tid=0, last_oid=0, filling=(), packing=()):
+    def description(self, ids=None):
+        """`ids` is what the primary has answered to DescribeIds."""
+        told = (0, 0, (), ()) if ids is None else (
+            ids.last_tid, ids.last_oid, ids.filling, ids.packing, self._backup(ids.backup))
         return DescribeCluster.Answer(
             self.phase, self.why(), self.cluster, self.cluster_id,
             self.primary.id if self.primary else None, self._node_infos(), self.partitions,
-            self.table, last_tid, last_oid, filling, packing)
+            self.table, *told)
+
+    def _backup(self, age):
+        if not self.backup_max_age:
+            return age
+        return (age or BackupAge(None, 0, 0))._replace(most=self.backup_max_age)
 
     def latest(self):
         """The same, as of the last two seconds."""
-        known = self.ids if self.primary is not None else None
-        return self.description() if known is None else self.description(
-            known.last_tid, known.last_oid, known.filling, known.packing)
+        return self.description(self.ids if self.primary is not None else None)
 
     handlers = handler_table(follow, serve)

@@ -68,6 +68,9 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
         ({'node': id}, 1) for id in found['trouble']]
     yield 'neo_rows_out_of_date', 'Rows that a storage lacks or copies', [
         ({'node': it['id']}, it['rows']) for it in found['filling']]
+    if description.backup and description.backup.last:
+        yield 'neo_last_backup_timestamp_seconds', 'The moment that the last backup has', [
+            ({}, '%.3f' % description.backup.last.time)]
     if description.last_tid:
         yield 'neo_last_transaction_timestamp_seconds', 'When the last one was committed', [
             ({}, '%.3f' % time_of(description.last_tid))]

@@ -268,6 +268,11 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             self._blobs.folder.forget_known()
         return garbage
 
+    def report_backup(self, tid, age=0):
+        """Tell the cluster that a backup has all up to `tid`, which was the last transaction `age`
+        seconds ago: `neoctl print summary` says how old it is.  Also if this is read-only."""
+        self._access.run(Client.report_backup, u64(tid), age)
+
     # -- reads ----------------------------------------------------------------------------
     def load(self, oid, version=''):
         """`(data, tid)` of the current revision; POSKeyError."""

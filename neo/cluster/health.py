@@ -5,7 +5,7 @@ from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState
 from .balance import rows_text
 from .ids import node_order
 from .partition_table import PartitionTable
-from .summary import drained, has_room, may_lose, security, summary
+from .summary import Data, drained, has_room, may_lose, security, summary
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses, as monitoring plug-ins have them
 NAMES = 'OK', 'WARNING', 'CRITICAL'
@@ -35,12 +35,19 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
         wrong.append(('copies', '%s: fewer copies than are wanted' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0:
         wrong.append(('reserve', 'no storage can be lost'))
+    if _lacks_backup(found):
+        wrong.append(('backup', 'the last backup is ' + found['backup']['text']
+                      if found['backup']['tid'] else 'no backup is known'))
     protection = security(description) or ''
     if protection.startswith('none'):
         wrong.append(('security', 'whoever reaches the cluster can read and change all data'))
     elif protection.startswith('changing'):
         wrong.append(('security', 'who has no certificate can still connect'))
     return wrong
+
+
+def _lacks_backup(found: Data) -> bool:
+    return bool(found['backup'] and found['backup']['too_old'])
 
 
 def _missed(description: DescribeCluster.Answer) -> list[NodeInfo]:
@@ -71,6 +78,8 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
             'Run `neoctl tweak`' if has_room(found) else 'Add a storage, and run `neoctl tweak`,'))
     if (found['security'] or '').startswith('changing'):
         result.append('To go on with TLS: %s.' % found['security'].partition('Next: ')[2])
+    if _lacks_backup(found):
+        result.append('Make a backup, and see why the last one has failed or did not run.')
     if not down and found['filling']:
         result.append('Wait until all rows are copied before you stop another node.')
     return result

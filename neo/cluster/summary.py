@@ -8,7 +8,7 @@ from ..protocol.types import (CellState, ClusterState, NodeInfo, NodeKind, NodeS
                               Table)
 from . import balance
 from .addresses import readable
-from .ids import moment, node_order
+from .ids import moment, node_order, utc
 from .partition_table import PartitionTable
 
 Data = dict[str, Any]
@@ -188,6 +188,30 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
             'storages': [] if ordered else storages}
 
 
+def backup(description: DescribeCluster.Answer) -> Data | None:
+    """The last one; None if none is known, and none is expected."""
+    if description.backup is None:
+        return None
+    found, age, most = description.backup
+    if found is None:
+        return {'tid': None, 'time': None, 'age': None, 'max_age': most, 'too_old': True,
+                'text': 'none is known'} if most else None
+    too_old = 0 < most < age
+    return {'tid': '0x%016x' % found.tid, 'time': utc(found.time), 'age': age,
+            'max_age': most or None, 'too_old': too_old,
+            'text': duration(age) + ' old' + (', more than ' + duration(most)) * too_old}
+
+
+def duration(seconds: int) -> str:
+    """For people: `50 s`, `12 min`, `3 h 5 min`, `4 days`."""
+    if seconds < 60:
+        return '%d s' % seconds
+    hours, minutes = divmod(seconds // 60, 60)
+    if hours >= 72:
+        return '%d days' % (hours // 24)
+    return '%d h %d min' % (hours, minutes) if hours else '%d min' % minutes
+
+
 def security(description: DescribeCluster.Answer) -> str | None:
     """How nodes are protected, and what is next while that is changed; None: nobody
     else can reach them, or they don't say."""
@@ -244,5 +268,6 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'pack_gc': description.table.collects if description.table else None,
             'last_tid': last(description, description.last_tid),
             'last_time': moment(description.last_tid),
+            'backup': backup(description),
             'security': security(description),
             'trouble': {node['id']: node['condition'] for node in found if node['condition']}}

@@ -2,8 +2,8 @@
 same for programs."""
 from ..cluster import balance
 from ..cluster.partition_table import PartitionTable
-from ..cluster.summary import (Nothing, has_room, ids, nodes, pack, primary, pt, state_of, summary,
-                               table_of)
+from ..cluster.summary import (Nothing, duration, has_room, ids, nodes, pack, primary, pt,
+                               state_of, summary, table_of)
 from ..protocol.types import NodeState
 
 LETTERS = {NodeState.RUNNING: 'R', NodeState.DOWN: 'D', NodeState.PENDING: 'P',
@@ -133,14 +133,6 @@ def count(number, noun):
     return '%d %s%s' % (number, noun, 's' * (number != 1))
 
 
-def duration(seconds):
-    """For people: `50 s`, `12 min`, `3 h 5 min`."""
-    if seconds < 60:
-        return '%d s' % seconds
-    hours, minutes = divmod(seconds // 60, 60)
-    return '%d h %d min' % (hours, minutes) if hours else '%d min' % minutes
-
-
 # -- all that matters ---------------------------------------------------------------------------
 def summary_lines(description):
     found = summary(description)
@@ -168,6 +160,10 @@ def summary_lines(description):
     packing = found.pop('pack')
     if packing is not None and packing['state'] != 'done':
         extra.append(('pack', pack_text(packing)))
+    backup = found.pop('backup')
+    if backup is not None:
+        extra.append(('backup', backup['text'] + (
+            ': as of %(time)s, up to %(tid)s' % backup if backup['tid'] else '')))
     secured = found.pop('security')
     if secured is not None:
         extra.append(('security', secured))

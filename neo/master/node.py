@@ -4,6 +4,7 @@
     admission, disconnections, suspicion  who comes, goes, or says nothing
     status, announcements, activity       what is told to whom
     conflicts                             on which objects clients conflict
+    backups                               when the last one was made
     tables, past_cells                    the partition tables on their way, in force, and before
     outdating                             which cells are out of date, and why
     leading/                              who of several masters leads, and what the others do
@@ -22,9 +23,10 @@ from ..cluster.node import Node, handler_table
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import ClusterState, NodeKind
-from . import activity, admission, conflicts, disconnections, outdating
+from . import activity, admission, backups, conflicts, disconnections, outdating
 from .activity import Activity
 from .announcements import Announcements
+from .backups import Backups
 from .cluster import Cluster
 from .conflicts import ConflictHistory
 from .leading import candidate, confirmation, hand_over, voter
@@ -88,6 +90,7 @@ class Master(Node):
         self.announcements = Announcements(self, status, members, tables, self.storages)
         self.activity = Activity(self, members)
         self.conflicts = ConflictHistory()
+        self.backups = Backups(self, members)
         tables.learn()
         members.name_masters()
         if state.is_member:
@@ -410,5 +413,5 @@ class Master(Node):
         self.hand_over.end_term()
 
     handlers = handler_table(
-        activity, candidate, commits, confirmation, conflicts, filling, forcing, hand_over, orders,
-        outcomes, outdating, packing, reports, retiring, truncation, voter)
+        activity, backups, candidate, commits, confirmation, conflicts, filling, forcing, hand_over,
+        orders, outcomes, outdating, packing, reports, retiring, truncation, voter)

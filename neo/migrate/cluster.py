@@ -3,8 +3,19 @@ from collections import deque
 from itertools import chain
 
 from transaction.interfaces import TransientError
+from ZODB.utils import p64
 
-from .sides import NO_BLOB_DIR, MigrationError, StorageSide
+from ..client.exception import NEOStorageError
+from .sides import NO_BLOB_DIR, MigrationError, StorageSide, reason
+
+
+def report_backup(storage, tid, age):
+    """Tell a cluster.  A warning if that can't be done, else None: the backup is good all the
+    same."""
+    try:
+        storage.report_backup(p64(tid), age)
+    except NEOStorageError as error:
+        return 'the cluster was not told of this backup: %s' % reason(error)
 
 
 class NEOSide(StorageSide):

@@ -8,14 +8,14 @@ from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES,
                      MAX_OPEN, MAX_PARTITIONS, RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT,
                      UNDO_OBJECTS)
-from .types import (Address, Ballot, Bool, CheckedRow, Checksum, ClusterStateType, Conflicts,
-                    Copies, Count, Data, Database, Durations, EncodingType, ErrorCodeType, Filling,
-                    Imported, Label, List, Loaded, Machine, MasterId, Member, Metadata, Name, New,
-                    NodeId, NodeInfo, NodeKindType, ObjectSerial, Oid, Optional, Origin, Pack,
-                    Packing, Part, ProtectionType, Record, RecordPosition, Revision, RowCopy,
-                    RowTid, Rows, Session, SlowOperation, Span, StorageActivity, StorageId,
-                    StoredMetadata, StoredRecord, Table, TableKey, Term, Text, Tid, Time, Ttid,
-                    Undone, Unfinished, Uuid)
+from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
+                    ClusterStateType, Conflicts, Copies, Count, Data, Database, Durations,
+                    EncodingType, ErrorCodeType, Filling, Imported, Label, List, Loaded, Machine,
+                    MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType,
+                    ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, ProtectionType,
+                    Record, RecordPosition, Revision, RowCopy, RowTid, Rows, Session, SlowOperation,
+                    Span, StorageActivity, StorageId, StoredMetadata, StoredRecord, Table, TableKey,
+                    Term, Text, Tid, Time, Ttid, Undone, Unfinished, Uuid)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -638,6 +638,7 @@ class DescribeCluster:
         last_oid: Oid
         filling: List(Filling)
         packing: List(Packing)
+        backup: New(Optional(BackupAge), None)
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -674,6 +675,7 @@ class DescribeIds:
         last_oid: Oid
         filling: List(Filling)
         packing: List(Packing)
+        backup: New(Optional(BackupAge), None)
 
 
 @request(code=104, route='master -> client, master -> storage', new=True)
@@ -859,6 +861,33 @@ class TakeOver:
     could not be elected."""
     class Answer:
         pass
+
+
+# -- backups (docs/design/backups.md) ---------------------------------------------------------
+@request(code=77, route='client -> master', new=True)
+class ReportBackup:
+    """A backup has all up to `tid`, which was the last transaction `age` seconds ago.  Who may only
+    read can say so.  Answered when storages keep it."""
+    tid: Tid
+    age: Count
+
+    class Answer:
+        pass
+
+
+@request(code=78, route='master -> storage', new=True)
+class KeepBackup:
+    """This is the last backup; durable before the answer."""
+    backup: Backup
+
+    class Answer:
+        pass
+
+
+@packet(code=79, route='storage -> master', new=True)
+class BackupKept:
+    """What the sender was told last by `KeepBackup`, if anything: before it grants a term."""
+    backup: Backup
 
 
 # -- copies of rows ---------------------------------------------------------------------------

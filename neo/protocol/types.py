@@ -376,6 +376,11 @@ still takes (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Opti
 Packing = Struct('Packing', """How far a storage has come with the last pack: thousandths of what it
 has, 1000 once that has ended, and how many revisions it has removed.""",
                  storage=NodeId, done=Part, removed=Count)
+Backup = Struct('Backup', """A backup has all up to `tid`, which was the last transaction at that
+`time`.""", tid=Tid, time=Time)
+BackupAge = Struct('BackupAge', """The `last` backup, if any is known, is so many `seconds` old.  An
+admin node adds how many are the `most` (0: no limit).""",
+                   last=Optional(Backup), seconds=Count, most=Count)
 # Seconds: 1, 1.5, 2, 3, 5 and 7 times each power of ten, from 0.1 ms to 70 s.
 BOUNDS = tuple([float('%se%d' % (factor, power)) for power in range(-4, 2)
                 for factor in ('1', '1.5', '2', '3', '5', '7')])

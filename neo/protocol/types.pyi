@@ -286,6 +286,27 @@ class Packing(NamedTuple):
     @staticmethod
     def as_former(value: Packing) -> Any: ...
 
+class Backup(NamedTuple):
+    tid: int
+    time: float
+    @staticmethod
+    def of(value: Any) -> Backup: ...
+    @staticmethod
+    def of_former(value: Any) -> Backup: ...
+    @staticmethod
+    def as_former(value: Backup) -> Any: ...
+
+class BackupAge(NamedTuple):
+    last: Backup | None
+    seconds: int
+    most: int
+    @staticmethod
+    def of(value: Any) -> BackupAge: ...
+    @staticmethod
+    def of_former(value: Any) -> BackupAge: ...
+    @staticmethod
+    def as_former(value: BackupAge) -> Any: ...
+
 BOUNDS: tuple
 
 class Durations(NamedTuple):

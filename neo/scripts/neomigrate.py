@@ -162,6 +162,7 @@ def migrate(options, progress, stop):
         print('neomigrate: trying again: %s' % reason(error), file=sys.stderr)
 
     check_sides(options)
+    began = time.monotonic()
     with ExitStack() as sides:
         source = open_source(options, unavailable)
         sides.callback(source.close)
@@ -177,6 +178,11 @@ def migrate(options, progress, stop):
         migration = Migration(source, destination, progress, stop,
                               to_check=not (options.no_check or options.verify))
         run(migration, options, unavailable)
+        if isinstance(destination, NewFileSide):
+            from ..migrate.cluster import report_backup
+            warning = report_backup(source.storage, migration.last, time.monotonic() - began)
+            if warning:
+                print('neomigrate: %s' % warning, file=sys.stderr)
         report(migration)
 
 

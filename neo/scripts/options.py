@@ -65,6 +65,14 @@ def amount(limit, of):
 seconds = amount(1e9, 'seconds')
 
 
+def period(text):
+    """In seconds."""
+    found = re.fullmatch(r'(\d{1,6}) ?([smhdw])', text)
+    if not found or not int(found[1]):
+        raise ValueError('%r is not a length of time: write 90s, 30m, 26h, 90d or 8w' % text)
+    return int(found[1]) * {'s': 1, 'm': 60, 'h': 3600, 'd': 86400, 'w': 7 * 86400}[found[2]]
+
+
 def megabytes(text):
     """In bytes."""
     return amount(1e6, 'megabytes')(text) * 1e6
@@ -217,6 +225,8 @@ OPTIONS = [
            [STORAGE], in_file=False),
     Option('http', None, page_address, 'address of the status page and of what monitoring asks',
            'HOST[:PORT]', [ADMIN], default='none'),
+    Option('backup-max-age', None, period, 'warn if the last backup is older, such as `26h`, or if'
+           ' there is none', 'TIME', [ADMIN], default='no limit'),
     Option('alert-command', None, line, 'run this command when something is wrong, and when it is'
            ' over: it can read the message', 'COMMAND', [ADMIN]),
     Option('alert-email', None, mail_addresses, 'send such messages to this address', 'ADDRESS',

@@ -14,7 +14,7 @@ from ..protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Drain
                                 TableInForce, Unlock, WhatBecameOf, WriteTable)
 from ..protocol.types import (MAX_OID, MAX_TID, ClusterState, ErrorCode, NodeKind, NodeState,
                               RowTid, TableKey)
-from . import claims, serve_clients, truncation
+from . import backups, claims, serve_clients, truncation
 from .conditions import look
 from .transaction import LOCKED, VOTED
 
@@ -84,6 +84,7 @@ def request_term(node, peer, packet, request_id):
         state.put(term=packet.term, candidate=packet.candidate)
         node.obey(peer, packet.term)
         node.log('following %s as primary, in term %d', peer, packet.term)
+        backups.tell(node, peer)
         serve_clients.admit_waiting(node)
     else:
         node.log('%s is refused term %d: this storage has promised term %d to another master', peer,

@@ -15,6 +15,7 @@ from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
 from . import cache_refresh, id_blocks, loads, measurement, scans, sync, undo_reads
+from .backup_report import BackupReport
 from .finish import Finishing
 from .import_batch import Import
 from .node import ClientNode
@@ -164,6 +165,10 @@ class Client(ClientNode):
                 'can not pack up to %s: that is in the future, the last transaction is %s' % (
                     tid_text(tid), tid_text(self.heard))))
         return self.attempt(PackOrder(tid, collected, past, garbage))
+
+    def report_backup(self, tid, age):
+        """A backup has all up to `tid`, the last one `age` seconds ago.  Errors: RequestRefused."""
+        return self.attempt(BackupReport(tid, self.now - age))
 
     # -- transactions -------------------------------------------------------------------------
     def new_oid(self):

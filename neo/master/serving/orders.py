@@ -58,7 +58,8 @@ def describe_ids(master, peer, packet, request_id):
         serving.transactions.last_told if serving else 0,
         serving.oids.next - 1 if serving else 0,
         serving.filling.progress() if serving else (),
-        serving.packing.progress() if serving else ()))
+        serving.packing.progress() if serving else (),
+        master.backups.age()))
 
 
 @handles(Check, sender=ADMIN)

@@ -2,7 +2,7 @@
 from typing import Any
 
 from neo.admin.alerts import LASTS, MOST_OVER, OVER, Alerts
-from neo.protocol.types import ClusterState
+from neo.protocol.types import Backup, BackupAge, ClusterState
 
 from ..cluster.test_health import described
 
@@ -77,3 +77,14 @@ def test_it_says_what_to_do() -> None:
     alerts.look(0, described(down='M2'))
     text = alerts.look(LASTS, described(down='M2'))
     assert text is not None and 'Start M2 again.' in text
+
+
+def test_a_backup_that_is_too_old() -> None:
+    alerts, well, told = Alerts(), described(), []
+    for now in range(0, 3 * 3600, STEP):
+        age = now % 7200                # the next one is made after two hours
+        text = alerts.look(now, type(well)(*well.values()[:-1],
+                                           BackupAge(Backup(1, 0.0), age, 3600)))
+        told += [text.partition('\n')[0]] if text else []
+    assert told == ['test: WARNING: the last backup is 1 h 0 min old, more than 1 h 0 min',
+                    'test: OK: over: the last backup is 1 h 59 min old, more than 1 h 0 min']

@@ -108,6 +108,8 @@ def test_who_may_only_read(cluster: Any, folder: Path) -> None:
                 connection.root()['for all'] = 2
         with pytest.raises(ReadOnlyError, match='allows it only to read'):
             db.pack()
+        db.storage.report_backup(db.lastTransaction())
+        assert cluster.describe().backup.last.tid == int.from_bytes(db.lastTransaction(), 'big')
         with db.transaction() as connection:            # it goes on
             assert connection.root()['for all'] == 1
 
