@@ -9,12 +9,13 @@ from typing import Any, NamedTuple
 from ..cluster.activity import INTERVAL, all_since, quantile, since
 from ..cluster.ids import utc
 from ..protocol.packets import DescribeActivity
-from ..protocol.types import Durations, SlowOperation, StorageActivity
+from ..protocol.types import Durations, SlowOperation, StorageActivity, Vitals
 
 KEPT = 1800.0                   # seconds that are remembered
 RATES_OVER = 60.0               # … that are looked at for what is done per second …
 QUANTILES_OVER = 300.0          # … and for how long it takes
 GAP = 4 * INTERVAL              # nothing is said of a longer time without an answer
+LOAD_OVER = 6                   # so many of the last Vitals of a node: about 10 s
 Data = dict[str, Any]
 
 
@@ -40,10 +41,29 @@ class Activity:
         self._slow: tuple[SlowOperation, ...] = ()              # of the last one that knew any
         self._samples: deque[Sample] = deque(maxlen=int(KEPT / INTERVAL))
         self._figures: deque[Data] = deque(maxlen=self._samples.maxlen)     # of each
+        self._vitals: dict[str | None, list[Vitals]] = {}       # by id, of one process, in order
 
     def primary_lost(self) -> None:
         """The next one begins anew."""
         self.latest = None
+        self._vitals = {}
+
+    def heard_vitals(self, nodes: Iterable[Vitals]) -> None:
+        self._vitals = {new.node: [
+            *[it for it in self._vitals.get(new.node, ())
+              if it.uptime < new.uptime and it.processor <= new.processor], new][-LOAD_OVER:]
+            for new in nodes}
+
+    def process(self, id: str) -> Data:
+        """What this daemon has said of itself; None what it has not."""
+        told = self._vitals.get(id)
+        if not told:
+            return dict.fromkeys(('version', 'uptime', 'load', 'memory', 'disk_free', 'disk_size'))
+        first, last = told[0], told[-1]
+        load = None if first is last else round(
+            (last.processor - first.processor) / (last.uptime - first.uptime), 3)
+        return {'version': last.release, 'uptime': last.uptime // 10 ** 6, 'load': load,
+                'memory': last.memory, 'disk_free': last.disk_free, 'disk_size': last.disk_size}
 
     def heard(self, now: float, answer: DescribeActivity.Answer) -> None:
         before, self.latest = self.latest, answer

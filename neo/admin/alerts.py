@@ -6,13 +6,17 @@ told ever more rarely.
 import re
 from dataclasses import dataclass
 
-from ..cluster import health
+from ..cluster import health, summary
+from ..cluster.partition_table import PartitionTable
 from ..protocol.packets import DescribeCluster
 
 LASTS = 30.0                    # seconds until something is told
 OVER = 60.0                     # seconds without it until that is told; twice as many each time …
 MOST_OVER = 3600.0              # … that it comes back before it is forgotten
+LAGS = 600.0                    # seconds after which a copy that is not complete is a problem
 
+# Numbers, with the unit that they have at their present size.
+FIGURES = re.compile(r'\d[\d.,:-]*( (bytes|[KMGT]iB)\b)?')
 EXPECTED = 'filling', 'security'        # what follows from something else, or is wanted
 
 Key = tuple[str, str]
@@ -36,23 +40,51 @@ class Event:
         return self.there != self.told and now - self.changed >= (LASTS if self.there else over)
 
 
+class Lags:
+    """Which copies lag: those of a storage that runs and gets no further with them, or that are
+    missed for long.  Rows that only move may take as long as they need."""
+
+    def __init__(self) -> None:
+        # By storage: how far it was and since when; since when rows are short of its copies.
+        self._stands: dict[str, tuple[tuple[int, int | None], float]] = {}
+        self._missed: dict[str, float] = {}
+
+    def look(self, now: float, description: DescribeCluster.Answer) -> dict[Key, str]:
+        stands, missed, found = {}, {}, {}
+        for it in summary.filling(description):
+            if it['state'] != 'RUNNING':
+                continue
+            id, progress = it['id'], (it['rows'], it['bytes'])
+            before, since = self._stands.get(id, (progress, now))
+            stands[id] = progress, since if progress == before else now
+            table = PartitionTable.unpack(description.table)
+            if any(len(table.readable[row]) <= table.replicas for row in table.out_of_date[id]):
+                missed[id] = self._missed.get(id, now)
+            if now - min(stands[id][1], missed.get(id, now)) >= LAGS:
+                found[id, 'lags'] = '%s lags: it has not caught up within %d min' % (id, LAGS / 60)
+        self._stands, self._missed = stands, missed
+        return found
+
+
 class Alerts:
     """`look` is called every few seconds."""
 
     def __init__(self) -> None:
         self._events: dict[Key, Event] = {}
+        self._lags = Lags()
 
     def look(self, now: float, description: DescribeCluster.Answer) -> str | None:
         """What is to be told now: a line, and then what to do; None: nothing."""
         found = problems(description)
+        if SERVES not in found:
+            found.update(self._lags.look(now, description))
         for key, text in found.items():
             event = self._events.setdefault(key, Event(text, now, expected=key[0] in EXPECTED))
             event.text = text
             if not event.there:
                 event.there, event.changed = True, now
         for key, event in list(self._events.items()):
-            # Without a cluster that serves, nobody knows what else is over.
-            if event.there and key not in found and SERVES not in found:
+            if event.there and key not in found and not _is_hidden(key, found):
                 event.there, event.changed = False, now
             if not event.there and not event.told and now - event.changed >= MOST_OVER:
                 del self._events[key]
@@ -76,11 +108,20 @@ def problems(description: DescribeCluster.Answer) -> dict[Key, str]:
     for about, text in health.problems(description):
         if about.isupper():             # the id of a node, of which several things may be wrong
             for part in text.removeprefix(about + ': ').split('; '):
-                found[about, re.sub(r'\d[\d.,:-]*', '', part)] = (
+                found[about, FIGURES.sub('', part)] = (
                     text if part == text else '%s: %s' % (about, part))
         else:
             found[about, ''] = text
     return found
+
+
+def _is_hidden(key: Key, found: dict[Key, str]) -> bool:
+    """Has something worse taken its place?  Without a cluster that serves, nobody knows what else
+    is over; without a node, what was wrong with it."""
+    about, what = key
+    worse = [other for id, other in found if id == about]
+    return SERVES in found or health.DOWN % about in found.values() or (
+        what.startswith('disk ') and any(other.startswith('disk full') for other in worse))
 
 
 def _text(description: DescribeCluster.Answer, news: list[Event]) -> str:

@@ -3,7 +3,7 @@ from ..cluster.node import check_announced, handles
 from ..cluster.seek import FINAL
 from ..protocol import limits
 from ..protocol.packets import (ClusterStateChanged, Error, Identify, Leave, MastersKnown,
-                                NodesChanged, ProtectionTold, TableChanged)
+                                NodesChanged, TableChanged)
 from ..protocol.types import ClusterState, NodeKind
 
 MASTER = NodeKind.MASTER
@@ -16,7 +16,7 @@ def accepted(admin, peer, answer, context):
     admin.cluster_id, admin.history = answer.cluster_id, answer.history
     admin.partitions = answer.partitions
     admin.seek.found()
-    admin.send(peer, ProtectionTold(admin.protection))
+    admin.tell_condition()
     admin.log('connected to %s, as %s', answer.id, answer.your_id)
 
 

@@ -1,12 +1,13 @@
 """The admin node: it knows what the primary says of the cluster, and passes orders on to it."""
-from ..cluster import seek
+from ..cluster import seek, vitals
 from ..cluster.activity import INTERVAL
 from ..cluster.addresses import readable
 from ..cluster.context import Context
 from ..cluster.ids import node_order, utc
 from ..cluster.node import Node, Refused, handler_table
 from ..protocol import limits
-from ..protocol.packets import DescribeActivity, DescribeCluster, DescribeIds, Identify
+from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
+                                Identify, ProtectionTold)
 from ..protocol.types import BackupAge, ClusterState, ErrorCode, NodeKind
 from . import follow, serve
 from .activity import Activity
@@ -41,12 +42,25 @@ class ActivityLook(Context):
         pass
 
 
+class VitalsLook(Context):
+    """The context of DescribeVitals."""
+
+    __slots__ = ()
+
+    def answered(self, node, peer, answer):
+        if peer is node.primary:
+            node.activity.heard_vitals(answer.nodes)
+
+    def refused(self, node, peer, error):
+        pass
+
+
 class Admin(Node):
     """`masters` and `address` are (host, port).  All that is known of the cluster is what the
     primary has told on the present connection; without one, it is why there is none."""
 
     kind = NodeKind.ADMIN
-    has_page = False                    # is `latest` asked for?
+    has_page = has_alerts = False       # is `latest` asked for, and for what?
 
     def __init__(self, rnd, cluster, masters, address, name='', backup_max_age=0):
         super().__init__(rnd)
@@ -71,8 +85,9 @@ class Admin(Node):
     def starting(self):
         self.log('admin of cluster %s on %s', self.cluster, readable(self.address))
         self.seek.connect(self)
-        if self.has_page:
+        if self.has_page or self.has_alerts:
             self.set_timer(LOOK, self.now)
+        if self.has_page:
             self.set_timer(ACTIVITY, self.now)
 
     def connected(self, peer):
@@ -80,6 +95,10 @@ class Admin(Node):
         self.ask(peer, Identify(
             NodeKind.ADMIN, self.id, self.identity, self.cluster, self.cluster_id, self.history, 0,
             self.name, self.address, self.now, '', ''))
+
+    def tell_condition(self):
+        if self.primary is not None:
+            self.send(self.primary, ProtectionTold(self.protection, self.condition))
 
     def patience(self, peer):
         if peer.kind == MASTER and len(self.seek.masters) > 1:
@@ -108,6 +127,8 @@ class Admin(Node):
         elif name == LOOK:
             if self.primary is not None and not self.primary.silent:
                 self.ask(self.primary, DescribeIds(), Look())
+                if self.has_page and self.primary.knows(DescribeVitals):
+                    self.ask(self.primary, DescribeVitals(), VitalsLook())
             self.set_timer(LOOK, self.now + LOOK_INTERVAL)
         elif name == ACTIVITY:
             primary = self.primary
@@ -149,7 +170,8 @@ class Admin(Node):
         # That the primary says nothing is what it can't tell.
         nodes = dict(self.nodes)
         if self.id in nodes:            # others are told that
-            nodes[self.id] = nodes[self.id]._replace(protection=self.protection)
+            nodes[self.id] = nodes[self.id]._replace(
+                protection=self.protection, condition=self.condition)
         primary = self.primary
         if primary is not None and primary.silent and primary.id in nodes:
             silence = 'no answer since %s' % utc(primary.heard)
@@ -176,4 +198,4 @@ class Admin(Node):
         """The same, as of the last two seconds."""
         return self.description(self.ids if self.primary is not None else None)
 
-    handlers = handler_table(follow, serve)
+    handlers = handler_table(follow, serve, vitals)

@@ -8,6 +8,8 @@ from . import prometheus
 from .activity import Activity
 
 OK, NOT_FOUND, UNAVAILABLE = 200, 404, 503
+METRICS = 'text/plain; version=0.0.4'   # the format of Prometheus
+STATUS = '/* status */'                 # in the page: where /status is put
 Answer = tuple[str, str, int]
 
 
@@ -16,7 +18,9 @@ def answer(latest: Callable[[], DescribeCluster.Answer], activity: Activity, pag
     """`latest()` is what is known now.  `page` is what `/` shows; it asks for /status and /activity
     again and again."""
     if path == '/':
-        return page, 'text/html', OK
+        # No name or message can end the script that it stands in.
+        known = status(latest(), activity, query)[0].replace('<', '\\u003c')
+        return page.replace(STATUS, known), 'text/html', OK
     if path not in ROUTES:
         return 'there are /, %s\n' % ', '.join(ROUTES), 'text/plain', NOT_FOUND
     return ROUTES[path](latest(), activity, query)
@@ -59,7 +63,8 @@ def status(description: DescribeCluster.Answer, activity: Activity,
     level, reason = health.check(description)
     return as_json({
         'status': health.NAMES[level], 'why': reason, 'advice': health.advice(description),
-        'summary': summary.summary(description), 'nodes': summary.nodes(description),
+        'summary': summary.summary(description),
+        'nodes': [{**node, **activity.process(node['id'])} for node in summary.nodes(description)],
         'table': None if description.table is None else summary.pt(description),
         'activity': activity.now(), 'slow': activity.slow()})
 
@@ -72,7 +77,7 @@ def history(description: DescribeCluster.Answer, activity: Activity,
 
 def metrics(description: DescribeCluster.Answer, activity: Activity,
             query: dict[str, str]) -> Answer:
-    return prometheus.text(description, activity.latest), 'text/plain; version=0.0.4', OK
+    return prometheus.text(description, activity.latest), METRICS, OK
 
 
 ROUTES: dict[str, Callable[[DescribeCluster.Answer, Activity, dict[str, str]], Answer]] = {

@@ -10,6 +10,7 @@ from .summary import Data, drained, has_room, may_lose, security, summary
 OK, WARNING, CRITICAL = range(3)        # exit statuses, as monitoring plug-ins have them
 NAMES = 'OK', 'WARNING', 'CRITICAL'
 SERVES = 'cluster'                      # a problem that is about all
+DOWN = '%s is down'
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
 
 
@@ -27,7 +28,7 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
     if not _serves(description):
         return [(SERVES, _why_not(description))]
     found = summary(description)
-    wrong = [(node.id, '%s is down' % node.id) for node in _missed(description)]
+    wrong = [(node.id, DOWN % node.id) for node in _missed(description)]
     wrong += [(id, '%s: %s' % (id, text)) for id, text in found['trouble'].items()]
     wrong += [('filling', '%s is catching up' % it['id']) for it in found['filling']
               if it['state'] == 'RUNNING']

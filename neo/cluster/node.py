@@ -136,7 +136,9 @@ class Node:
     address: Any = None                     # where others reach it
     handlers = {}
     background_share = limits.SLICE_SHARE   # of the time, while there is always something to do
-    protection = Protection.UNKNOWN         # of its connections: told by who runs it
+    protection = Protection.UNKNOWN         # of its connections: told by who runs it …
+    meter: Any = None                       # … as is what measures its process, for reports only
+    condition = ''                          # of a master or admin: what is wrong with it, in words
 
     def __init__(self, rnd):
         self.rnd = rnd              # random.Random: the only source of chance
@@ -275,6 +277,10 @@ class Node:
 
     def timer(self, name):
         pass
+
+    def disk(self):
+        """`(free, size)` in bytes; None where that is not known."""
+        return None, None
 
     def before_end(self):
         """This process is told to end.  Has it something to do first, and exits by itself then?"""

@@ -179,7 +179,8 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
     table = table_of(description)
     if not table.packed:
         return None
-    storages = [{'id': it.storage, 'done': it.done / 1000, 'removed': it.removed}
+    storages = [{'id': it.storage, 'done': it.done / 1000, 'removed': it.removed,
+                 'seconds': it.seconds}
                 for it in sorted(description.packing, key=lambda it: node_order(it.storage))]
     ordered = table.packed > table.last_pack.tid
     runs = any(it.done < 1000 for it in description.packing)

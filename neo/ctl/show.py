@@ -119,7 +119,8 @@ def pack_lines(description):
     if found is None:
         return ['the history was never packed', *kept]
     return [pack_text(found)] + aligned([
-        (it['id'], '%d %%' % (100 * it['done']), count(it['removed'], 'revision') + ' removed')
+        (it['id'], '%d %%' % (100 * it['done']), count(it['removed'], 'revision') + ' removed'
+         + ('' if it['seconds'] is None else ', about %s left' % duration(it['seconds'])))
         for it in found['storages']]) + kept
 
 

@@ -58,10 +58,11 @@ class Announcements:
         node = self._node
         if id == node.id:
             return NodeInfo(id, NodeKind.MASTER, node.address, NodeState.RUNNING, node.name, '',
-                            '', '', protection=node.protection)
+                            node.condition, '', protection=node.protection)
         fellow = self._members.masters()[id]
         state = NodeState.DOWN if fellow.peer is None else NodeState.RUNNING
-        return NodeInfo(id, NodeKind.MASTER, fellow.address, state, fellow.name, '', '', '',
+        return NodeInfo(id, NodeKind.MASTER, fellow.address, state, fellow.name, '',
+                        '' if fellow.peer is None else fellow.condition, '',
                         protection=fellow.protection)
 
     # -- what has changed -----------------------------------------------------------------------

@@ -2,7 +2,8 @@
 
     cluster, members, storages            which cluster this is, who is there, and who belongs to it
     admission, disconnections, suspicion  who comes, goes, or says nothing
-    status, announcements, activity       what is told to whom
+    status, announcements                 what is told to whom
+    activity, vitals                      figures for the status page
     conflicts                             on which objects clients conflict
     backups                               when the last one was made
     tables, past_cells                    the partition tables on their way, in force, and before
@@ -18,12 +19,13 @@ it: here, and in the handlers of packets.
 from functools import partial
 from typing import Any
 
+from ..cluster import vitals as own_vitals
 from ..cluster.ids import tid_text
 from ..cluster.node import Node, handler_table
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import ClusterState, NodeKind
-from . import activity, admission, backups, conflicts, disconnections, outdating
+from . import activity, admission, backups, conflicts, disconnections, outdating, vitals
 from .activity import Activity
 from .announcements import Announcements
 from .backups import Backups
@@ -53,6 +55,7 @@ from .stopping import STOP, Stopping
 from .storages import Storages
 from .suspicion import Suspicion
 from .tables import PENDING, Tables
+from .vitals import AllVitals
 
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
 STOPPING = ClusterState.STOPPING
@@ -91,6 +94,7 @@ class Master(Node):
         self.activity = Activity(self, members)
         self.conflicts = ConflictHistory()
         self.backups = Backups(self, members)
+        self.vitals = AllVitals(self, members)
         tables.learn()
         members.name_masters()
         if state.is_member:
@@ -175,6 +179,12 @@ class Master(Node):
             self._timers[name]()
         elif self.serving is not None:
             self.serving.timers[name]()
+
+    def tell_condition(self):
+        """It has changed."""
+        for fellow in self.fellows.reached():
+            self.links.tell_condition(fellow.peer)
+        self.announcements.masters_changed()
 
     def before_end(self):
         if not self.hand_over.end():
@@ -414,4 +424,5 @@ class Master(Node):
 
     handlers = handler_table(
         activity, backups, candidate, commits, confirmation, conflicts, filling, forcing, hand_over,
-        orders, outcomes, outdating, packing, reports, retiring, truncation, voter)
+        orders, outcomes, outdating, own_vitals, packing, reports, retiring, truncation, vitals,
+        voter)

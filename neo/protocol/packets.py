@@ -14,8 +14,8 @@ from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checks
                     MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType,
                     ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, ProtectionType,
                     Record, RecordPosition, Revision, RowCopy, RowTid, Rows, Session, SlowOperation,
-                    Span, StorageActivity, StorageId, StoredMetadata, StoredRecord, Table, TableKey,
-                    Term, Text, Tid, Time, Ttid, Undone, Unfinished, Uuid)
+                    Span, Spent, StorageActivity, StorageId, StoredMetadata, StoredRecord, Table,
+                    TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -108,10 +108,11 @@ class ConditionChanged:
     protection: New(ProtectionType, 0)
 
 
-@packet(code=103, new=True, route='admin -> master')
+@packet(code=103, new=True, route='admin -> master, master -> master')
 class ProtectionTold:
-    """Who may connect to the sender."""
+    """Who may connect to the sender, and what is wrong with its certificate, if anything is."""
     protection: ProtectionType
+    condition: Text
 
 
 # -- election, recovery, verification (docs/architecture.md, "Who may serve") ------------------
@@ -290,6 +291,7 @@ class Vote:
         round: Count                # how often the sender has given way before
         # For whose lock it had to wait here, last.
         behind: New(Optional(NodeId), None)
+        spent: New(Optional(Spent), None)
 
 
 @packet(code=24, route='storage -> client')
@@ -302,6 +304,7 @@ class Conflict:
     conflicts: List(ObjectSerial)
     current: New(List(Loaded), ())
     behind: New(Optional(NodeId), None)     # as in the answer to Vote
+    spent: New(Optional(Spent), None)
 
 
 @packet(code=25, route='storage -> client')
@@ -340,9 +343,10 @@ class Finish:
     class Answer:
         ttid: Ttid
         tid: Tid
-        # The storage that took longest to make it durable, and how long.
+        # The storage that took longest to make it durable, how long, and what it has said.
         slowest: New(Optional(StorageId), None)
         microseconds: New(Count, 0)
+        spent: New(Optional(Spent), None)
 
 
 @packet(code=101, route='client -> master, client -> storage', new=True, writes=True)
@@ -363,6 +367,7 @@ class Lock:
 
     class Answer:
         ttid: Ttid
+        spent: New(Optional(Spent), None)
 
 
 @request(code=102, route='master -> storage', new=True)
@@ -483,6 +488,7 @@ class Load:
         data_tid: Optional(Tid)     # where the data come from, if not from `tid` itself
         around: New(List(Loaded, AROUND), ())
         elsewhere: New(List(Oid, AROUND), ())
+        spent: New(Optional(Spent), None)
 
 
 @request(code=52, route='client -> storage', new=True)
@@ -720,6 +726,20 @@ class DescribeConflicts:
     class Answer:
         since: Time                 # from when on they are counted: a full hour, or all it knows
         conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)      # those that were met most come first
+
+
+@request(code=57, route='master -> storage, master -> master, master -> admin', new=True)
+class TellVitals:
+    """How is the process of the receiver?"""
+    class Answer:
+        vitals: Optional(Vitals)    # None: it is not measured
+
+
+@request(code=58, route='admin -> master', new=True)
+class DescribeVitals:
+    """What all daemons that are there have said last of their processes."""
+    class Answer:
+        nodes: List(Vitals, MAX_NODES)
 
 
 @request(code=63, route='ctl -> admin, admin -> master')

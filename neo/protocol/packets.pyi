@@ -4,8 +4,8 @@ from typing import Any, ClassVar, dataclass_transform
 from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, Copies, Durations,
                     Filling, Imported, Loaded, Member, Metadata, NodeInfo, ObjectSerial, Origin,
                     Pack, Packing, Record, RecordPosition, Revision, RowCopy, RowTid, SlowOperation,
-                    Span, StorageActivity, StoredMetadata, StoredRecord, Table, TableKey, Type,
-                    Undone, Unfinished)
+                    Span, Spent, StorageActivity, StoredMetadata, StoredRecord, Table, TableKey,
+                    Type, Undone, Unfinished, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -79,6 +79,7 @@ class ConditionChanged(_Packet):
 
 class ProtectionTold(_Packet):
     protection: int
+    condition: str
 
 class RequestTerm(_Packet):
     term: int
@@ -177,6 +178,7 @@ class Vote(_Packet):
         ttid: int
         round: int
         behind: str | None = ...
+        spent: Spent | None = ...
 
 class Conflict(_Packet):
     ttid: int
@@ -184,6 +186,7 @@ class Conflict(_Packet):
     conflicts: tuple[ObjectSerial, ...]
     current: tuple[Loaded, ...] = ...
     behind: str | None = ...
+    spent: Spent | None = ...
 
 class GiveWay(_Packet):
     ttid: int
@@ -207,6 +210,7 @@ class Finish(_Packet):
         tid: int
         slowest: str | None = ...
         microseconds: int = ...
+        spent: Spent | None = ...
 
 class MayBeAhead(_Packet): ...
 
@@ -217,6 +221,7 @@ class Lock(_Packet):
     rows: tuple[int, ...]
     class Answer(_Packet):
         ttid: int
+        spent: Spent | None = ...
 
 class DropLocked(_Packet):
     ttid: int
@@ -284,6 +289,7 @@ class Load(_Packet):
         data_tid: int | None
         around: tuple[Loaded, ...] = ...
         elsewhere: tuple[int, ...] = ...
+        spent: Spent | None = ...
 
 class LoadSome(_Packet):
     oids: tuple[int, ...]
@@ -428,6 +434,14 @@ class DescribeConflicts(_Packet):
     class Answer(_Packet):
         since: float
         conflicts: tuple[Conflicts, ...]
+
+class TellVitals(_Packet):
+    class Answer(_Packet):
+        vitals: Vitals | None
+
+class DescribeVitals(_Packet):
+    class Answer(_Packet):
+        nodes: tuple[Vitals, ...]
 
 class AddStorages(_Packet):
     nodes: tuple[str, ...]

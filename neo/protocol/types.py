@@ -374,8 +374,9 @@ client is told to storages only: who knows it is that client.""",
 Filling = Struct('Filling', """A storage that fills rows: bytes copied by now, and seconds that it
 still takes (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Optional(Count))
 Packing = Struct('Packing', """How far a storage has come with the last pack: thousandths of what it
-has, 1000 once that has ended, and how many revisions it has removed.""",
-                 storage=NodeId, done=Part, removed=Count)
+has, 1000 once that has ended, how many revisions it has removed, and seconds that it still takes
+(None: not known yet).""",
+                 storage=NodeId, done=Part, removed=Count, seconds=New(Optional(Count), None))
 Backup = Struct('Backup', """A backup has all up to `tid`, which was the last transaction at that
 `time`.""", tid=Tid, time=Time)
 BackupAge = Struct('BackupAge', """The `last` backup, if any is known, is so many `seconds` old.  An
@@ -390,6 +391,15 @@ and the sum of all.""", counts=List(Count, len(BOUNDS) + 1), microseconds=Count)
 StorageActivity = Struct('StorageActivity', """What a storage has done since it joined: objects that
 it gave to clients, their bytes, and how long the primary has waited for it to make commits
 durable.""", storage=StorageId, objects=Count, bytes=Count, commits=Durations)
+Vitals = Struct('Vitals', """The process of a daemon: microseconds since it began and those of a
+processor that it has used, and its bytes of memory.  Of a storage that can see its disk: the bytes
+that can still be written, and the size of the disk.""",
+                node=Optional(NodeId), release=Label, uptime=Count, processor=Count, memory=Count,
+                disk_free=Optional(Count), disk_size=Optional(Count))
+Spent = Struct('Spent', """Microseconds that a request took in a storage: waiting for the `lock` of
+another transaction, reading and writing in the database (`disk`), and for the commit of that
+(`fsync`).  An answer has none if all that was next to nothing.""",
+               lock=Count, disk=Count, fsync=Count)
 SlowOperation = Struct('SlowOperation', """A commit, or the read of object `oid`, for which an
 application has waited for long.  `client` is whose, as the primary says, and `where` in words what
 took the time.""",

@@ -279,6 +279,7 @@ class Packing(NamedTuple):
     storage: str
     done: int
     removed: int
+    seconds: int | None = ...
     @staticmethod
     def of(value: Any) -> Packing: ...
     @staticmethod
@@ -330,6 +331,32 @@ class StorageActivity(NamedTuple):
     def of_former(value: Any) -> StorageActivity: ...
     @staticmethod
     def as_former(value: StorageActivity) -> Any: ...
+
+class Vitals(NamedTuple):
+    node: str | None
+    release: str
+    uptime: int
+    processor: int
+    memory: int
+    disk_free: int | None
+    disk_size: int | None
+    @staticmethod
+    def of(value: Any) -> Vitals: ...
+    @staticmethod
+    def of_former(value: Any) -> Vitals: ...
+    @staticmethod
+    def as_former(value: Vitals) -> Any: ...
+
+class Spent(NamedTuple):
+    lock: int
+    disk: int
+    fsync: int
+    @staticmethod
+    def of(value: Any) -> Spent: ...
+    @staticmethod
+    def of_former(value: Any) -> Spent: ...
+    @staticmethod
+    def as_former(value: Spent) -> Any: ...
 
 class SlowOperation(NamedTuple):
     time: float

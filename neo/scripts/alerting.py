@@ -94,6 +94,7 @@ def begin(options: Namespace, node: Any, log: Log) -> None:
         return
     queues = [Sender(way, log).queue for way in ways]
     alerts = Alerts()
+    node.has_alerts = True
 
     def look(node: Any) -> None:
         node.set_timer(NAME, node.now + INTERVAL, look)

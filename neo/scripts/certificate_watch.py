@@ -1,9 +1,10 @@
-"""A node says in time that others will refuse its certificate: in its log, and, if it is a storage,
-to whoever asks how the cluster is."""
+"""A node says in time that others will refuse its certificate: in its log, and to whoever asks
+how the cluster is."""
 import logging
 from collections.abc import Callable
 from typing import Any
 
+from ..protocol.limits import MAX_MESSAGE
 from ..runtime.secret import Secrets
 from ..runtime.tls import Certificates
 
@@ -28,5 +29,8 @@ class CertificateWatch:
             self._said = found
             if hasattr(node, 'conditions'):
                 node.conditions.change(NAME, found)
-            elif found:
+                return
+            if found:
                 node.log('%s', found, level=logging.WARNING)
+            node.condition = found[:MAX_MESSAGE]
+            node.tell_condition()

@@ -20,7 +20,7 @@ def check_surroundings(options):
     for master in options.masters:
         check_name(master)
     with ExitStack() as sockets:            # both are there at once: they may be the same
-        for address in filter(None, (options.bind, getattr(options, 'http', None))):
+        for address in filter(None, (options.bind, options.http)):
             try:
                 for one in listen(*address)[0]:
                     sockets.enter_context(one)
@@ -30,6 +30,11 @@ def check_surroundings(options):
                 # Maybe by the very daemon whose configuration is about to change.
                 remarks.append('%s is in use, maybe by this daemon' % readable(address))
     return remarks
+
+
+def check_http(options):
+    if options.http is not None and collide(options.bind, options.http):
+        raise UsageError('--http: %s is the address of --bind' % readable(options.http))
 
 
 def collide(one, other):

@@ -97,10 +97,9 @@ def read_section(file: str, section: str | None, default_section: str, known: Co
     if not config.has_section(section):
         raise UsageError('%s: there is no section [%s]; there are: %s'
                          % (file, section, ', '.join(config.sections()) or 'none'))
-    # A key is the section's own if it is there without the defaults.
-    own = {key: value for key, value in config[section].items()
-           if key not in defaults or value != defaults[key]}
-    _check_keys(file, section, own, known)
+    config[config.default_section].clear()
+    own = dict(config[section])
+    _check_keys(file, section, [key for key in own if own[key] != defaults.get(key)], known)
     return {**defaults, **own}, section, own
 
 

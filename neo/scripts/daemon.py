@@ -11,17 +11,19 @@ from ..protocol.types import NodeKind, Protection
 from ..runtime.listening import ListenError
 from ..runtime.logs import Log
 from ..runtime.loop import Loop
+from ..runtime.meter import Meter
 from ..runtime.protection import ProtectionError, protection
 from ..runtime.service_manager import ServiceManager
 from ..runtime.tls import ACCEPT, CONNECT, ONLY
 from ..storage.engine.interface import EngineError
+from . import own_page
 from .arguments import keep_private
 from .certificate_watch import CertificateWatch
-from .checks import check_surroundings, exposed
+from .checks import check_http, check_surroundings, exposed
 from .options import JSON, UsageError, one_line, read
 
 
-def run_daemon(daemon, description, arguments, check, make, listen=lambda *_: None):
+def run_daemon(daemon, description, arguments, check, make, listen=own_page.listen):
     """Give the exit status.  `check(options)` raises UsageError or EngineError before anything is
     done, and may give a status to leave at once; `make(options, address)` gives the node, once the
     socket is there, and `listen(options, node, loop)` adds others."""
@@ -29,6 +31,7 @@ def run_daemon(daemon, description, arguments, check, make, listen=lambda *_: No
         options = read(daemon, description, arguments)
         secured = protection(options.ca, options.cert, options.key, options.secret_file,
                              options.tls or ONLY)
+        check_http(options)
         status = check(options)
         if options.check_config:
             remarks = check_surroundings(options)
@@ -65,6 +68,7 @@ def _serve(options, make, listen, secured):
         try:
             # Before the node: a port in use must not have changed anything.
             node = make(options, loop.listen(*options.bind))
+            node.meter = Meter(__version__)
             listen(options, node, loop)
         except BaseException:
             loop.close()

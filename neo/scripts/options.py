@@ -145,14 +145,14 @@ def choice(*choices):
 class Option:
     """`key` is the long option, and the key in a file, unless the option is only for the command
     line.  `default` is a number, which is used, or a text that says what is, or a dict of such by
-    daemon."""
+    daemon.  Only the daemons in `inherited` take it from [DEFAULT]."""
 
     def __init__(self, key, short, convert, help, metavar=None, daemons=DAEMONS, default=None,
-                 required=False, in_file=True):
+                 required=False, in_file=True, inherited=DAEMONS):
         self.key, self.short, self.convert, self.help = key, short, convert, help
         self.attribute = key.replace('-', '_')      # of Options
         self.metavar, self.daemons, self.default = metavar, daemons, default
-        self.required, self.in_file = required, in_file
+        self.required, self.in_file, self.inherited = required, in_file, inherited
 
     def add_to(self, parser, daemon):
         flags = (['-' + self.short] if self.short else []) + ['--' + self.key]
@@ -190,6 +190,10 @@ OPTIONS = [
     Option('tls', None, choice(*STAGES), 'step of a change to TLS while the cluster runs: `accept`'
            ' it, `connect` with it, take it `only`', 'accept|connect|only', default=ONLY),
     Option('insecure', None, boolean, 'no warning though other machines can connect without TLS'),
+    # One port serves one daemon.
+    Option('http', None, page_address, 'address of what monitoring asks this daemon, and of the'
+           ' status page of an admin node. In [DEFAULT] it is for admin nodes only', 'HOST[:PORT]',
+           default='none', inherited=[ADMIN]),
     Option('replicas', 'r', integer(0, limits.MAX_REPLICAS),
            'extra copies of each row in a new cluster; `neoctl set replicas` changes it later',
            'N', [MASTER], default=0),
@@ -223,8 +227,6 @@ OPTIONS = [
            default=int(100 * limits.SLICE_SHARE)),
     Option('reset', None, boolean, 'remove the database, if there is one, and exit', None,
            [STORAGE], in_file=False),
-    Option('http', None, page_address, 'address of the status page and of what monitoring asks',
-           'HOST[:PORT]', [ADMIN], default='none'),
     Option('backup-max-age', None, period, 'warn if the last backup is older, such as `26h`, or if'
            ' there is none', 'TIME', [ADMIN], default='no limit'),
     Option('alert-command', None, line, 'run this command when something is wrong, and when it is'
@@ -325,7 +327,8 @@ def read(daemon, description, arguments=None):
     for option in known:
         text, source = getattr(given, option.attribute), '--' + option.key
         value = _convert(option, option.convert, text, source)
-        if value is None and option.in_file and option.key in texts:
+        if value is None and option.in_file and option.key in (
+                texts if daemon in option.inherited else own):
             text, source = texts[option.key], '%s: [%s] %s' % (
                 given.file, section if option.key in own else 'DEFAULT', option.key)
             value = _convert(option, partial(understood, option.convert), text, source)

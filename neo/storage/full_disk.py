@@ -57,6 +57,7 @@ class Space:
         self._node = node
         # What was free, and whether others take what is written, when that was last said.
         self._said = None
+        self.seen = None            # the Space of the engine, at the last look
         self._refused_at = None
         self._refuses = False       # what was written last: it was for a last copy
         self.full = False           # it is left behind for that, and has not caught up yet
@@ -141,7 +142,7 @@ class Space:
     def look(self):
         """Now and then, and when something was refused: say whether the disk is nearly full."""
         node = self._node
-        space = node.engine.space()
+        space = self.seen = node.engine.space()
         if self.full and self.may_fill():
             if node.filling.cells.complete:
                 node.filling.go_on(node)

@@ -1,4 +1,5 @@
 """The storage: its connections, and in which phase it is."""
+from ..cluster import vitals
 from ..cluster.node import Node, handler_table
 from ..cluster.partition_table import FORGETS, would_forget
 from ..protocol import limits
@@ -21,6 +22,7 @@ from .preparing import PREPARE, Preparing
 from .serve_master import CLEAN
 from .silent_clients import SILENCE, Silence
 from .state import State
+from .stopwatch import Stopwatch
 from .transactions import Transactions
 
 COMMIT = 'commit'               # timer
@@ -79,6 +81,7 @@ class Storage(Node):
         self.moved_rows = MovedRows(self)
         self.packing = PackSlices(self)
         self.activity = Activity()
+        self.stopwatch = Stopwatch(self)
         self.clients = {}               # id -> Client: those announced
         self.last_announced = 0         # number of the last client announced in this term
         # Reads that wait for a transaction: ttid -> [(Peer, packet, request id)].
@@ -258,7 +261,11 @@ class Storage(Node):
             self.want_slices(CLEAN)
 
     def commit(self):
-        self.engine.commit()
+        self.stopwatch.commit()
+
+    def disk(self):
+        seen = self.space.seen
+        return (seen.free, seen.size) if seen is not None and seen.size else (None, None)
 
     def slice(self, name, amount):
         if name == PREPARE:
@@ -311,4 +318,4 @@ class Storage(Node):
 
     handlers = handler_table(
         activity, backups, checking, filling, masters, reads, serve_clients, serve_master,
-        shrinking, truncation, undo)
+        shrinking, truncation, undo, vitals)

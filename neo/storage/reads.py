@@ -71,7 +71,7 @@ def revision(node, packet):
     if packet.around:
         around, elsewhere = neighbours(node, packet, rest[0], data)
     node.activity.add(data, around)
-    return Load.Answer(oid, tid, next_tid, *rest, around, elsewhere)
+    return Load.Answer(oid, tid, next_tid, *rest, around, elsewhere, node.stopwatch.spent())
 
 
 @handles(LoadSome, sender=CLIENT, phase=RUNNING)

@@ -251,7 +251,8 @@ def tell(node):
         for txn, found in conflicts.items():
             if txn.client.peer is not None:
                 node.send(txn.client.peer, Conflict(txn.ttid, txn.round, found, told_at_once(
-                    node, [oid for oid, _ in found[:limits.AROUND]], MAX_ID), txn.behind))
+                    node, [oid for oid, _ in found[:limits.AROUND]], MAX_ID), txn.behind,
+                    _spent(node, txn)))
     if transactions.votes:
         votes, transactions.votes = transactions.votes, []
         for txn, request_id in votes:
@@ -262,4 +263,9 @@ def tell(node):
                 refuse(node, peer, request_id, node.conditions.broken(trouble))
             else:
                 node.answer(peer, request_id, Vote.Answer(
-                    txn.ttid, txn.round, txn.behind))
+                    txn.ttid, txn.round, txn.behind, _spent(node, txn)))
+
+
+def _spent(node, txn):
+    """Since its client has said something last, only the locks of others have kept it."""
+    return node.stopwatch.spent(0.0 if txn.behind is None else node.now - txn.heard)

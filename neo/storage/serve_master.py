@@ -360,6 +360,7 @@ def lock(node, peer, packet, request_id):
         serve_clients.forget(node, [txn])
         serve_clients.tell(node)
         raise
+    txn.lock_asked = node.now
     transactions.begin_lock(txn, packet.first, packet.tid, packet.rows)
     if txn.in_engine:
         node.preparing.begin(txn, lambda txn: locked(node, peer, request_id, txn))
@@ -374,7 +375,9 @@ def locked(node, peer, request_id, txn):
     if mark > node.state.oid_mark:
         node.state.put(oid_mark=mark)
     node.durable()
-    node.answer(peer, request_id, Lock.Answer(txn.ttid))
+    answer = Lock.Answer(txn.ttid)
+    node.stopwatch.complete(answer, txn.lock_asked)
+    node.answer(peer, request_id, answer)
 
 
 @handles(DropLocked, sender=MASTER, phase=RUNNING)

@@ -30,7 +30,7 @@ class Transaction:
                  'waiting', 'conflicts', 'trouble', 'vote', 'metadata', 'described', 'imposed',
                  'in_engine',
                  'first', 'tid', 'rows', 'asked', 'heard', 'blocks_since', 'wanted_since',
-                 'questioned', 'blind', 'behind')
+                 'questioned', 'blind', 'behind', 'lock_asked')
 
     def __init__(self, ttid, client):
         self.ttid = ttid
@@ -58,6 +58,7 @@ class Transaction:
         self.wanted_since = 0.0     # … or says that it waits itself
         self.questioned = False     # its client was asked what it waits for
         self.behind = None          # id of the client for whose lock it had to wait, last
+        self.lock_asked = 0.0       # when the primary has asked for its lock
         self.blind = NONE           # rows in which its locks were not compared with anything
 
     def __repr__(self):

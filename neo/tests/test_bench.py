@@ -47,6 +47,12 @@ if find_spec('psycopg2'):           # where tools/install-postgresql was run
             'commit': {'NEO', 'RelStorage, PostgreSQL'}}
 
 
+def test_memory():
+    found = json.loads(bench('--json', '--memory', '255'))
+    assert [row['commits'] for row in found] == [255 * tenth // 10 for tenth in range(11)]
+    assert all(row[name + ' (MB)'] > 5 for row in found for name in ('master', 'storage1', 'admin'))
+
+
 def test_with_tls():
     pytest.importorskip('cryptography')
     assert figures('--tls', '--', 'commit', 'connections') == {

@@ -97,7 +97,7 @@ class Finishing(Operation):
         self.transaction = transaction
         self.internal = transaction is not None and transaction.importing is not None
         self.era = 0                    # in which the primary was lost
-        self.slowest = None, 0.0        # the storage that took longest, and its seconds
+        self.slowest = None, 0.0, None  # the storage that took longest, its seconds, and Spent
 
     def send(self, client):
         client.outcomes.finishing[self.ttid] = self
@@ -168,7 +168,7 @@ class Finishing(Operation):
             client.outcomes.lost(self)
             raise ProtocolError(fault)
         tid, transaction = answer.tid, self.transaction
-        self.slowest = answer.slowest, answer.microseconds / 1e6
+        self.slowest = answer.slowest, answer.microseconds / 1e6, answer.spent
         for heard, written in transaction.imports or ((tid, self.oids),):
             client.hear(heard, written)
         if transaction.size <= client.cache.max_size // 2:

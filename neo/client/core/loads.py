@@ -12,13 +12,13 @@ from .read import Read
 class LoadObject(Read):
     """Result: `(tid, next tid or None, encoding, checksum, data, tid of the data or None)`."""
 
-    __slots__ = 'known', 'readable', 'entry', 'internal', 'reported'
+    __slots__ = 'known', 'readable', 'entry', 'internal', 'reported', 'spent'
 
     def __init__(self, oid, before):
         # What its base classes would set as well, in one call: nothing is made as often.
         self.done, self.result, self.error, self.waited = False, None, None, 0.0
         self.packet, self.id = Load(oid, before), oid
-        self.tried = self.broken = self.peer = None
+        self.tried = self.broken = self.peer = self.spent = None
         self.asked, self.patient = 0.0, limits.READ_PATIENCE
         self.internal = False
         # All transactions from this tid on had been heard of when it was sent, or were heard since.
@@ -76,6 +76,7 @@ class LoadObject(Read):
             client.ahead.fetch(client, answer.elsewhere, self.packet.before)
         if self.broken:
             self._report(client, tid)   # now it is known which revision that is
+        self.spent = answer.spent
         self.succeed(client, (tid, next_tid, encoding, checksum, data, data_tid))
 
     def came(self, client):

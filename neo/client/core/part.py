@@ -161,7 +161,7 @@ class Part(Context):
             self.transaction.fail(client, TransactionFailed('unexpected answer of %s' % peer))
             raise ProtocolError('unexpected vote of transaction %#x, round %d, in %r'
                                 % (answer.ttid, answer.round, self.transaction))
-        self.transaction.last_vote = peer.id, answer.behind
+        self.transaction.heard_from(peer, answer)
         # It is answered before what was stored later, which therefore it is not for.
         self.transaction.part_has_voted(client, self, answer.round, not self.later)
 

@@ -44,11 +44,17 @@ class Transaction:
         self.imports = ()               # of an import: (tid, oids) for each transaction
         self.described = False          # its metadata are known …
         self.metadata = '', b'', b'', b''       # … which are these
-        # The storage that has voted last, and the client for whose lock it had to wait there.
-        self.last_vote = None, None
+        self.last_vote = None, None     # the storage that has voted last, and what it has Spent
+        self.behind = None, 0           # the client whose lock has kept it longest; microseconds
 
     def __repr__(self):
         return 'Transaction(%#x, %s)' % (self.ttid, self.state.name.lower())
+
+    def heard_from(self, storage, packet):
+        """A vote or a conflict has come."""
+        self.last_vote = storage.id, packet.spent
+        if packet.spent is not None and packet.spent.lock > self.behind[1]:
+            self.behind = packet.behind, packet.spent.lock
 
     def does_wait(self):
         """Is it for the cluster to go on, and not for the application?"""
@@ -322,7 +328,7 @@ def conflicted(client, peer, packet, request_id):
         for loaded in packet.current:
             if peer.id in readable[loaded.oid % len(readable)]:     # else it may be out of date
                 keep(client, (loaded,), loaded.tid + 1)
-        transaction.last_vote = peer.id, packet.behind
+        transaction.heard_from(peer, packet)
         transaction.met_conflicts(client, part, packet.conflicts)
 
 

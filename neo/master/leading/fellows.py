@@ -25,6 +25,7 @@ class Fellow:
         self.held: TableKey | None = None
         self.canvassed: Any = None          # its Canvass.Answer
         self.protection = 0                 # Protection, once it was asked
+        self.condition = ''                 # what is wrong with it, as it has said
         self.back_off = BackOff()
         self.trouble: str | None = None     # why it can't be asked; in the log already
 

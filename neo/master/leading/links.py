@@ -12,7 +12,7 @@ from ...cluster.context import Context
 from ...cluster.node import Node, Peer, Refused
 from ...cluster.partition_table import FORGETS, would_forget
 from ...cluster.seek import FINAL, BackOff
-from ...protocol.packets import CompareMasters, Error, Identify
+from ...protocol.packets import CompareMasters, Error, Identify, ProtectionTold
 from ...protocol.types import Address, ErrorCode, NodeKind
 from ..members import Members
 from ..status import PRIMARY
@@ -89,7 +89,13 @@ class Links:
         fellow.protection = answer.protection
         self._members.name_masters()
         self._node.log('%s is connected', self._members.describe(peer.id))
+        if self._node.condition:
+            self.tell_condition(peer)
         self._on_joined(peer)
+
+    def tell_condition(self, peer: Peer) -> None:
+        """Whichever master leads has to know what is wrong with this one."""
+        self._node.send(peer, ProtectionTold(self._node.protection, self._node.condition))
 
     def refused(self, fellow: Fellow, error: Error) -> None:
         if error.error in FINAL and not self._were_met and self._node.phase not in PRIMARY:
@@ -137,6 +143,7 @@ class Links:
             node.close(former)
             self._voter.lost(former)
         fellow.identity, fellow.name = packet.identity, packet.name
+        fellow.condition = ''           # it says so again
         fellow.term = max(fellow.term, packet.term)
         fellow.cluster_id = packet.cluster_id or fellow.cluster_id
         peer.data = fellow

@@ -201,7 +201,7 @@ class Commits:
         if client.connection in node.peers:
             node.answer(client, transaction.request_id, Finish.Answer(
                 transaction.ttid, transaction.tid, transaction.slowest,
-                int(transaction.took * 1e6)))
+                int(transaction.took * 1e6), transaction.spent))
         for tid, oids in transaction.changes:
             packet = Invalidate(tid, without_chunks(oids))
             for peer in self._members.clients.values():

@@ -40,6 +40,7 @@ class Packing:
         self._collected = 0             # up to where nothing refers to what was collected
         self._undos = {}                # Peer of a client -> TableKey: see TableTaken
         self._progress = {}             # Peer -> PackProgress
+        self._first = {}                # Peer -> (when, done): its first one of this pack
         self._orders = {}               # (Peer, request id) of clients that wait -> None
 
     # -- the order ------------------------------------------------------------------------------
@@ -112,10 +113,18 @@ class Packing:
         if table.last_pack == NO_PACK:
             return ()
         readers, nothing = table.readers(), PackProgress(table.last_pack, 0, 0)
-        found = {id: self._progress.get(peer, nothing)
+        found = {peer: self._progress.get(peer, nothing)
                  for id, peer in self._members.storages.items() if id in readers}
-        return tuple([Progress(id, it.done, it.removed) if it.pack == table.last_pack
-                      else Progress(id, 0, 0) for id, it in found.items()])
+        return tuple([Progress(peer.id, it.done, it.removed, self._left(peer, it.done))
+                      if it.pack == table.last_pack else Progress(peer.id, 0, 0)
+                      for peer, it in found.items()])
+
+    def _left(self, peer, done):
+        """Seconds, by how fast it has got on since this primary heard of it first."""
+        since, then = self._first.get(peer, (0.0, done))
+        if not then < done < DONE:
+            return None
+        return int((self._node.now - since) * (DONE - done) / (done - then))
 
     def _answer(self):
         if self._orders and self.is_over():
@@ -131,12 +140,15 @@ class Packing:
     def left(self, peer):
         """A storage is gone."""
         self._progress.pop(peer, None)
+        self._first.pop(peer, None)
         self.go_on()
 
     def advanced(self, peer, packet):
         before = self._progress.get(peer)
         if packet.pack != self._tables.in_force.last_pack:
             return                      # it speaks of the past
+        if before is None or before.pack != packet.pack:
+            self._first[peer] = self._node.now, packet.done
         if before is None or before.pack != packet.pack or before.done < DONE:
             self._progress[peer] = packet       # rows that are filled later are packed by then
         progress = self.progress()

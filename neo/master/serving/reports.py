@@ -2,6 +2,7 @@
 import logging
 
 from ...cluster.node import handles
+from ...protocol.limits import MAX_MESSAGE
 from ...protocol.packets import (ConditionChanged, CopiedFrom, FoundBroken, ProtectionTold,
                                  TableTaken, TransactionBlocks, UndosTaken)
 from ...protocol.types import NodeKind
@@ -52,10 +53,14 @@ def condition_changed(master, peer, packet, request_id):
     master.announcements.condition_changed(peer)
 
 
-@handles(ProtectionTold, sender=NodeKind.ADMIN)
+@handles(ProtectionTold, sender=(NodeKind.ADMIN, NodeKind.MASTER))
 def protection_told(master, peer, packet, request_id):
     peer.data.protection = packet.protection
-    master.announcements.condition_changed(peer)
+    peer.data.condition = packet.condition[:MAX_MESSAGE]
+    if peer.kind == NodeKind.MASTER:
+        master.announcements.masters_changed()
+    else:
+        master.announcements.condition_changed(peer)
 
 
 @handles(CopiedFrom, sender=NodeKind.STORAGE)

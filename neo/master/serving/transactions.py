@@ -8,7 +8,7 @@ from ...cluster.ids import first_ttid, tid_after
 from ...cluster.node import Node, Peer, Refused
 from ...protocol import limits
 from ...protocol.packets import DropLocked, Error, Finish, Lock
-from ...protocol.types import ErrorCode
+from ...protocol.types import ErrorCode, Spent
 from ..tables import Tables
 
 # Why a storage does not lock what its client has not stored there as it says.
@@ -21,7 +21,7 @@ class Finishing(Context):
     locks."""
 
     __slots__ = ('_transactions', 'ttid', 'tid', 'changes', 'client', 'request_id', 'storages',
-                 'waiting', 'refusal', 'asked', 'missed_by', 'slowest', 'took')
+                 'waiting', 'refusal', 'asked', 'missed_by', 'slowest', 'took', 'spent')
 
     def __init__(self, transactions: 'Transactions', ttid: int, changes: Changes, client: Peer,
                  request_id: int, storages: list[Peer]) -> None:
@@ -35,13 +35,14 @@ class Finishing(Context):
         self.asked = 0.0                    # when they were
         # Called with one that is being filled, and has not voted.
         self.missed_by: Callable[[Peer], None] = lambda peer: None
-        # The id of the one that took longest to lock it, and its seconds.
+        # The id of the one that took longest to lock it, its seconds, and where they went.
         self.slowest: str | None = None
         self.took = 0.0
+        self.spent: Spent | None = None
 
     def answered(self, node: Node, peer: Peer, answer: Any) -> None:
         if type(answer) is Lock.Answer:
-            self.slowest, self.took = peer.id, node.now - self.asked
+            self.slowest, self.took, self.spent = peer.id, node.now - self.asked, answer.spent
             peer.data.locks.add(self.took)
         self.waiting.discard(peer)
         if self.waiting or self._transactions.by_ttid.get(self.ttid) is not self:

@@ -1,8 +1,9 @@
 """What an admin node tells people by itself, and how often."""
 from typing import Any
 
-from neo.admin.alerts import LASTS, MOST_OVER, OVER, Alerts
-from neo.protocol.types import Backup, BackupAge, ClusterState
+from neo.admin.alerts import LAGS, LASTS, MOST_OVER, OVER, Alerts
+from neo.protocol.types import Backup, BackupAge, ClusterState, Filling
+from neo.storage.full_disk import in_words
 
 from ..cluster.test_health import described
 
@@ -32,11 +33,43 @@ def test_once_when_it_is_wrong_and_once_when_it_is_over() -> None:
 
 def test_what_follows_is_told_with_the_rest_and_when_it_is_over() -> None:
     clock = Clock()
-    assert not clock.told(600, behind='S2', replicas=0)
+    assert not clock.told(LAGS / 2, behind='S2', replicas=0)
     clock.told(60, down='S2')
-    assert clock.told(600, behind='S2') == ['test: WARNING: over: S2 is down']
+    assert clock.told(LAGS / 2, behind='S2') == ['test: WARNING: over: S2 is down']
     assert clock.told(600) == [
         'test: OK: over: S2 is catching up; over: no storage can be lost']
+
+
+def test_a_copy_that_is_missed_for_long_lags() -> None:
+    clock, texts = Clock(), []
+    for minute in range(60):
+        texts += clock.told(60, rows='S1 S2 S3', replicas=2, behind='S2',
+                            filling=(Filling('S2', minute, None),))
+    assert texts == ['test: WARNING: S2 lags: it has not caught up within 10 min']
+    over, = clock.told(600)
+    assert over.startswith('test: OK: ') and 'over: S2 lags' in over
+
+
+def test_rows_that_move_lag_only_when_they_get_no_further() -> None:
+    clock = Clock()
+    for minute in range(60):
+        moving = {'rows': 'S1 S2 S3', 'behind': 'S2', 'filling': (Filling('S2', minute, None),)}
+        assert not clock.told(60, **moving)
+    assert clock.told(3600, **moving) == [
+        'test: WARNING: S2 lags: it has not caught up within 10 min']
+
+
+def test_a_disk_that_fills_is_one_event_until_it_has_room() -> None:
+    def disk(how: str, free: int) -> dict[str, str]:
+        return {'S1': 'disk %s: /neo has %s free' % (how, in_words(free))}
+    clock = Clock()
+    assert len(clock.told(600, wrong=disk('nearly full', 2 << 30))) == 1
+    assert not clock.told(600, wrong=disk('nearly full', 2 << 20))
+    assert clock.told(600, wrong=disk('full', 0)) == [
+        'test: WARNING: S1: disk full: /neo has 0 bytes free']
+    assert clock.told(600, down='S1') == ['test: WARNING: S1 is down; no storage can be lost']
+    over, = clock.told(600)
+    assert over.startswith('test: OK: over: S1: disk nearly full')
 
 
 def test_a_restart_is_not_told() -> None:

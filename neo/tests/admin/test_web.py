@@ -9,7 +9,7 @@ from neo.admin import web
 from neo.admin.activity import Activity
 from neo.cluster.activity import INTERVAL, NONE
 from neo.protocol.packets import DescribeActivity
-from neo.protocol.types import Durations, SlowOperation, StorageActivity
+from neo.protocol.types import Durations, SlowOperation, StorageActivity, Vitals
 
 from ..cluster.test_health import described
 from ..pages import text as page
@@ -102,6 +102,19 @@ def test_another_primary_counts_anew() -> None:
     assert activity.history()['commits'][-3:] == [10, 10, 2]
     found = asked('/status', activity=activity)[0]['slow']
     assert [it['oid'][-2:] for it in found] == ['02', '01'] and found[0]['seconds'] == 1.23
+
+
+def test_what_nodes_say_of_their_processes() -> None:
+    activity = Activity()
+
+    def heard(uptime: int, processor: int) -> Any:
+        activity.heard_vitals([Vitals('S1', '2.1', uptime * 10 ** 6, processor * 10 ** 6, 5, 6, 7)])
+        nodes = {it['id']: it for it in asked('/status', activity=activity)[0]['nodes']}
+        assert nodes['S2']['version'] is None
+        return [nodes['S1'][name] for name in ('version', 'uptime', 'load', 'disk_free')]
+    assert heard(100, 10) == heard(100, 10) == ['2.1', 100, None, 6]
+    assert heard(104, 11) == ['2.1', 104, .25, 6]
+    assert heard(2, 1) == ['2.1', 2, None, 6]       # it was started again
 
 
 def test_it_remembers_half_an_hour() -> None:

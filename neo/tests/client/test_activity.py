@@ -4,8 +4,9 @@ from typing import Any
 import pytest
 
 from ...client.core.begin_again import BeginAgain
+from ...protocol.checksum import checksum
 from ...protocol.packets import Conflict, ConflictsMet, Finish, Load, TellActivity, Vote
-from ...protocol.types import Conflicts, Durations, ErrorCode, ObjectSerial
+from ...protocol.types import Conflicts, Durations, ErrorCode, ObjectSerial, Spent
 from .conversation import METADATA, Conversation, begun, record
 
 
@@ -59,17 +60,18 @@ def test_a_slow_commit_says_what_took_the_time() -> None:
     c.do('vote', txn, METADATA)
     later(c, 2)
     vote, answer = storage.hears(Vote)
-    answer(Vote.Answer(vote.ttid, 0, 'C7'))
+    answer(Vote.Answer(vote.ttid, 0, 'C7', Spent(1_500_000, 300_000, 0)))
     c.do('finish', txn)
     later(c, .5)
     _, answer = c.master.hears(Finish)
-    answer(Finish.Answer(txn.ttid, 20, 'S1', 400_000))
-    where = '2.00 s to store and vote, S1 last, after a lock of C7; 0.50 s to finish, 0.40 s of it'
+    answer(Finish.Answer(txn.ttid, 20, 'S1', 400_000, Spent(0, 50_000, 350_000)))
+    where = ('2.00 s to store and vote, S1 last: 1.50 s for a lock of C7, 0.30 s disk, 0.20 s'
+             ' network or queue; 0.50 s to finish, 0.40 s of it on S1: 0.05 s disk, 0.35 s fsync')
     assert c.logged[-1] == (
-        "slow commit: 2.50 s (%s on S1), user 'user', description 'description'" % where)
+        "slow commit: 2.50 s (%s), user 'user', description 'description'" % where)
     slow, = told(c).slow
     assert (slow.user, slow.oid, slow.microseconds) == ('user', None, 2_500_000)
-    assert slow.where.startswith(where) and not told(c).slow
+    assert slow.where == where and not told(c).slow
 
 
 def test_what_fails_after_long_is_named_too() -> None:
@@ -78,10 +80,11 @@ def test_what_fails_after_long_is_named_too() -> None:
     c.do('store', txn, record(1, 5))
     c.do('vote', txn, METADATA)
     later(c, 2)
-    storage.says(Conflict(txn.ttid, 0, (ObjectSerial(1, 8),), (), 'C7'))
+    storage.says(Conflict(txn.ttid, 0, (ObjectSerial(1, 8),), (), 'C7', Spent(1 << 62, 5, 5)))
     c.do('abort', txn)
     slow, = told(c).slow
-    assert slow.where == '2.00 s to store and vote, S1 last, after a lock of C7; not committed'
+    assert slow.where == (
+        '2.00 s to store and vote, S1 last: 2.00 s for a lock of C7; not committed')
 
 
 def test_a_storage_that_did_not_answer_is_named() -> None:
@@ -93,7 +96,8 @@ def test_a_storage_that_did_not_answer_is_named() -> None:
     c.outdates('S2')
     c.do('abort', txn)
     slow, = told(c).slow
-    assert slow.where == '2.00 s to store and vote, without S2, S1 last; not committed'
+    assert slow.where == (
+        '2.00 s to store and vote, without S2, S1 last: 2.00 s for missing nodes; not committed')
 
 
 def test_slow_reads_are_named_now_and_then() -> None:
@@ -104,8 +108,17 @@ def test_slow_reads_are_named_now_and_then() -> None:
     for oid in range(1, 10):
         storage.loads(5, oid=oid, data=b'\x80\x03capp.page\nPage\nq\x00.')
     assert [line for line in c.logged if 'slow' in line] == [
-        'slow read of object 0x1 (app.page.Page): 2.00 s (from S1)']
+        'slow read of object 0x1 (app.page.Page): 2.00 s (from S1: 2.00 s network or queue)']
     assert [it.oid for it in told(c).slow] == [5, 6, 7, 8, 9]
+
+
+def test_a_read_that_the_disk_has_kept() -> None:
+    c, storage = up()
+    c.load(1)
+    later(c, 2)
+    _, answer = storage.hears(Load)
+    answer(Load.Answer(1, 5, None, 0, checksum(b'x'), b'x', None, (), (), Spent(0, 1_900_000, 0)))
+    assert told(c).slow[0].where == 'from S1: 1.90 s disk, 0.10 s network or queue'
 
 
 def test_time_without_a_primary_counts() -> None:

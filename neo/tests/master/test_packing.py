@@ -152,3 +152,16 @@ def test_it_waits_for_rows_that_are_being_copied_as_long_as_that_gets_further():
     desk.talk.now += FILL_STUCK
     desk.talk.fire('pack')
     assert newest.newest.last_pack == (desk.told, desk.told, desk.told)
+
+
+def test_how_long_it_still_takes():
+    desk = Packed()
+    desk.order()
+    desk.written()
+    desk.take()
+    _, pack = desk.written()
+    desk.tell(pack, 200, 200)           # maybe under a former primary
+    desk.talk.now += 2
+    desk.tell(pack, 300, 1000)
+    one, other = desk.talk.node.serving.packing.progress()
+    assert (one.seconds, other.seconds) == (14, None)

@@ -1,10 +1,7 @@
 """The status page, in a real browser, while real nodes die."""
 import json
 import re
-import subprocess
 from collections.abc import Iterator
-from html import escape
-from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
 from urllib.request import urlopen
@@ -12,81 +9,117 @@ from urllib.request import urlopen
 import pytest
 import ZODB
 
+from ... import __version__
 from ..daemons import Cluster, wait_for
+from .browser import Browser
 from .copies import wait_complete
 
 
-NAME = '<b>admin</b>'           # of the admin node
+NAME = '</script><b>admin</b>'  # of the admin node
+
+
+def get(url: str) -> tuple[int, str]:
+    try:
+        with urlopen(url, timeout=20) as answer:
+            return answer.status, answer.read().decode()
+    except HTTPError as error:
+        return error.code, error.read().decode()
 
 
 class Pages:
     """A cluster whose admin node has a page."""
 
-    def __init__(self, cluster: Any, folder: Path) -> None:
-        self.cluster, self._folder = cluster, folder
+    def __init__(self, cluster: Any) -> None:
+        self.cluster = cluster
         cluster.wait_log(cluster.admin, 'status page on http://')
         self.url = re.findall(r'http://[\d.:]+/', cluster.admin.log())[-1]
 
     def get(self, path: str) -> tuple[int, str]:
-        try:
-            with urlopen(self.url + path, timeout=20) as answer:
-                return answer.status, answer.read().decode()
-        except HTTPError as error:
-            return error.code, error.read().decode()
+        return get(self.url + path)
 
     def status(self) -> Any:
         return json.loads(self.get('status')[1])
 
-    def browser(self, *arguments: str) -> str:
-        done = subprocess.run(
-            ['chromium', '--headless', '--no-sandbox', '--disable-gpu', '--no-first-run',
-             '--disable-dev-shm-usage', '--user-data-dir=%s' % (self._folder / 'profile'),
-             '--virtual-time-budget=3000', *arguments, self.url],
-            stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, timeout=120, check=True)
-        return done.stdout.decode()
-
-    def shown(self) -> str:
-        """The text that somebody sees."""
-        text = re.sub(r'(?s)<(script|style|noscript).*?</\1>', '', self.browser('--dump-dom'))
-        return ' '.join(re.sub('<[^>]*>', ' ', text).split())
-
 
 @pytest.fixture(scope='module')
-def pages(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pages]:
-    with Cluster(storages=3, replicas=1, partitions=12, admin=True, start=False) as cluster:
+def pages() -> Iterator[Pages]:
+    with Cluster(storages=3, replicas=1, partitions=120, admin=True, start=False) as cluster:
         cluster.admin.arguments += ['--http', '127.0.0.1:0', '--name', NAME]
         for daemon in *cluster.master_daemons, *cluster.storages, cluster.admin:
             daemon.start()
         wait_complete(cluster)
         ZODB.DB(cluster.client()).close()       # its root object is committed
-        yield Pages(cluster, tmp_path_factory.mktemp('browser'))
+        yield Pages(cluster)
 
 
-def test_what_a_browser_shows_while_a_storage_dies(pages: Pages) -> None:
-    shown = pages.shown()
-    assert 'All is well' in shown and 'any 1 storage' in shown and '3 of 3 run' in shown
+@pytest.fixture(scope='module')
+def browser(pages: Pages, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    """It loads the page once."""
+    with Browser(tmp_path_factory.mktemp('browser')) as browser:
+        browser.open(pages.url)
+        browser.shows('Cluster test')
+        yield browser
+
+
+def test_what_a_browser_shows_while_a_storage_dies(pages: Pages, browser: Browser) -> None:
+    browser.resize(1400)
+    shown = browser.shows('All is well', 'any 1 storage', '3 of 3 run', '% CPU', ' free')
+    assert re.search(r'RUNNING [\d.:]+ %s \d+ s .*MB memory' % re.escape(__version__), shown)
     victim = pages.cluster.storages[1]
     victim.kill()
-    wait_for(lambda: pages.status()['status'] == 'WARNING', 'the page hears of it')
-    wait_for(lambda: pages.status()['activity'], 'it is told how busy the cluster is')
-    shown = pages.shown()
+    shown = browser.shows('It serves, and needs attention', 'DOWN', 'Time of a commit')
     assert re.search(r'Commits [\d.]+/s', shown) and re.search(r'99 % ≤ (–|[\d.]+ m?s)', shown)
-    assert 'It serves, and needs attention' in shown
-    assert re.search(r'Start \S+ \(S\d\) again', shown) and 'DOWN' in shown
+    assert re.search(r'Start \S+ \(S\d\) again', shown)
     victim.start()
-    wait_complete(pages.cluster)
-    wait_for(lambda: pages.status()['status'] == 'OK', 'all is well again')
+    browser.shows('All is well')
 
 
-def test_names_are_text(pages: Pages) -> None:
-    assert escape(NAME, quote=False) in pages.browser('--dump-dom')
+def test_names_are_text(browser: Browser) -> None:
+    assert NAME in browser.text()
 
 
-@pytest.mark.parametrize('width', [360, 800, 1400])
-def test_nothing_is_wider_than_the_window(pages: Pages, width: int, tmp_path: Path) -> None:
-    picture = tmp_path / 'page.png'
-    pages.browser('--window-size=%d,900' % width, '--screenshot=%s' % picture)
-    assert picture.read_bytes().startswith(b'\x89PNG')
+def test_copies_and_packs_say_how_long_they_take(pages: Pages, browser: Browser) -> None:
+    found = pages.status()
+    found['summary'].update(
+        filling=[{'id': 'S2', 'state': 'RUNNING', 'rows': 3, 'bytes': 1, 'seconds': 4000}],
+        pack={'state': 'running', 'storages': [
+            {'done': 1, 'seconds': None}, {'done': .25, 'seconds': 130}]})
+    shown = browser.value('show(%s), document.body.innerText' % json.dumps(found))
+    assert '3 rows to go, about 1 h 6 min left' in shown and '25 % done, about 2 min left' in shown
+
+
+@pytest.mark.parametrize('width', [320, 800, 1400])
+def test_nothing_is_wider_than_the_window(browser: Browser, width: int) -> None:
+    browser.resize(width)
+    assert browser.value('document.documentElement.scrollWidth') == width
+    assert browser.value("""[...document.querySelectorAll('section')].every(
+        it => it.scrollWidth <= it.clientWidth)""")
+
+
+@pytest.mark.parametrize('scheme', ['light', 'dark'])
+def test_all_text_can_be_read(browser: Browser, scheme: str) -> None:
+    """With the contrast that WCAG asks for."""
+    def luminance(color: str) -> float:
+        parts = [(int(it) / 255 + .055) / 1.055 for it in re.findall(r'\d+', color)]
+        return float(sum(share * it ** 2.4 for share, it in zip((.2126, .7152, .0722), parts)))
+    browser.resize(800, scheme)
+    ground, card, *inks = map(luminance, browser.value("""
+        ['ground', 'card', 'text', 'soft', 'warning', 'critical', 'copying'].map(name => {
+          const probe = document.body.appendChild(document.createElement('i'))
+          probe.style.color = `var(--${name})`
+          return getComputedStyle(probe).color})"""))
+    assert (ground < .1) == (scheme == 'dark')
+    assert all((max(ink, paper) + .05) / (min(ink, paper) + .05) >= 4.5
+               for ink in inks for paper in (ground, card))
+
+
+def test_the_keyboard_reaches_the_slider_and_the_rows(browser: Browser) -> None:
+    browser.shows('Time of a commit')
+    reached = []
+    for _ in range(2):
+        browser.press('Tab')
+        reached.append(browser.value('document.activeElement.ariaLabel'))
+    assert reached == ['Show another moment', 'Copies of the rows']
 
 
 def test_what_monitoring_asks(pages: Pages) -> None:
@@ -94,7 +127,7 @@ def test_what_monitoring_asks(pages: Pages) -> None:
     assert pages.get('may-stop?node=S1') == (200, 'S1 can be stopped\n')
     wait_for(lambda: 'neo_last_transaction' in pages.get('metrics')[1], 'it is told what is new')
     status, text = pages.get('metrics')
-    assert status == 200 and 'neo_running 1\n' in text
+    assert status == 200 and 'neo_running 1\n' in text and 'process_cpu_seconds_total' in text
     found = pages.status()
     assert found['summary']['cluster'] == 'test' and len(found['nodes']) >= 5
     db = ZODB.DB(pages.cluster.client(slow_after=1e-9))

@@ -107,7 +107,7 @@ def test_who_asks_by_another_name_is_told_what_to_do(port: int) -> None:
 
 
 @pytest.mark.parametrize('name, status', [
-    (socket.gethostname(), 200), ('DB1.example', 200), ('evil.example', 421)])
+    (socket.gethostname(), 404), ('DB1.example', 404), ('evil.example', 421)])
 def test_names_that_the_operator_has_given(name: str, status: int) -> None:
     """That of the machine, and those in its configuration, lead nobody astray."""
     options = read(ADMIN, '', ['-c', 'x', '-m', 'db1.example:1', '--http', '127.0.0.1:0'])
@@ -118,7 +118,7 @@ def test_names_that_the_operator_has_given(name: str, status: int) -> None:
     thread = threading.Thread(target=loop.run, args=[node], daemon=True)
     thread.start()
     try:
-        assert said(port, b'GET / HTTP/1.1\r\nHost: %s:%d\r\n\r\n' % (
+        assert said(port, b'GET /nothing HTTP/1.1\r\nHost: %s:%d\r\n\r\n' % (
             name.encode(), port)).startswith(b'HTTP/1.1 %d ' % status)
     finally:
         loop.stop()

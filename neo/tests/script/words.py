@@ -8,7 +8,7 @@ from neo.protocol.types import CellState, NodeKind, NodeState
 UNTOLD = {'clock', 'identity', 'candidate', 'cluster', 'cluster_id', 'history', 'encoding',
           'checksum', 'name', 'address', 'condition', 'status', 'user', 'description', 'extension',
           'members', 'kind', 'session', 'partitions', 'replicas', 'topology', 'digest', 'slowest',
-          'microseconds'}
+          'microseconds', 'spent'}
 CELLS = {CellState.UP_TO_DATE: '', CellState.OUT_OF_DATE: ' out of date',
          CellState.FEEDING: ' feeding', CellState.CORRUPTED: ' corrupted'}
 ENUMS = {cls.__name__: cls for cls in vars(types).values()

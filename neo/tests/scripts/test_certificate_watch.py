@@ -2,12 +2,17 @@
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
-from neo.cluster.roles import STORAGE
-from neo.protocol.packets import ConditionChanged
+import pytest
+
+from neo.admin.alerts import LASTS, OVER, Alerts
+from neo.cluster.roles import NODE, STORAGE
+from neo.protocol.packets import ConditionChanged, DescribeCluster
 from neo.runtime.tls import Certificates
 from neo.scripts.certificate_watch import INTERVAL, CertificateWatch
 from neo.scripts.certificates import init, issue
+from neo.simulation.simulation import Simulation
 
+from ..simulation.clusters import Neoctl
 from ..storage.script import Script
 
 
@@ -29,3 +34,26 @@ def test_what_was_solved_is_told(tmp_path: Path) -> None:
     issue(tmp_path, 'db1', STORAGE, [], 100, True, now)
     script.wait(INTERVAL)
     assert master.take(ConditionChanged).condition == ''
+
+
+@pytest.mark.parametrize('name', ['M1', 'M2', 'A1'])
+def test_people_hear_of_masters_and_admins_too(tmp_path: Path, name: str) -> None:
+    now = datetime.now(timezone.utc)
+    init(tmp_path, 365, False, now)
+    issue(tmp_path, 'db1', NODE, ['db1.example'], 20, False, now)
+    files = [str(tmp_path / name) for name in ('ca.crt', 'db1.crt', 'db1.key')]
+    sim = Simulation(masters=2, clients=0).start()
+    neoctl, alerts = Neoctl(sim), Alerts()
+    CertificateWatch(sim.world.node(name), Certificates(*files), 'db1.example',
+                     lambda level, text: None)
+
+    def told(first: float, seconds: float) -> str:
+        found = neoctl.ask(DescribeCluster())
+        assert alerts.look(first, found) is None
+        return str(alerts.look(first + seconds, found))
+    sim.run_for(3)
+    assert told(0, LASTS).startswith('%s: WARNING: %s: %s ends on ' % (
+        sim.primary().cluster.name, name, files[1]))
+    issue(tmp_path, 'db1', NODE, [], 100, True, now)
+    sim.run_for(INTERVAL)
+    assert ': OK: over: %s: ' % name in told(INTERVAL, OVER)

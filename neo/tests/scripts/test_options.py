@@ -476,9 +476,16 @@ def test_the_page_has_an_address_of_its_own(bind, page, is_refused):
     found = parsed(ADMIN, *BASE, '-b', bind, '--http', page)
     if is_refused:
         with pytest.raises(UsageError, match='--http: %s is the address of --bind' % page):
-            neoadmin.check(found)
+            checks.check_http(found)
     else:
-        neoadmin.check(found)
+        checks.check_http(found)
+
+
+def test_http_in_the_defaults_is_for_admin_nodes_only(conf):
+    path = conf('[DEFAULT]\ncluster = test\nhttp = h:1\n[master]\n[admin]\n'
+                '[storage]\nhttp = h:2\n[elsewhere]\nhttp = h:1\n')
+    assert [parsed(daemon, '-f', path).http for daemon in DAEMONS] == [None, ('h', 2), ('h', 1)]
+    assert parsed(STORAGE, '-f', path, '-s', 'elsewhere').http == ('h', 1)
 
 
 def test_a_limit_of_open_files_that_can_not_be_raised(taken, monkeypatch, capsys):
