@@ -23,9 +23,16 @@ LIMIT = 0.02
 TOO_SLOW = 1969         # the error if it did not wait for space
 
 
+class NotConnected(EngineError):
+    """Nothing was probed: the server may have all the connections that it takes."""
+
+
 def probe(address: Address, answered: Callable[[], None], size: int) -> int:
     """The bytes that are free, counted up to `size`.  Raises EngineError."""
-    server = Server(address, 0, answered)
+    try:
+        server = Server(address, 0, answered)
+    except EngineError as error:
+        raise NotConnected(str(error)) from error
     try:
         # Or a server that lacks the engine takes InnoDB.
         server.execute("SET SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION'")

@@ -16,7 +16,7 @@ from ...protocol.limits import FREE_SPACE_RESERVE, SPACE_BACK, SPACE_LOW, KiB, M
 from .free_space import FILE_ROW
 from .interface import EngineError, Space
 from .mysql_dialect import COMMENT
-from .mysql_probe import probe
+from .mysql_probe import NotConnected, probe
 from .mysql_server import Address, Server
 
 LOGGER = logging.getLogger(__name__)
@@ -186,14 +186,26 @@ class ProbedReserve(ServerReserve):
         # What the last probe has found, if that was all; and since when probes find so little.
         self._found: int | None = None
         self._short_since = self._probed_at = self._next_at = now()
-        self._has_refused = False
+        self._has_refused = self._has_warned = False
         self._measure(0)
         super().__init__(name, lambda: (self._known, 0), size, execute)
+
+    def _count(self, size: int) -> int:
+        """As `probe`.  While none can be made, the disk is taken to be as the last one found it."""
+        try:
+            found = self._probe(size)
+        except NotConnected as error:
+            if not self._has_warned:
+                LOGGER.warning('%s; the disk is not probed until that is over', error)
+            self._has_warned = True
+            return size if self._found is None else min(size, self._known)
+        self._has_warned = False
+        return found
 
     def _measure(self, needed: int) -> None:
         # With a part of it, or a large transaction would be probed for again and again.
         wanted = max(needed, FULL - self._size) + max(CREDIT, needed // 2)
-        self._learn(self._probe(wanted), wanted)
+        self._learn(self._count(wanted), wanted)
 
     def _learn(self, found: int, wanted: int) -> None:
         now = self._probed_at = self._now()
@@ -211,7 +223,7 @@ class ProbedReserve(ServerReserve):
     def _confirm(self, size: int) -> None:
         """Have others left so much?"""
         if self._now() - self._probed_at > STALE:
-            found = self._probe(size)
+            found = self._count(size)
             self._probed_at = self._now()
             if found < size:
                 self._learn(found, size)

@@ -2,6 +2,7 @@
 import os
 import random
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from typing import Any
 
@@ -13,7 +14,7 @@ from neo.protocol.types import Pack
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.mysql import MysqlEngine
 from neo.storage.engine.mysql_probe import probe
-from neo.storage.engine.mysql_server import parse
+from neo.storage.engine.mysql_server import Server, parse
 from neo.storage.engine.mysql_space import AHEAD, FULL, KEPT, LATEST, STEP, ProbedReserve
 
 from ..full_disk import Elsewhere, SmallServer
@@ -196,6 +197,38 @@ def test_probes_notice_what_others_take_and_give(tmp_path: Any) -> None:
         assert not space.promise(1, MiB, 1, False)      # not each attempt is worth a probe
         now += LATEST
         assert space.promise(1, MiB, 1, False) and space.space() is None
+
+
+def test_a_server_that_takes_no_more_connections_ends_no_storage(small: Any, database: str,
+                                                                 caplog: Any) -> None:
+    """Each probe needs one, beside that of the storage."""
+    address = parse(database.replace('root', 'few', 1))
+    small.leave(4 * FULL)
+    small.server.execute('CREATE USER few@localhost WITH MAX_USER_CONNECTIONS 9',
+                         'GRANT ALL ON *.* TO few@localhost')
+    now = 0.0
+    space = ProbedReserve('disk', partial(probe, address, lambda: None), KEPT, small.server.execute,
+                          lambda: now)
+
+    def allow(connections: int) -> None:
+        small.server.execute('ALTER USER few@localhost WITH MAX_USER_CONNECTIONS %d' % connections)
+
+    with closing(Server(address)):
+        allow(1)
+        for ttid in 1, 2:
+            now += LATEST
+            space.make_room()
+            assert space.promise(ttid, 200 * MiB, 1, False)
+            space.locked(ttid)
+    assert caplog.text.count('max_user_connections') == 1
+
+    allow(9)
+    small.leave(20 * MiB)
+    assert not space.promise(3, 400 * MiB, 1, False)
+    with closing(Server(address)):
+        allow(1)
+        now += LATEST
+        assert not space.promise(3, 400 * MiB, 1, False)        # what was found still counts
 
 
 def test_probes_are_asked_for_and_not_logged(tmp_path: Any, caplog: Any) -> None:
