@@ -37,7 +37,7 @@ class FileSide(Side):
             if start != packed_version:
                 raise MigrationError('%s is not a FileStorage' % path)
             self.size = os.fstat(file.fileno()).st_size
-        self._places = OrderedDict()    # tid: where it starts, of those that were read last
+        self._places = OrderedDict()    # tid: (place, length), of those that were read last
 
     def survey(self, update):
         """Refuse what can't be copied, and give the highest ids: before anything is changed.  Only
@@ -119,8 +119,9 @@ class FileSide(Side):
         """Transactions from this tid on; `position` is where each ends."""
         transactions = FileIterator(self.name)
         self.size, places = transactions._file_size, self._places
-        place = places.get(start, _FIRST)
-        if os.pread(transactions._file.fileno(), 8, place) != p64(start):
+        place, length = places.get(start, (_FIRST, 0))
+        # The tid alone is in each of its records, too.
+        if os.pread(transactions._file.fileno(), 16, place) != p64(start) + p64(length):
             place = _FIRST              # a pack has replaced the file
         transactions._pos = place
         try:
@@ -128,7 +129,7 @@ class FileSide(Side):
                 self.position, tid = transactions._pos, u64(transaction.tid)
                 if tid >= start:
                     start = 0           # one that goes back is not to be passed over
-                    places[tid] = place
+                    places[tid] = place, transaction._tend - place
                     if len(places) > _PLACES:
                         places.popitem(last=False)
                     yield transaction

@@ -19,6 +19,8 @@ from .sides import MigrationError, Past
 
 PAUSE = 0.25            # seconds between two looks at a source that has nothing new
 MANY = 1000             # transactions, for which it is shown how far the copy is
+# What may pass: a server is restarted, or a pack has just removed a file.
+FAILURES = MigrationError, POSError, OSError
 
 
 class Following:
@@ -38,16 +40,15 @@ class Following:
         has_caught_up, said = False, None
         while not stop():
             try:
-                behind = self.catch_up()
+                behind = self.catch_up() if has_caught_up else self._insist()
             except Differ:
                 raise
             except Interrupted:
                 break
-            except (MigrationError, POSError, OSError) as error:
-                # Its server is restarted, or a pack has just removed a file.
-                if not has_caught_up or stop():
+            except FAILURES as error:
+                if not has_caught_up:
                     raise
-                if str(error) != said:
+                if str(error) != said and not stop():
                     self._failed(error)
                 said, behind = str(error), 0
             else:
@@ -57,8 +58,24 @@ class Following:
         if not has_caught_up:
             raise Interrupted
         migration.stop = lambda: False
-        self.catch_up()
+        self._insist()
         migration.progress = self._progress
+        if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
+            raise self._changed()
+
+    def _insist(self) -> int:
+        """Catch up, unless the same goes wrong twice: after a pack, other things are read."""
+        seen = set()
+        while True:
+            try:
+                return self.catch_up()
+            except Differ:
+                raise
+            except FAILURES as error:
+                if str(error) in seen or self._migration.stop():
+                    raise
+                seen.add(str(error))
+            time.sleep(PAUSE)
 
     def begin(self, is_known: bool = False) -> None:
         """Look at what was copied before."""
@@ -71,6 +88,8 @@ class Following:
     def catch_up(self) -> int:
         """Copy what is new, and read it back.  Gives how many transactions that were."""
         migration = self._migration
+        with reading(self._source):
+            self._source.sync()
         if self._is_unsure:
             self.begin(is_known=True)
         behind, first = self._missing()
@@ -78,15 +97,18 @@ class Following:
             '%d transaction%s behind' % (behind, 's' * (behind > 1)) if behind else 'up to date'))
         if behind:
             if self._destination.last_tid() != migration.last:
-                raise Differ('somebody else has committed to %s, or truncated it. To begin again:'
-                             ' neoctl truncate 0x0' % self._destination.name)
+                raise self._changed()
             migration.progress = self._progress if behind >= MANY else Progress(io.StringIO())
             self._is_unsure = True
             migration.copy_from(first)
             self._is_unsure = False
-            if migration.to_check:
-                migration.check()
+        if migration.to_check:          # also what an interrupt has left
+            migration.check()
         return behind
+
+    def _changed(self) -> Differ:
+        return Differ('somebody else has committed to %s, or truncated it. To begin again:'
+                      ' neoctl truncate 0x0' % self._destination.name)
 
     def _missing(self) -> tuple[int, int]:
         """How many transactions the destination lacks, and the tid of the first one."""

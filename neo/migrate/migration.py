@@ -92,7 +92,7 @@ class Migration:
         self.skipped = 0        # … and found by their number only
         self.checked = False    # was all of those read back, and compared?
         self.last = 0           # tid of the last one that is there
-        self.left_out = False   # are there others?
+        self._cut_short = None  # why the others are not copied: an exception
         self._batches = []      # Copied
 
     @property
@@ -223,23 +223,27 @@ class Migration:
 
     def _copy(self, transactions):
         self._start('copying')
-        self.left_out = False
-        # Without some of the batches if the user does not want to wait for them; those that are on
-        # their way then are waited for.
+        self._cut_short = None
+        # Without some of the batches if the user does not want to wait for them, or if the source
+        # fails; those that are on their way then are waited for.
         for batch in self.destination.write(self._wanted(transactions)):
             first, self.last = batch.transactions[0].tid, batch.transactions[-1].tid
             self.copied += len(batch.transactions)
             if self.to_check:
                 self._batches.append(Copied(first, self.last, len(batch.transactions),
-                                            digest(batch.transactions)))
+                                            batch.digest))
             self.progress.update(batch.position, self.copied)
-        if self.left_out:
-            raise Interrupted
+        if self._cut_short:
+            raise self._cut_short
         self._end(self.copied)
 
     def _wanted(self, transactions):
-        for batch in batches(transactions, self.batch):
-            if self.stop():
-                self.left_out = True
-                break
-            yield Batch(batch, self.source.position)
+        try:
+            for batch in batches(transactions, self.batch):
+                if self.stop():
+                    raise Interrupted
+                with reading(self.source):      # the files of its blobs
+                    checksum = digest(batch) if self.to_check else None
+                yield Batch(batch, self.source.position, checksum)
+        except (Interrupted, MigrationError) as error:
+            self._cut_short = error

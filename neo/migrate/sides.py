@@ -24,8 +24,8 @@ from ..protocol.limits import MAX_OBJECT, MiB
 from .filestorage_limits import fitted, is_file, may_be_file
 from .missing_files import MissingFiles
 
-# Transactions that are written together, and where the source is after them.
-Batch = namedtuple('Batch', 'transactions position')
+# Transactions that are written together, where the source is after them, and their checksum.
+Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))
 # A committed transaction.  `revisions` is [(oid, data or None, tid of the data or None)], by oid;
 # the user, the description and the extension are raw bytes; `blobs` is {oid: ForeignBlob}.
 Past = namedtuple('Past', 'tid status user description extension revisions blobs', defaults=({},))
@@ -131,6 +131,9 @@ class Side:
     def close(self):
         """Release what is open."""
 
+    def sync(self):
+        """What has been committed by now is read from here on."""
+
     def read(self, transaction, records):
         """The `Past` of a transaction as ZODB's iterators give it."""
         tid, revisions, records = u64(transaction.tid), {}, list(records)
@@ -172,6 +175,10 @@ class StorageSide(Side):
 
     def close(self):
         self.storage.close()
+
+    def sync(self):
+        # A RelStorage without history stays with its snapshot else.
+        getattr(self.storage, 'sync', bool)()
 
     def to_write(self):
         """Itself, if transactions can be copied there."""
@@ -223,7 +230,9 @@ class StorageSide(Side):
         # It is a read of the whole past: nothing starts before the first one.
         transactions = self.storage.iterator(start and p64(start) or None)
         try:
-            yield from transactions
+            # Not `yield from`: the StopIteration of RelStorage makes that crash the interpreter.
+            for transaction in transactions:    # noqa: UP028
+                yield transaction
         finally:
             getattr(transactions, 'close', bool)()
 

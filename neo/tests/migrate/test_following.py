@@ -3,6 +3,7 @@ import shutil
 import signal
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -12,16 +13,21 @@ import ZEO
 import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
+from ZODB.config import storageFromString
 from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
-from ZODB.utils import z64
+from ZODB.MappingStorage import MappingStorage
+from ZODB.serialize import referencesf
+from ZODB.utils import load_current, z64
 
+from ...migrate.cluster import NEOSide
 from ...migrate.filestorage import FileSide, NewFileSide
 from ...migrate.following import Following
-from ...migrate.migration import Differ, Migration
+from ...migrate.migration import Differ, Interrupted, Migration
 from ...migrate.sides import Batch, MigrationError, Past, StorageSide
 from ..daemons import Cluster, wait_for
 from .copies import silence
+from .databases import with_storage
 from .test_neomigrate import command, ended, into, neomigrate, open_storage
 
 
@@ -163,6 +169,131 @@ def test_a_transaction_that_ends_while_the_file_is_read_is_no_damage(site: Site)
     next(tids)
     storage.tpc_finish(transaction)
     assert not list(tids) and len(list(source.tids())) == 2
+
+
+def test_what_a_pack_moves_is_not_taken_for_a_transaction(site: Site) -> None:
+    """Where the last one began, there is the tid of its second record then."""
+    storage, other = site.db.storage, site.db.storage.new_oid()
+    data, serial = load_current(storage, z64)
+    with_storage(storage, lambda txn: storage.store(z64, serial, data, '', txn))
+    site.db.pack()
+    serial = storage.lastTransaction()
+    with_storage(storage, lambda txn: [storage.store(z64, serial, data, '', txn),
+                                       storage.store(other, z64, data, '', txn)])
+    follower = following(site)
+    follower.catch_up()
+    storage.pack(time.time(), referencesf, gc=False)
+    with_storage(storage, lambda txn: None)
+    assert follower.catch_up() == 1
+
+
+def test_a_relstorage_without_history_is_followed(site: Site, tmp_path: Path) -> None:
+    """Its iterator stays with what it has seen first."""
+    def opened(cache: str) -> Any:
+        return storageFromString(
+            '%%import relstorage\n<relstorage>\nkeep-history false\nshared-blob-dir false\n'
+            'blob-dir %s\n<sqlite3>\ndata-dir %s\n</sqlite3>\n</relstorage>' % (
+                tmp_path / cache, tmp_path / 'sql'))
+    site.db.close()
+    site.db, rnd = ZODB.DB(opened('written')), Random(1)
+    with closing(StorageSide('relstorage', opened('read'))) as source:
+        follower = following(site, source)
+        for _ in range(5):
+            for _ in range(4):
+                change(site.db, rnd)
+            assert follower.catch_up() and site.is_copied()
+
+
+class PackedWhileRead(FileSide):
+    """The application commits and packs when `site` is set, just after the file is opened."""
+
+    site: Site | None = None
+
+    def read(self, transaction: Any, records: Any) -> Any:
+        site, self.site = self.site, None
+        if site:
+            rewrite_blob(site.db)
+            site.db.pack()
+        return super().read(transaction, records)
+
+
+def rewrite_blob(db: Any) -> None:
+    with db.transaction() as connection:
+        with connection.root().setdefault(9, PersistentMapping(blob=Blob()))['blob'].open('w') as f:
+            f.write(db.lastTransaction())
+
+
+@pytest.mark.parametrize('copy', ['first', 'last'])
+def test_a_pack_removes_a_blob_that_is_about_to_be_copied(site: Site, copy: str) -> None:
+    source = PackedWhileRead(site.path, site.blobs)
+    source.may_lack_files = False
+
+    def prepare() -> None:
+        rewrite_blob(site.db)
+        source.site = site
+
+    def stop() -> bool:
+        if migration.checked and copy == 'last':
+            prepare()
+        return bool(migration.checked)
+    migration = Migration(source, site.copy, silence(), stop)
+    if copy == 'first':
+        prepare()
+    Following(migration, lambda error: pytest.fail(str(error))).run()
+    assert source.site is None and site.is_copied()
+
+
+def test_a_blob_that_stays_missing_ends_the_first_copy(site: Site) -> None:
+    source = FileSide(site.path, site.blobs)
+    source.may_lack_files = False
+    rewrite_blob(site.db)
+    next(Path(site.blobs).rglob('*.blob')).unlink()
+    with pytest.raises(MigrationError, match='is missing'):
+        following(site, source).run()
+
+
+def test_what_is_on_its_way_is_waited_for_when_the_source_fails(site: Site) -> None:
+    """Else it arrives later, like a commit of somebody else."""
+    source = FileSide(site.path, site.blobs)
+    source.may_lack_files = False
+    for _ in range(3):
+        with_storage(site.db.storage, lambda txn: None)
+    rewrite_blob(site.db)
+    next(Path(site.blobs).rglob('*.blob')).unlink()
+    with Cluster() as cluster, closing(NEOSide('neo', open_storage(cluster), print)) as side:
+        migration = Migration(source, side, silence(), batch=1)
+        with pytest.raises(MigrationError, match='is missing'):
+            Following(migration, print).catch_up()
+        assert migration.copied == 3 and migration.last == side.last_tid()
+
+
+def test_a_destination_that_has_lost_its_end_does_not_have_all(site: Site) -> None:
+    """Although the source has nothing new."""
+    def stop() -> bool:
+        if migration.checked:
+            site.copy.storage.close()
+            site.copy.storage = MappingStorage()
+        return bool(migration.checked)
+    migration = Migration(FileSide(site.path, site.blobs), site.copy, silence(), stop)
+    with pytest.raises(Differ, match='truncated'):
+        Following(migration, print).run()
+
+
+def test_reading_back_goes_on_after_an_interrupt(site: Site) -> None:
+    migration = Migration(FileSide(site.path, site.blobs), site.copy, silence(), batch=1)
+    follower = Following(migration, print)
+    follower.catch_up()
+    for _ in range(2):
+        with_storage(site.db.storage, lambda txn: None, '', 'as it should be')
+    migration.stop = lambda: migration.copied == 3
+    with pytest.raises(Interrupted):
+        follower.catch_up()
+    with open(site.copy.name, 'r+b') as file:
+        file.seek(file.read().rindex(b'as it should be'))
+        file.write(b'not')
+    migration.stop = lambda: False
+    with pytest.raises(Differ, match='differs from what was copied'):
+        follower.catch_up()
 
 
 @pytest.mark.parametrize('kind', ['file', 'zeo'])
