@@ -141,7 +141,25 @@ class Following:
             theirs = self._destination.transactions(tids[0])
             for ours in takewhile(lambda past: past.tid <= last, self._migration.read(tids[0])):
                 self._find(ours, theirs)
+            if tids[-1] != last and not is_known:
+                self._check_removed(tids[-1])
         return count - len(tids), len(tids)
+
+    def _check_removed(self, common: int) -> None:
+        """Differ unless a pack can have removed what the destination has after this tid.  It leaves
+        no object with an older revision, as a backup that is put back does."""
+        changed = {oid for past in self._destination.transactions(common + 1)
+                   for oid, *_ in past.revisions}
+        older: set[int] = set()
+        for past in self._migration.read():
+            oids = changed.intersection([oid for oid, *_ in past.revisions])
+            (older.update if past.tid <= common else older.difference_update)(oids)
+            if self._migration.stop():
+                raise Interrupted
+        if older:
+            raise Differ('%s has another history: it has changed object %#x after %#018x, and %s'
+                         ' has not' % (self._destination.name, min(older), common,
+                                       self._source.name))
 
     def _is_packed(self, tid: int) -> bool:
         """Was the source packed beyond this tid?"""

@@ -150,6 +150,25 @@ def test_a_file_that_is_put_back_is_noticed(site: Site, tmp_path: Path) -> None:
         follower.catch_up()
 
 
+def test_a_file_that_is_put_back_and_packed_is_refused(site: Site, tmp_path: Path) -> None:
+    """What it lacks then is not what a pack removes."""
+    def put(key: int, number: int) -> None:
+        with site.db.transaction() as connection:
+            connection.root().setdefault(key, PersistentMapping())['number'] = number
+    put(1, 0)
+    put(2, 0)
+    shutil.copy(site.path, tmp_path / 'backup')
+    put(1, 1)
+    following(site).catch_up()
+    site.db.close()
+    shutil.copy(tmp_path / 'backup', site.path)
+    site.db = ZODB.DB(FileStorage(site.path, blob_dir=site.blobs))
+    put(2, 1)
+    site.db.pack()
+    with pytest.raises(Differ, match='it has changed object 0x1'):
+        following(site).begin()
+
+
 def test_commits_of_others_to_the_destination_are_noticed(site: Site) -> None:
     follower = following(site)
     follower.catch_up()
