@@ -423,8 +423,9 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         Each batch is a list of `(tid, status, user, description, extension, [(oid, data, tid of
         the data)], {oid: ForeignBlob})`: integers, bytes and a str as status.  Data None is a
         deletion; the tid of the data is None, or that of an earlier revision of the same object
-        which has the same data.  A batch is committed as one.  Yields the last tid of each when it
-        is durable; the next one is on its way by then.
+        which has the same data.  Data that are memoryviews, as of a mapped file, are not all read
+        at once.  A batch is committed as one.  Yields the last tid of each when it is durable; the
+        next one is on its way by then.
         """
         self._check_writable()
         return self._imports.run(batches)

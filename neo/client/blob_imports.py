@@ -4,6 +4,7 @@ import os
 from contextlib import suppress
 from functools import partial
 from hashlib import blake2b
+from itertools import chain
 
 from ZODB.blob import is_blob_record
 from ZODB.POSException import POSKeyError
@@ -81,6 +82,7 @@ class Upload:
         self._future = future
         self._blobs = []                # (ForeignBlob, tid, oids of its chunks)
         self._chunks = {}               # {tid: oids}, as `Client.import_batch` wants them
+        self._later = []                # iterators of Records
         self._importing = None          # once it has begun
 
     def wrap(self, record, blob):
@@ -91,12 +93,19 @@ class Upload:
         self._chunks[record.tid] = self._chunks.get(record.tid, ()) + oids
         return blob_record.wrap(record, blob.size, BLOB_CHUNK, oids)
 
+    def later(self, tid, oids, records):
+        """These Records of a transaction are given one after another, as chunks are."""
+        self._chunks[tid] = oids + self._chunks.get(tid, ())
+        self._later.append(records)
+
     def run(self, batch, after):
         """Begin the import that follows `after`, and give it the chunks as fast as storages take
         them.  One that can't have all of them is given up: it would wait for ever, and so would all
         that follow it."""
         try:
             self._session.call(self._begin, batch, after)
+            for record in chain.from_iterable(self._later):
+                self._session.run(Client.import_chunk, self._importing, record)
             for blob, tid, oids in self._blobs:
                 for oid, data in zip(oids, _parts(blob), strict=True):
                     self._session.run(Client.import_chunk, self._importing, Record(

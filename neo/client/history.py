@@ -16,7 +16,7 @@ from .core.client import Client
 from .core.scans import Regroup
 from .exception import BrokenData, NoObject
 from .ids import bound, oid_to_read
-from .iteration import Iterator, Objects, Transactions, merged
+from .iteration import Iterator, Objects, Transactions, as_stored, merged
 from .records import unpack, verify
 
 FIRST_PAGE = 20                 # transactions: what Zope shows at once
@@ -58,6 +58,10 @@ class History:
         end = self.last_tid() if stop is None else min(self.last_tid(), bound(stop))
         return Iterator(self._ask, self.groups, self.decode,
                         bound(start) if start else 0, end + 1)
+
+    def stored(self, start, stop):
+        """See `as_stored`."""
+        return as_stored(self._ask, self.groups(), start, stop)
 
     def table(self):
         """The partition table in force."""

@@ -1,10 +1,12 @@
 """Transactions that exist elsewhere, committed with their tids."""
 from collections import deque, namedtuple
+from itertools import starmap
 from operator import index
 
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
+from ..protocol.types import MAX_OID
 from .blob_imports import Upload, blobs_of
 from .commits import checked_status, described
 from .core.batching import are_enough
@@ -115,15 +117,34 @@ class Imports:
     def _prepared(self, upload, packed, tid, status, user, description, extension, records,
                   blobs=None):
         tid, compress = index(tid), self._compress
-        found = [pack(compress, index(oid), None, tid, data,
-                      None if data_tid is None else index(data_tid))
-                 for oid, data, data_tid in records]
-        if blobs:
-            found = [_blob(upload, packed, record, blobs[record.oid])
-                     if record.oid in blobs and record.data is not None else record
-                     for record in found]
+
+        def prepared(oid, data, data_tid):
+            record = pack(compress, index(oid), None, tid, data,
+                          None if data_tid is None else index(data_tid))
+            if blobs and record.oid in blobs and record.data is not None:
+                return _blob(upload, packed, record, blobs[record.oid])
+            return record
+
+        if _are_mapped(records):
+            # The chunks of blobs have to be known from the beginning.
+            ready = {record[0]: prepared(*record) for record in records
+                     if blobs and record[0] in blobs}
+            upload.later(tid, tuple([oid for oid, _, _ in records]),
+                         (ready.get(record[0]) or prepared(*record) for record in records))
+            found = []
+        else:
+            found = list(starmap(prepared, records))
         return (tid, checked_status(status), bytes(user), bytes(description), bytes(extension),
                 found)
+
+
+def _are_mapped(records):
+    """Are their data outside of memory, so that each is to be read only when storages take it?
+    Oids that the core has to refuse or sort out come at once."""
+    if not any([type(data) is memoryview for _, data, _ in records]):
+        return False
+    oids = {oid for oid, _, _ in records}
+    return len(oids) == len(records) and 0 <= min(oids) and max(oids) <= MAX_OID
 
 
 def _blob(upload, packed, record, blob):

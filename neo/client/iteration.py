@@ -90,6 +90,12 @@ class _Records:
         return core.list_records(rows, *position, self.stop)
 
 
+def as_stored(ask, groups, start, stop):
+    """The StoredMetadata and the StoredRecords with start <= tid < stop, as two iterators."""
+    return (merged(ask, groups, Transactions(stop), start),
+            merged(ask, groups, _Records(stop), (start, None)))
+
+
 class Objects:
     """How to fetch the current revision of each object; a position is an oid.  Each chunk is as of
     when it is asked for: of what was current before, a pack may have removed some."""

@@ -33,6 +33,6 @@ def run(command: str) -> int:
         return 128 + signal.SIGINT
 
 
-neomaster, neostorage, neoadmin, neoctl, neomigrate, neosimple = (
+neomaster, neostorage, neoadmin, neoctl, neomigrate, neobackup, neosimple = (
     partial(run, command) for command in (
-        'neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neomigrate', 'neosimple'))
+        'neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neomigrate', 'neobackup', 'neosimple'))

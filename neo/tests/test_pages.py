@@ -9,7 +9,7 @@ import pytest
 from ZODB import POSException
 
 from ..client import exception
-from ..scripts import neoctl, neomigrate, neosimple
+from ..scripts import neobackup, neoctl, neomigrate, neosimple
 from ..scripts.options import DAEMONS, parser_of
 from .pages import DOCS, text
 
@@ -46,6 +46,7 @@ def test_the_readme_leads_to_every_page() -> None:
 
 # -- commands -------------------------------------------------------------------------------------
 PARSERS = {'neoctl': neoctl.parser(), 'neosimple': neosimple.parser(),
+           'neobackup': neobackup.parser(),
            'neomigrate': neomigrate.parser(), **{name: parser_of(name, '') for name in DAEMONS}}
 TYPED = re.compile(r'(?:^ *(?:\$ )?|`|/|-- )((?:%s) [^`\n]*)' % '|'.join(PARSERS), re.M)
 # What stands for something else, and a message that begins like a command.

@@ -1,6 +1,7 @@
 """A batch of transactions that exist already, with their tids, is committed as one."""
 from collections import deque
 
+from ...cluster.ids import without_chunks
 from ...protocol.types import MAX_ID, MAX_OID, Imported
 from ..exception import NEOStorageError, StoreAgain, TransactionFailed
 from .states import VOTED
@@ -29,7 +30,7 @@ class Import(Operation):
     there can be told by the last tid.
 
     The data of `chunks`, the oids that each of these tids is to write beside its records, come
-    later, one after another.
+    later, one after another.  Objects may be among them.
 
     It belongs to a `past` of a client (None: that in which it begins): in another one, what has
     gone before it may be missing.  After a StoreAgain, whoever has the transactions may import
@@ -72,9 +73,10 @@ class Import(Operation):
         imports = []
         for tid, status, user, description, extension, records in self.batch:
             oids = tuple(dict.fromkeys([record.oid for record in records]))
+            later = self.chunks.get(tid, ())
             transaction.set_metadata(
-                client, (status, user, description, extension), tid, oids)
-            imports.append(Imported(tid, oids + self.chunks.get(tid, ())))
+                client, (status, user, description, extension), tid, oids + without_chunks(later))
+            imports.append(Imported(tid, oids + later))
         transaction.imports = tuple(imports)
 
     def _store(self, client):

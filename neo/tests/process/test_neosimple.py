@@ -206,7 +206,8 @@ def test_what_is_refused(arguments, said):
 
 
 def test_the_executables_run_from_a_checkout(tmp_path):
-    for name in 'neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neosimple', 'neomigrate':
+    for name in ('neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neosimple', 'neomigrate',
+                 'neobackup'):
         path = ROOT / name
         assert os.access(path, os.X_OK), name
         done = subprocess.run([sys.executable, path, '--version'], cwd=tmp_path, text=True,

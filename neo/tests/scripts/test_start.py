@@ -39,5 +39,6 @@ def test_streams_that_are_closed_or_know_few_characters(tmp_path: Path) -> None:
 
 
 def test_all_commands_begin_there() -> None:
-    for command in 'neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neomigrate', 'neosimple':
+    for command in ('neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neomigrate', 'neobackup',
+                    'neosimple'):
         assert getattr(start, command).args == (command,)

@@ -1,0 +1,168 @@
+"""Making backups: once, or again and again; and the chores that follow each."""
+import errno
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+from transaction.interfaces import TransientError
+
+from ..migrate.cluster import report_backup
+from ..migrate.migration import Interrupted
+from ..migrate.progress import Progress
+from ..migrate.sides import reason
+from .copying import FILE_SECONDS, Copying
+from .errors import Damaged
+from .expiry import new_copy_pays, remove_expired
+from .folder import Folder
+from .merging import merge, remove_merged
+from .source import Source, State
+
+# Seconds, for who follows a cluster:
+ROUND = .5                      # between two looks at it
+REPORT = 10.0                   # … two reports to it
+CHORES = 60.0                   # … the end of all chores, and their next beginning
+
+
+class Backup:
+    """`connect()` gives a Source, `say(text)` tells people something, and `stop()` says whether
+    they want it to end.  Moments are kept for `keep` seconds (None: for ever).  With `full`, a new
+    full copy is made."""
+
+    def __init__(self, folder: Folder, connect: Callable[[], Source], progress: Progress,
+                 say: Callable[[str], None], stop: Callable[[], bool], keep: float | None = None,
+                 full: bool = False) -> None:
+        self._folder, self._connect, self._progress = folder, connect, progress
+        self._say, self._stop, self._keep = say, stop, keep
+        # A new full copy is wanted as long as this is the current one.
+        self._outdated = self._current_copy() if full else None
+        self._shows_progress = True
+        self._warning: str | None = None
+        self.copying = Copying(folder, connect(), say, self._is_to_stop)
+
+    def close(self) -> None:
+        self.copying.source.storage.close()
+
+    def _is_to_stop(self) -> bool:
+        if self._shows_progress:
+            self._progress.update(self.copying.copied, self.copying.copied)
+        return self._stop()
+
+    def run(self) -> State:
+        """One backup; gives what it has.  Each loss of the cluster is waited out, unless nothing
+        was written since the last one.  Interrupted."""
+        self._progress.start('copying', 0, None, False)
+        written = None
+        while True:
+            try:
+                state = self._catch_up()
+                self._report(state)
+                for _ in self._chores(FILE_SECONDS):
+                    if self._stop():
+                        raise Interrupted
+                return state
+            except TransientError as error:
+                if written == self.copying.written:
+                    raise
+                written = self.copying.written
+                self._say('trying again: %s' % reason(error))
+
+    def follow(self) -> None:
+        """Until it is to stop, whatever happens to the cluster."""
+        self._progress.start('copying', 0, None, False)
+        lost = False
+        while not self._stop():
+            try:
+                if lost:                # a client does not come back to a cluster that has less
+                    self.close()
+                    self.copying.source, lost = self._connect(), False
+                self._follow()
+            except TransientError as error:
+                self._say('trying again: %s' % reason(error))
+                lost = True
+            except Interrupted:
+                break
+
+    def _follow(self) -> None:
+        chores: Iterator[None] | None = None
+        report_at = chores_at = 0.0
+        while True:
+            began = time.monotonic()
+            if began >= report_at:
+                self._folder.refresh()  # what is reported has to be there still
+            state = self._catch_up()
+            self._shows_progress = False
+            self._progress.clear()
+            if began >= report_at:
+                self._report(state)
+                report_at = began + REPORT
+            if chores is None and began >= chores_at:
+                chores = self._chores(ROUND / 2)
+            if chores is not None and not _work(chores, began + ROUND):
+                chores, chores_at = None, time.monotonic() + CHORES
+            time.sleep(max(0.0, began + ROUND - time.monotonic()))
+            if self._stop():
+                return
+
+    def _catch_up(self) -> State:
+        try:
+            return self.copying.catch_up()
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+        for _ in self._remove():        # else a full disk would stay so
+            pass
+        return self.copying.catch_up()
+
+    def _report(self, state: State) -> None:
+        if state.last or not self._folder.branches:     # else it was emptied, and is not backed up
+            warning = report_backup(self.copying.source.storage, state.last,
+                                    time.time() - state.time)
+            if warning and warning != self._warning:
+                self._say(warning)
+            self._warning = warning
+
+    # -- chores -----------------------------------------------------------------------------------
+    def _chores(self, seconds: float) -> Iterator[None]:
+        """No step takes much longer than so many seconds."""
+        try:
+            yield from merge(self._folder)
+        except Damaged as error:
+            self._say(str(error))
+        yield from self._remove()
+        if self._wants_new_copy():
+            self._say('making a new full copy')
+            before = self._current_copy()
+            while not self.copying.copy_all(seconds):
+                yield
+                if self._current_copy() != before:
+                    break               # the cluster was brought back, and that has made one
+
+    def _remove(self) -> Iterator[None]:
+        try:
+            yield from remove_merged(self._folder, time.time())
+            if self._keep is not None:
+                yield from remove_expired(self._folder, time.time(), self._keep, self._say)
+        except Damaged as error:
+            self._say('%s; no older file is removed' % error)
+
+    def _current_copy(self) -> int | None:
+        current = self._folder.current
+        return None if current is None else current.copy
+
+    def _wants_new_copy(self) -> bool:
+        state, current = self.copying.look(), self._folder.current
+        if current is None or not state.last:
+            return False
+        return bool(current.copy == self._outdated or current.problem
+                    or self._folder.branches[-1].problem or self.copying.unfinished(state)
+                    or self._keep is not None and new_copy_pays(self._folder, state, self._keep))
+
+
+def _work(chores: Iterator[None], deadline: float) -> bool:
+    """One step at least; false if none is left."""
+    with suppress(StopIteration):
+        next(chores)
+        while time.monotonic() < deadline - ROUND / 2:
+            next(chores)
+        return True
+    return False

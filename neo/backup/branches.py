@@ -1,0 +1,128 @@
+"""Which moments the files of a folder can give back.
+
+A *branch* has transactions of one history of the cluster, in files that follow each other.  It
+begins with a full copy, or goes on from a transaction of its parent.  A *moment* is a tid, which
+need not be that of a transaction.
+"""
+from collections.abc import Iterable, Mapping
+from itertools import groupby
+from operator import attrgetter
+
+from ..cluster.ids import tid_text
+from .errors import BackupError
+from .files import Hole, Name, Summary
+
+Span = tuple[int, int]          # moments: the first and the last one
+
+
+class Branch:
+    """`names` are those of all its files, `whole` has the summaries of those that can be used.
+
+    `files` are those of its own that lead to `last`, without what was merged into others.  `chain`
+    is all that has to be read, each file with the last tid that counts in it.  `problem` says why
+    it does not lead as far as it did."""
+
+    def __init__(self, names: list[Name], whole: Mapping[Name, Summary],
+                 earlier: Mapping[int, 'Branch']) -> None:
+        self.names = names
+        self.copy, self.number = names[0][:2]
+        found = [whole[name] for name in names if name in whole]
+        self.origin = found[0] if found else None       # any file tells where it comes from
+        self.complete = any(file.complete for file in found)
+        self.files: list[Summary] = []
+        self.chain: list[tuple[Summary, int]] = []
+        self.last = 0
+        if self.origin is not None and self._inherit(self.origin, earlier):
+            self._link([file for file in found if file.history == self.origin.history])
+        self.holes = sorted([hole for file, last in self.chain for hole in file.holes
+                             if hole.start <= last])
+        self.problem = None
+        if not self.files or self.last < max(name.last for name in names):
+            self.problem = 'branch %d lacks %s: a file is damaged or missing' % (
+                self.number,
+                'what follows ' + tid_text(self.last) if self.last else 'its beginning')
+
+    def _inherit(self, origin: Summary, earlier: Mapping[int, 'Branch']) -> bool:
+        parent = earlier.get(origin.parent)
+        if parent is not None and parent.copy == self.copy:
+            self.chain = [(file, min(last, origin.fork)) for file, last in parent.chain
+                          if file.name.after < origin.fork]
+            self.last = min(parent.last, origin.fork)
+        return self.last == origin.fork
+
+    def _link(self, found: list[Summary]) -> None:
+        longest = {file.name.after: file for file in found}     # they are sorted
+        while self.last in longest:
+            file = longest.pop(self.last)
+            self.last = file.name.last
+            self.files.append(file)
+            self.chain.append((file, self.last))
+
+    def spans(self) -> list[Span]:
+        """The moments that can be restored."""
+        if not self.files:
+            return []
+        start, end = self.chain[0][0].first, self.last if self.problem else self.files[-1].upto
+        found = []
+        for hole in self.holes:
+            found.append((start, min(hole.start - 1, end)))
+            start = max(start, hole.stop)
+        return [(first, last) for first, last in (*found, (start, end)) if first <= last]
+
+    def best(self, wanted: Span) -> int:
+        """The last of these moments that can be restored; 0: none."""
+        return max([min(last, wanted[1]) for first, last in self.spans()
+                    if first <= wanted[1] and wanted[0] <= last], default=0)
+
+    def latest(self) -> int:
+        """The last moment that can be restored, not above the last transaction; 0: none."""
+        return self.best((0, self.last))
+
+    def packed_holes(self) -> list[Hole]:
+        return [hole for hole in self.holes if hole.packed]
+
+
+def branches_of(names: Iterable[Name], whole: Mapping[Name, Summary]) -> list[Branch]:
+    """The newest one last."""
+    found: dict[int, Branch] = {}
+    in_order = sorted(names, key=attrgetter('branch', 'after', 'last'))
+    for number, own in groupby(in_order, attrgetter('branch')):
+        found[number] = Branch(list(own), whole, found)
+    return list(found.values())
+
+
+def choose(branches: list[Branch], wanted: Span | None, number: int | None = None) -> tuple[
+        Branch, int]:
+    """The branch and the moment to be restored: of those that are `wanted`, or the last one that
+    was backed up.  No other one is ever taken instead: BackupError."""
+    if number is not None:
+        branches = [branch for branch in branches if branch.number == number]
+        if not branches:
+            raise BackupError('there is no branch %d: see --list' % number)
+    if wanted is None:
+        return _last(branches)
+    branch = max(reversed(branches), key=lambda branch: branch.best(wanted))
+    if not branch.best(wanted):
+        raise BackupError('the backup does not have the state at %s. %s' % (
+            tid_text(wanted[1]), _nearest(branches, wanted[1])))
+    return branch, branch.best(wanted)
+
+
+def _last(branches: list[Branch]) -> tuple[Branch, int]:
+    problem = 'no backup was completed'
+    for branch in reversed(branches):
+        if branch.problem:
+            problem = branch.problem
+            break
+        if branch.complete:
+            return branch, branch.latest()
+    raise BackupError('%s. To restore an earlier state, give --at. %s' % (
+        problem, _nearest(branches, 1 << 64)))
+
+
+def _nearest(branches: list[Branch], moment: int) -> str:
+    spans = [span for branch in branches for span in branch.spans()]
+    before = max([last for _, last in spans if last < moment], default=0)
+    after = min([first for first, _ in spans if first > moment], default=0)
+    found = ' and '.join([tid_text(tid) for tid in (before, after) if tid])
+    return 'Nearest: %s; see --list' % found if found else 'No moment can be restored'

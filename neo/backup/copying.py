@@ -1,0 +1,167 @@
+"""Adding to a folder what is new in a cluster: to which branch, and one file after another."""
+import time
+from collections.abc import Callable
+from typing import NamedTuple
+
+from ZODB.POSException import POSError
+
+from ..cluster.cuts import since
+from ..cluster.ids import tid_at, tid_text
+from ..migrate.migration import Interrupted
+from ..protocol.limits import MiB
+from .branches import Branch
+from .entries import BLOB, REMOVED
+from .errors import BackupError
+from .files import Name, Summary, Writer
+from .folder import Folder
+from .holes import Holes
+from .source import Source, State
+
+# A file ends with the transaction that brings it above one of these: so much is lost by a crash.
+FILE_SIZE = 64 * MiB
+FILE_SECONDS = 30.0
+
+
+class Tip(NamedTuple):
+    """Where the next file goes, as in Name and Summary."""
+    copy: int
+    branch: int
+    parent: int = 0
+    fork: int = 0
+    after: int = 0
+    whole_from: int = 0         # where the holes of earlier files end
+    complete: bool = False      # was a backup completed in this branch?
+
+
+class Copying:
+    """`stop()` says whether the user wants it to end, and is asked after each transaction.
+    `say(text)` tells people of a new branch.  `copied` counts transactions, `written` bytes."""
+
+    def __init__(self, folder: Folder, source: Source, say: Callable[[str], None],
+                 stop: Callable[[], bool]) -> None:
+        self._folder, self.source, self._say, self._stop = folder, source, say, stop
+        self.copied = self.written = 0
+
+    def catch_up(self) -> State:
+        """Until the folder has a complete backup of the cluster in the state that is returned, or
+        that is empty.  Interrupted."""
+        while True:
+            state = self.look()
+            if not state.last or self._advance(self._tip(state), state, FILE_SECONDS):
+                return state
+
+    def copy_all(self, seconds: float) -> bool:
+        """Add a file to a new full copy beside the current one; true once that is complete."""
+        state = self.look()
+        return not state.last or self._advance(
+            self.unfinished(state) or self._new_copy(), state, seconds)
+
+    def look(self) -> State:
+        state, file = self.source.look(), self._folder.any_file
+        if file is not None and file.cluster_id != state.cluster_id:
+            raise BackupError('%s has the backup of another cluster, called %s%s: give a new folder'
+                              % (self._folder.path, file.cluster,
+                                 ' as well' * (file.cluster == self.source.name)))
+        return state
+
+    # -- to which branch ------------------------------------------------------------------------
+    def _tip(self, state: State) -> Tip:
+        current = self._folder.current
+        tip = current and self._continued(current, state) or self.unfinished(state)
+        if tip:
+            return tip
+        if current is None:
+            return self._new_copy()
+        tip = self._forked(current, state)
+        if tip:
+            self._say('the cluster was brought back: branch %d goes on from %s' % (
+                tip.branch, tid_text(tip.fork)))
+            return tip
+        self._say('%s; a new full copy begins' % (
+            current.problem or 'the cluster was brought back to an earlier state'))
+        return self._new_copy()
+
+    def unfinished(self, state: State) -> Tip | None:
+        """That of the newest branch, if no backup was completed in it, and one can be."""
+        branches = self._folder.branches
+        if branches and not branches[-1].complete:
+            return self._continued(branches[-1], state)
+        return None
+
+    def _continued(self, branch: Branch, state: State) -> Tip | None:
+        origin = branch.origin
+        # Databases that were put back to older copies are of the same history, and lack its end.
+        if (branch.problem or origin is None or origin.history != state.history
+                or not self._has(branch.last, state)):
+            return None
+        return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
+                   max([hole.stop for hole in branch.holes], default=0), branch.complete)
+
+    def _forked(self, branch: Branch, state: State) -> Tip | None:
+        cuts = since(state.cuts, branch.origin and branch.origin.history)
+        # Garbage that a pack has removed stays away, though its deletion is truncated.
+        if not cuts or any((cut.packed or not cut.term) and cut.tid < state.collected
+                           for cut in cuts):
+            return None
+        fork = min(branch.last, *[cut.tid for cut in cuts])
+        if not branch.best((fork, fork)) or not self._has(fork, state):
+            return None
+        return Tip(branch.copy, self._new_copy().branch, branch.number, fork, fork)
+
+    def _has(self, tid: int, state: State) -> bool:
+        return tid <= state.last and self.source.metadata(tid) is not None
+
+    def _new_copy(self) -> Tip:
+        number = max([branch.number for branch in self._folder.branches], default=0) + 1
+        return Tip(number, number)
+
+    # -- one file ---------------------------------------------------------------------------------
+    def _advance(self, tip: Tip, state: State, seconds: float) -> bool:
+        """Write the next one; true if the backup is complete with it."""
+        if self._stop():
+            raise Interrupted
+        if tip.complete and tip.after == state.last:
+            return True
+        with self._folder.new_file() as writer:
+            try:
+                summary = self._fill(writer, tip, state, time.monotonic() + seconds)
+            except (BackupError, POSError):
+                if self.source.look().past == state.past:
+                    raise
+                summary = None
+            if summary is None:
+                return False
+            self._folder.add(writer, summary)
+        self.written += self._folder.size([summary.name])
+        return summary.complete
+
+    def _fill(self, writer: Writer, tip: Tip, state: State, deadline: float) -> Summary | None:
+        """None if the cluster was brought back meanwhile: nobody knows of which history it is."""
+        holes = Holes(state, self.source.metadata(tip.after) if tip.after else None)
+        first, last, count, blobs = 0, tip.after, 0, 0
+        for metadata, entries in self.source.transactions(tip.after + 1, state.last + 1):
+            holes.see(metadata)
+            for entry in entries:
+                writer.add(entry)
+                if entry[0] == REMOVED:
+                    holes.removed(entry[1])
+                blobs += entry[0] == BLOB
+            first, last, count = first or metadata.tid, metadata.tid, count + 1
+            self.copied += 1
+            if self._stop() or writer.size >= FILE_SIZE or time.monotonic() >= deadline:
+                break
+        else:
+            if last != state.last:
+                raise BackupError('the cluster lacks its last transaction, %#018x: run `neoctl'
+                                  ' check`' % state.last)
+        after = self.source.look()
+        if after.past != state.past:
+            return None
+        at_end = last == state.last
+        found = holes.end(after, at_end)
+        return Summary(
+            Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
+            state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
+            complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
+            upto=max(last, tid_at(state.time)) if at_end and not holes.ends_in_cut else last,
+            began=state.time, time=state.time, level=0)

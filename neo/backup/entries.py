@@ -1,0 +1,126 @@
+"""A history as a stream of small entries, which is what files have, and as whole transactions.
+
+    TRANSACTION, tid, status, user, description, extension, oids    those that follow belong to it
+    RECORD, oid, data, tid of the data      data None: a deletion
+    BLOB, oid, data, tid of the data        its bytes follow …
+    CHUNK, bytes                            … in any number of these
+    REMOVED, oid                            a pack has removed that record: what came of it is void
+"""
+import mmap
+import os
+import tempfile
+import weakref
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from hashlib import blake2b
+from itertools import chain
+from typing import IO, Any, BinaryIO
+
+from ..client.blob_imports import ForeignBlob
+from ..migrate.sides import Past
+from ..protocol.limits import MiB
+
+TRANSACTION, RECORD, BLOB, CHUNK, REMOVED = range(5)
+Entry = tuple[Any, ...]
+IN_MEMORY = 4 * MiB             # bytes of the records of a transaction; more wait in a file
+
+
+class StreamedBlob(ForeignBlob):
+    """Its bytes wait in a file in the folder `spool` for as long as it is referred to.  Without
+    one, it can only be compared."""
+
+    def __init__(self, spool: str | None) -> None:
+        self.size, self._whole = 0, blake2b(digest_size=16)
+        self._path = None
+        if spool is not None:
+            file, self._path = tempfile.mkstemp(dir=spool)
+            os.close(file)
+            weakref.finalize(self, _remove, self._path)
+
+    def add(self, chunk: bytes) -> None:
+        self.size += len(chunk)
+        self._whole.update(chunk)
+        if self._path is not None:
+            with open(self._path, 'ab') as file:
+                file.write(chunk)
+
+    def open(self) -> BinaryIO:
+        assert self._path is not None
+        return open(self._path, 'rb')
+
+    def digest(self) -> bytes:
+        return self._whole.digest()
+
+
+def _remove(path: str) -> None:
+    with suppress(FileNotFoundError):
+        os.remove(path)
+
+
+class Assembly:
+    """One transaction, from its entries."""
+
+    _blob: StreamedBlob                 # the last one
+
+    def __init__(self, begun: Entry, spool: str, keeps_blobs: bool) -> None:
+        self._begun, self._spool, self._keeps_blobs = begun, spool, keeps_blobs
+        self._records: dict[int, Entry] = {}
+        self._blobs: dict[int, StreamedBlob] = {}
+        self._size = 0
+        self._file: IO[bytes] | None = None
+        self.removed: list[int] = []
+
+    def add(self, entry: Entry) -> None:
+        kind = entry[0]
+        if kind == CHUNK:
+            self._blob.add(entry[1])
+        elif kind == REMOVED:
+            self._records.pop(entry[1], None)
+            self._blobs.pop(entry[1], None)
+            self.removed.append(entry[1])
+        else:
+            _, oid, data, data_tid = entry
+            self._size += len(data or b'')
+            self._records[oid] = oid, self._spooled(data) if (
+                data and self._size > IN_MEMORY) else data, data_tid
+            if kind == BLOB:
+                self._blob = self._blobs[oid] = StreamedBlob(
+                    self._spool if self._keeps_blobs else None)
+
+    def _spooled(self, data: bytes) -> slice:
+        if self._file is None:
+            self._file = tempfile.TemporaryFile(dir=self._spool)
+        start = self._file.tell()
+        return slice(start, start + self._file.write(data))
+
+    def past(self) -> Past:
+        """Data that are in the file are memoryviews."""
+        _, tid, status, user, description, extension, oids = self._begun
+        records = self._records
+        found = [*[records.pop(oid) for oid in oids if oid in records], *records.values()]
+        if self._file is not None:
+            with self._file as file:
+                file.flush()
+                view = memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+            found = [(oid, view[data] if type(data) is slice else data, data_tid)
+                     for oid, data, data_tid in found]
+        return Past(tid, status, user, description, extension, found, self._blobs)
+
+
+def transactions(entries: Iterable[Entry], spool: str, keeps_blobs: bool = False) -> Iterator[
+        tuple[Past, list[int]]]:
+    """Each with the oids of its records that a pack has removed.  What is large waits in the folder
+    `spool`.  Unless it `keeps_blobs`, these can only be compared."""
+    assembly = None
+    for entry in chain(entries, [(TRANSACTION,)]):
+        try:
+            if entry[0] != TRANSACTION:
+                assert assembly is not None
+                assembly.add(entry)
+                continue
+            if assembly is not None:
+                yield assembly.past(), assembly.removed
+        except OSError as error:
+            error.filename = spool      # a full disk does not say which one it is
+            raise
+        assembly = Assembly(entry, spool, keeps_blobs)

@@ -1,0 +1,209 @@
+"""One file of a backup: a header, frames and a summary (docs/design/backups.md, "The format")."""
+import errno
+import os
+import re
+import struct
+import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, BinaryIO, NamedTuple
+
+import msgpack
+
+from ..protocol.checksum import checksum
+from ..protocol.limits import MiB
+from .errors import BackupError, Damaged
+from .seals import TAG, Seal, seal_of
+
+MAGIC = b'NEO backup\n'
+VERSION = 1
+HEADER = struct.Struct('>11sB?32s16s')  # magic, version, encrypted, salt, key check; a checksum
+START = HEADER.size + TAG               # where frames begin
+LENGTH = struct.Struct('>I')
+FRAME = MiB                     # bytes of entries in a frame
+SUMMARY = (1 << 64) - 1         # its number as a frame
+PLAIN, ZLIB = b'\0', b'\1'
+UNFINISHED = '.unfinished-'     # how the name of a file begins while it is written
+NAME = re.compile(r'(\d{4,})-(\d{4,})-([0-9a-f]{16})-([0-9a-f]{16})\.neobackup')
+
+
+class Name(NamedTuple):
+    """The file has the transactions above `after`, up to `last`."""
+    copy: int                   # the first branch of its full copy
+    branch: int
+    after: int
+    last: int
+
+    def __str__(self) -> str:
+        return '%04d-%04d-%016x-%016x.neobackup' % self
+
+    @classmethod
+    def parse(cls, text: str) -> 'Name | None':
+        found = NAME.fullmatch(text)
+        return found and cls(int(found[1]), int(found[2]), int(found[3], 16), int(found[4], 16))
+
+
+class Hole(NamedTuple):
+    """The moments from `start` to below `stop` can't be restored."""
+    start: int
+    stop: int
+    packed: bool                # else a truncation has removed them
+
+
+class Summary(NamedTuple):
+    name: Name
+    cluster: str
+    cluster_id: bytes
+    history: bytes
+    parent: int                 # the branch that has what is up to `fork`; 0: none
+    fork: int
+    first: int                  # tid of its first transaction; 0: it has none
+    transactions: int
+    blobs: int
+    holes: tuple[Hole, ...]
+    packed: int                 # up to where the cluster was packed
+    complete: bool              # `last` was the last transaction at `time`, and can be restored
+    upto: int                   # the last moment at which the database was as after `last`
+    began: float                # `time` of the first file that was merged into it
+    time: float
+    level: int                  # how often it was merged
+
+
+class Writer:
+    """A new file in `folder`.  Unless it is finished, `close` removes it."""
+
+    def __init__(self, folder: str, key: bytes | None) -> None:
+        salt = os.urandom(32)
+        self._folder, self._seal = folder, seal_of(salt, key)
+        self._path = os.path.join(folder, UNFINISHED + salt[:8].hex())
+        self._file = open(self._path, 'xb')
+        header = HEADER.pack(MAGIC, VERSION, key is not None, salt, self._seal.key_check)
+        self._file.write(header + checksum(header))
+        self._pack = msgpack.Packer().pack
+        self._waiting = bytearray()
+        self._frames = 0
+        self.size = START
+
+    def add(self, entry: tuple[Any, ...]) -> None:
+        waiting = self._waiting
+        waiting += self._pack(entry)
+        while len(waiting) >= FRAME:
+            self.add_frame(_compressed(bytes(waiting[:FRAME])))
+            del waiting[:FRAME]
+
+    def add_frame(self, frame: bytes) -> None:
+        sealed = self._seal.seal(self._frames, frame)
+        self._file.write(LENGTH.pack(len(sealed)) + sealed)
+        self._frames += 1
+        self.size += LENGTH.size + len(sealed)
+
+    def finish(self, summary: Summary) -> None:
+        """It gets its name when all of it is on the disk, and counts when that name is."""
+        if self._waiting:
+            self.add_frame(_compressed(bytes(self._waiting)))
+        sealed = self._seal.seal(SUMMARY, self._pack({**summary._asdict(), 'end': self.size}))
+        self._file.write(sealed + LENGTH.pack(len(sealed)))
+        self._file.flush()
+        os.fsync(self._file.fileno())
+        self._file.close()
+        os.rename(self._path, os.path.join(self._folder, str(summary.name)))
+        sync_folder(self._folder)
+
+    def close(self) -> None:
+        with suppress(OSError):         # a full disk refuses again what it has refused
+            self._file.close()
+        with suppress(FileNotFoundError):
+            os.remove(self._path)
+
+
+def sync_folder(path: str) -> None:
+    folder = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)
+
+
+def _compressed(data: bytes) -> bytes:
+    """Images and archives would take most of the time, and get no smaller: a sample tells."""
+    if len(data) == FRAME:
+        sample = b''.join([data[at:at + 1024] for at in range(0, FRAME, FRAME // 16)])
+        if len(zlib.compress(sample, 1)) > .95 * len(sample):
+            return PLAIN + data
+    return ZLIB + zlib.compress(data, 1)
+
+
+def read_summary(folder: str, name: Name, key: bytes | None) -> Summary:
+    """Damaged if the file is torn; BackupError if the key is wrong."""
+    with _opened(folder, name, key) as (_, _, summary, _):
+        return summary
+
+
+def read_frames(folder: str, name: Name, key: bytes | None) -> Iterator[bytes]:
+    """As `Writer.add_frame` takes them; Damaged."""
+    with _opened(folder, name, key) as (file, seal, _, end):
+        place, number = file.seek(START), 0
+        while place < end:
+            length = int.from_bytes(file.read(LENGTH.size), 'big')
+            frame = seal.open(number, file.read(length)) if length <= 2 * FRAME else None
+            if frame is None:
+                raise Damaged('%s is damaged after byte %d' % (name, place))
+            yield frame
+            place, number = place + LENGTH.size + length, number + 1
+
+
+def read_entries(folder: str, name: Name, key: bytes | None) -> Iterator[tuple[Any, ...]]:
+    """As `Writer.add` took them; Damaged."""
+    entries = msgpack.Unpacker(use_list=False, max_buffer_size=0)
+    for frame in read_frames(folder, name, key):
+        entries.feed(zlib.decompress(frame[1:]) if frame[:1] == ZLIB else frame[1:])
+        yield from entries
+
+
+@contextmanager
+def _opened(folder: str, name: Name, key: bytes | None) -> Iterator[
+        tuple[BinaryIO, Seal, Summary, int]]:
+    """… and where its frames end."""
+    try:
+        with open(os.path.join(folder, str(name)), 'rb') as file:
+            seal = _read_header(file, name, key)
+            yield file, seal, *_read_summary(file, name, seal)
+    except OSError as error:
+        if error.errno not in (errno.EIO, errno.ENOENT):
+            raise
+        raise Damaged("%s can't be read: %s" % (name, error.strerror))
+
+
+def _read_header(file: BinaryIO, name: Name, key: bytes | None) -> Seal:
+    header = file.read(HEADER.size)
+    if file.read(TAG) != checksum(header) or not header.startswith(MAGIC):
+        raise Damaged('%s is damaged at its beginning' % (name,))
+    _, version, encrypted, salt, key_check = HEADER.unpack(header)
+    if version != VERSION:
+        raise BackupError('%s was written by a later release (format %d): upgrade neobackup'
+                          % (name, version))
+    if encrypted and key is None:
+        raise BackupError('the backup is encrypted: give its key with --encryption-key')
+    if not encrypted and key is not None:
+        raise BackupError('%s is not encrypted: leave out --encryption-key, or give a new folder'
+                          % (name,))
+    seal = seal_of(salt, key)
+    if seal.key_check != key_check:
+        raise BackupError('%s was encrypted with another key' % (name,))
+    return seal
+
+
+def _read_summary(file: BinaryIO, name: Name, seal: Seal) -> tuple[Summary, int]:
+    stop = file.seek(-LENGTH.size, os.SEEK_END)
+    end = stop - int.from_bytes(file.read(), 'big')
+    data = None
+    if START <= end and stop - end <= 16 * FRAME:
+        file.seek(end)
+        data = seal.open(SUMMARY, file.read(stop - end))
+    found = data and msgpack.unpackb(data, use_list=False)
+    if not found or found['end'] != end:
+        raise Damaged('%s is cut off, or damaged at its end' % (name,))
+    if found['name'] != name:
+        raise Damaged('%s was renamed: it is %s' % (name, Name(*found['name'])))
+    found.update(name=name, holes=tuple([Hole(*hole) for hole in found['holes']]))
+    return Summary(*[found[field] for field in Summary._fields]), end

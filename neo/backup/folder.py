@@ -1,0 +1,161 @@
+"""The folder of a backup: its files, and who may read, add and remove them."""
+import fcntl
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+
+from .branches import Branch, branches_of
+from .entries import TRANSACTION, Entry
+from .errors import BackupError, Damaged
+from .files import (UNFINISHED, Name, Summary, Writer, read_entries, read_frames, read_summary,
+                    sync_folder)
+
+LOCK = 'lock'                   # a file
+
+
+class Folder:
+    """`whole` has the summaries of its files, and `damaged` says what is wrong with the others, as
+    far as they were read.  To be used within `reading` or `writing`."""
+
+    def __init__(self, path: str, key: bytes | None = None) -> None:
+        self.path, self.key = path, key
+        self.whole: dict[Name, Summary] = {}
+        self.damaged: dict[Name, str] = {}
+        self._branches: list[Branch] | None = None
+
+    # -- who uses it --------------------------------------------------------------------------
+    @contextmanager
+    def reading(self) -> Iterator['Folder']:
+        """Files may be added meanwhile, and none is removed."""
+        with _locked(self.path, os.O_RDONLY | os.O_DIRECTORY, fcntl.LOCK_SH):
+            self.refresh()
+            if not self.branches:
+                raise BackupError('there is no backup in %s' % self.path)
+            yield self
+
+    @contextmanager
+    def writing(self) -> Iterator['Folder']:
+        """The folder is made, but not those above it: a disk may not be mounted."""
+        with suppress(FileExistsError):
+            os.mkdir(self.path)
+            sync_folder(os.path.dirname(os.path.abspath(self.path)))
+        with self.alone():
+            for name in os.listdir(self.path):
+                if name.startswith(UNFINISHED):
+                    os.remove(os.path.join(self.path, name))
+            sync_folder(self.path)      # who was killed may have left a name that is not durable
+            self.refresh()
+            yield self
+
+    @contextmanager
+    def alone(self) -> Iterator[None]:
+        """Nobody else adds files meanwhile."""
+        with ExitStack() as stack:
+            try:
+                stack.enter_context(_locked(os.path.join(self.path, LOCK), os.O_RDWR | os.O_CREAT,
+                                            fcntl.LOCK_EX | fcntl.LOCK_NB))
+            except BlockingIOError:
+                raise BackupError('another neobackup is using %s: stop it, or wait for its end'
+                                  % self.path)
+            yield
+
+    # -- what it has --------------------------------------------------------------------------
+    def refresh(self) -> None:
+        """Notice files that have come or gone."""
+        names = set(filter(None, map(Name.parse, os.listdir(self.path))))
+        known = {*self.whole, *self.damaged}
+        for name in known - names:
+            self._forget(name)
+        for name in sorted(names - known):
+            self._load(name)
+        if len({file.cluster_id for file in self.whole.values()}) > 1:
+            raise BackupError('%s has files of several clusters: give each a folder of its own'
+                              % self.path)
+
+    def _load(self, name: Name) -> None:
+        self._forget(name)
+        try:
+            self.whole[name] = read_summary(self.path, name, self.key)
+        except Damaged as error:
+            self.damaged[name] = str(error)
+
+    def _forget(self, name: Name) -> None:
+        self.whole.pop(name, None)
+        self.damaged.pop(name, None)
+        self._branches = None
+
+    @property
+    def branches(self) -> list[Branch]:
+        """The newest one last."""
+        if self._branches is None:
+            self._branches = branches_of([*self.whole, *self.damaged], self.whole)
+        return self._branches
+
+    @property
+    def current(self) -> Branch | None:
+        """The newest branch in which a backup was completed."""
+        return next((branch for branch in reversed(self.branches) if branch.complete), None)
+
+    @property
+    def any_file(self) -> Summary | None:
+        """It tells of which cluster all are."""
+        return next(iter(self.whole.values()), None)
+
+    def stat(self, name: Name) -> os.stat_result:
+        return os.stat(os.path.join(self.path, str(name)))
+
+    def size(self, names: Iterable[Name]) -> int:
+        return sum(self.stat(name).st_size for name in names)
+
+    def frames(self, name: Name) -> Iterator[bytes]:
+        """Damaged; the file is not used any more then."""
+        try:
+            yield from read_frames(self.path, name, self.key)
+        except Damaged as error:
+            self._forget(name)
+            self.damaged[name] = str(error)
+            raise
+
+    def entries(self, chain: Iterable[tuple[Summary, int]], moment: int) -> Iterator[Entry]:
+        """Those of the files of a Branch, up to that moment; Damaged."""
+        for file, last in chain:
+            if file.name.after >= moment:
+                return
+            last = min(last, moment)
+            for entry in read_entries(self.path, file.name, self.key):
+                if entry[0] == TRANSACTION and entry[1] > last:
+                    break
+                yield entry
+
+    # -- changes ------------------------------------------------------------------------------
+    def new_file(self) -> closing[Writer]:
+        return closing(Writer(self.path, self.key))
+
+    def add(self, writer: Writer, summary: Summary) -> None:
+        writer.finish(summary)
+        self._load(summary.name)
+        if summary.name in self.damaged:
+            raise Damaged('%s does not keep what is written: %s' % (
+                self.path, self.damaged[summary.name]))
+
+    def remove(self, names: Iterable[Name]) -> bool:
+        """False: not now, as somebody reads.  The last ones go first, so that a crash leaves the
+        beginning of a branch."""
+        with suppress(BlockingIOError), _locked(
+                self.path, os.O_RDONLY, fcntl.LOCK_EX | fcntl.LOCK_NB):
+            for name in sorted(names, reverse=True):
+                with suppress(FileNotFoundError):
+                    os.remove(os.path.join(self.path, str(name)))
+                self._forget(name)
+            return True
+        return False
+
+
+@contextmanager
+def _locked(path: str, flags: int, how: int) -> Iterator[None]:
+    file = os.open(path, flags, 0o666)
+    try:
+        fcntl.flock(file, how)
+        yield
+    finally:
+        os.close(file)

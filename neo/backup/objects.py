@@ -1,0 +1,159 @@
+"""One object back into a cluster that serves, with what it refers to that is gone."""
+import os
+import sqlite3
+import tempfile
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from typing import NamedTuple
+
+from ZODB.Connection import TransactionMetaData
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64, u64, z64
+
+from ..client.packing.references import of_record
+from ..cluster.ids import tid_text
+from ..cluster.references import class_name
+from ..protocol.types import Encoding
+from .branches import Branch
+from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION
+from .errors import BackupError
+from .folder import Folder
+from .source import Source
+
+
+class Wanted(NamedTuple):
+    """The revision `tid` of an object is to follow `serial`, which the cluster has."""
+    tid: int
+    class_name: str
+    serial: bytes
+    exists: bool
+
+
+class ObjectRestore:
+    """Of that moment of a branch.  `spool` is a folder for temporary files, and `update(count)`
+    hears how many transactions were read.  After `plan`, `wanted` has the objects that are to be
+    written, and `lost` those that are referred to, and are not in the backup either."""
+
+    def __init__(self, folder: Folder, branch: Branch, moment: int, source: Source, spool: str,
+                 update: Callable[[int], None]) -> None:
+        self._folder, self._branch, self._moment = folder, branch, moment
+        self._source, self._storage = source, source.storage
+        self._spool, self._update = spool, update
+        self.wanted: dict[int, Wanted] = {}
+        self.lost: list[int] = []
+
+    def plan(self, oid: int) -> None:
+        """All of the backup is read, to know what refers to what."""
+        try:
+            with closing(sqlite3.connect(os.path.join(self._spool, 'index'))) as index:
+                index.execute('PRAGMA journal_mode = OFF')
+                index.execute('CREATE TABLE object (oid INTEGER PRIMARY KEY, tid, class, refs)')
+                index.executemany('REPLACE INTO object VALUES (?, ?, ?, ?)', self._revisions())
+                self._walk(index, oid)
+        except sqlite3.OperationalError as error:
+            raise BackupError('%s: %s. Set TMPDIR to a folder with enough space'
+                              % (self._spool, error))
+
+    def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None]]:
+        """Without a tid, the object is gone; without references, they can't be read."""
+        tid = count = 0
+        for entry in self._folder.entries(self._branch.chain, self._moment):
+            if entry[0] == TRANSACTION:
+                tid, count = entry[1], count + 1
+                self._update(count)
+            elif entry[0] == REMOVED or entry[0] == RECORD and entry[2] is None:
+                yield entry[1], None, '', None
+            elif entry[0] != CHUNK:
+                yield entry[1], tid, class_name(Encoding.PLAIN, entry[2]), _references(entry[2])
+        self._check_cluster(tid)
+
+    def _check_cluster(self, last: int) -> None:
+        """In another database, the same oids are those of other objects."""
+        oldest, _ = self._branch.chain[0]
+        same = self._source.look().cluster_id == oldest.cluster_id
+        if not (self._source.metadata(last) or same and self._source.metadata(oldest.first)):
+            raise BackupError('cluster %s is another database: it never had %s' % (
+                self._source.name, tid_text(last)))
+
+    def _walk(self, index: sqlite3.Connection, first: int) -> None:
+        waiting, seen = deque([first]), {first}
+        while waiting:
+            oid = waiting.popleft()
+            serial, exists = self._present(oid)
+            if exists and oid != first:
+                continue
+            tid, name, references = index.execute(
+                'SELECT tid, class, refs FROM object WHERE oid = ?', (oid,)).fetchone() or (
+                None, '', None)
+            if tid is None and oid == first:
+                raise BackupError('there was no object %#x at %s' % (oid, tid_text(self._moment)))
+            if tid is None:
+                self.lost.append(oid)
+                continue
+            if references is None:
+                raise BackupError("the references of object %#x can't be read, as with a wrapper"
+                                  ' that compresses or encrypts: restore into a FileStorage' % oid)
+            self.wanted[oid] = Wanted(tid, name, serial, exists)
+            new = {u64(references[at:at + 8]) for at in range(0, len(references), 8)} - seen
+            seen |= new
+            waiting += sorted(new)
+
+    def _present(self, oid: int) -> tuple[bytes, bool]:
+        """The tid of its last revision in the cluster, and whether that is no deletion."""
+        try:
+            return self._storage.getTid(p64(oid)), True
+        except POSKeyError:
+            pass
+        try:
+            return self._storage.history(p64(oid))[0]['tid'], False
+        except POSKeyError:
+            return z64, False
+
+    def commit(self) -> int:
+        """All that is wanted, as one transaction; its tid.  ConflictError."""
+        storage = self._storage
+        transaction = TransactionMetaData('neobackup', 'restore object %#x as of %s' % (
+            next(iter(self.wanted)), tid_text(self._moment)))
+        records = list(self._records())         # before anything is locked
+        storage.tpc_begin(transaction)
+        try:
+            for oid, data, path in records:
+                serial = self.wanted[oid].serial
+                if path is None:
+                    storage.store(p64(oid), serial, data, '', transaction)
+                else:
+                    storage.storeBlob(p64(oid), serial, data, path, '', transaction)
+            storage.tpc_vote(transaction)
+            return int(u64(storage.tpc_finish(transaction)))
+        finally:
+            storage.tpc_abort(transaction)
+
+    def _records(self) -> Iterator[tuple[int, bytes, str | None]]:
+        """`(oid, data, path of the file of a blob)`; that is whole once the next one is given."""
+        tids = sorted({wanted.tid for wanted in self.wanted.values()})
+        chain = [(file, last) for file, last in self._branch.chain
+                 if bisect_right(tids, file.name.after) < bisect_right(tids, last)]
+        tid, path = 0, None
+        for entry in self._folder.entries(chain, tids[-1]):
+            if entry[0] == CHUNK:
+                if path is not None:
+                    with open(path, 'ab') as file:
+                        file.write(entry[1])
+                continue
+            path = None
+            if entry[0] == TRANSACTION:
+                tid = entry[1]
+            elif entry[1] in self.wanted and self.wanted[entry[1]].tid == tid:
+                if entry[0] == BLOB:
+                    handle, path = tempfile.mkstemp(dir=self._spool)
+                    os.close(handle)
+                yield entry[1], entry[2], path
+
+
+def _references(data: bytes) -> bytes | None:
+    try:
+        return b''.join(of_record(data))
+    except Exception:                   # whatever a pickle can raise that is none
+        return None

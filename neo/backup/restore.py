@@ -1,0 +1,139 @@
+"""Restoring a moment into a cluster or a FileStorage: a migration whose source is a backup."""
+import os
+from bisect import bisect_right
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import accumulate, chain
+from typing import Any
+
+from ZODB.utils import u64
+
+from ..migrate.cluster import NEOSide
+from ..migrate.filestorage import NewFileSide
+from ..migrate.migration import Differ, Migration
+from ..migrate.sides import Past, Side, extension_of
+from ..protocol.limits import MiB
+from .branches import Branch
+from .entries import BLOB, CHUNK, RECORD, TRANSACTION, Entry, transactions
+from .folder import Folder
+from .holes import PACKED
+from .source import Source
+
+PAGE = 4096                     # oids
+
+
+class BackupSide(Side):
+    """A branch up to a moment.  What is large waits in the folder `spool`."""
+
+    size: Any
+
+    def __init__(self, folder: Folder, branch: Branch, moment: int, spool: str) -> None:
+        super().__init__(folder.path)
+        self._entries = partial(folder.entries, branch.chain, moment)
+        self._spool = spool
+        files = [file for file, _ in branch.chain if file.name.after < moment]
+        self.size = sum(file.transactions for file in files)
+        self.has_blobs = any(file.blobs for file in files)
+        holes = branch.packed_holes()
+        self._starts = [hole.start for hole in holes]
+        self._stops = list(accumulate([hole.stop for hole in holes], max))
+
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        assert not start                # what is restored depends on all before it
+        existing = Oids()
+        for past, removed in transactions(self._entries(), self._spool, keeps_blobs=True):
+            # A record that a pack has removed may have been a deletion.  If it was none, a later
+            # one follows before the end of the hole.
+            revisions = [(oid, None, None) for oid in removed if oid in existing]
+            for oid, data, data_tid in past.revisions:
+                if data_tid is not None and self._is_packed(data_tid):
+                    data_tid = None
+                revisions.append((oid, data, data_tid))
+            for oid, data, _ in revisions:
+                existing.set(oid, data is not None)
+            self.position += 1
+            # An undo would go back to what may be missing.
+            yield past._replace(revisions=revisions,
+                                status=PACKED if self._is_packed(past.tid) else past.status)
+
+    def _is_packed(self, tid: int) -> bool:
+        at = bisect_right(self._starts, tid)
+        return bool(at) and tid <= self._stops[at - 1]
+
+
+class Oids:
+    """A set that takes about a bit for each."""
+
+    def __init__(self) -> None:
+        self._pages: dict[int, int] = {}
+
+    def __contains__(self, oid: int) -> bool:
+        return bool(self._pages.get(oid // PAGE, 0) >> oid % PAGE & 1)
+
+    def set(self, oid: int, is_in: bool) -> None:
+        page, bit = self._pages.get(oid // PAGE, 0), 1 << oid % PAGE
+        self._pages[oid // PAGE] = page | bit if is_in else page & ~bit
+
+
+class ClusterSide(NEOSide):
+    """It is read back as it is backed up: blobs need no files, whatever wrapper has stored them."""
+
+    def __init__(self, source: Source, spool: str,
+                 unavailable: Callable[[Exception], None]) -> None:
+        # Whatever ids the backup has, a cluster has taken them before.
+        super().__init__('cluster %s' % source.name, source.storage, unavailable, future=True)
+        self._source, self._spool = source, spool
+
+    def transactions(self, start: int = 0) -> Any:
+        return self._steady(self._read, lambda past: past.tid, start)
+
+    def _read(self, start: int) -> Iterator[Past]:
+        found = self._source.transactions(start, self._source.look().last + 1)
+        for past, _ in transactions(chain.from_iterable(entries for _, entries in found),
+                                    self._spool):
+            yield past
+
+
+class FileSide(NewFileSide):
+    """It is read back likewise.  Blobs are known by their files."""
+
+    def __init__(self, path: str, blob_dir: str | None, spool: str) -> None:
+        super().__init__(path, blob_dir)
+        self._spool = spool
+
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        for past, _ in transactions(self._entries(start), self._spool):
+            yield past
+
+    def _entries(self, start: int) -> Iterator[Entry]:
+        for transaction in self._iterate(start):
+            yield (TRANSACTION, u64(transaction.tid), transaction.status, transaction.user,
+                   transaction.description, extension_of(transaction), ())
+            for record in transaction:
+                found = u64(record.oid), record.data, record.data_txn and u64(record.data_txn)
+                path = self._has_files and self.storage.fshelper.getBlobFilename(
+                    record.oid, record.tid)
+                if path and os.path.exists(path):
+                    yield BLOB, *found
+                    with open(path, 'rb') as file:
+                        while chunk := file.read(MiB):
+                            yield CHUNK, chunk
+                else:
+                    yield RECORD, *found
+
+
+class Restore(Migration):
+
+    def restore(self) -> None:
+        """Compare what is there, copy the rest, and read that back.  Interrupted."""
+        self.run()
+        self.check()
+        if self.destination.last_tid() != self.last:
+            raise Differ('somebody else has committed to %s during the restore'
+                         % self.destination.name)
+
+    def _differ(self, ours: Past | None, theirs: Past) -> Differ:
+        return Differ(
+            '%s is not empty, and its transaction %#018x is not that of this restore. Give a new'
+            ' file, or a cluster that is new or was emptied by `neoctl truncate 0x0`' % (
+                self.destination.name, theirs.tid))

@@ -1,0 +1,74 @@
+"""What shows that a frame of a file is as it was written: a checksum, or encryption with a key."""
+from hashlib import blake2b
+
+from .errors import BackupError
+
+SHORTEST_KEY = 32               # bytes
+LONGEST_KEY = 4096
+TAG = 16                        # bytes that a seal adds
+
+
+class Checksums:
+    """Of one file, which has this random `salt`.  Frames are numbered, so that none can take the
+    place of another one.  `key_check` tells a wrong key from damage."""
+
+    key_check = bytes(TAG)
+
+    def __init__(self, salt: bytes) -> None:
+        self._salt = salt
+
+    def seal(self, number: int, data: bytes) -> bytes:
+        return data + self._tag(number, data)
+
+    def open(self, number: int, sealed: bytes) -> bytes | None:
+        """None if it was changed."""
+        data = sealed[:-TAG]
+        return data if sealed[-TAG:] == self._tag(number, data) else None
+
+    def _tag(self, number: int, data: bytes) -> bytes:
+        tag = blake2b(self._salt + number.to_bytes(12, 'big'), digest_size=TAG)
+        tag.update(data)
+        return tag.digest()
+
+
+class Encryption:
+    """The same with AES-256-GCM.  Each file has a key of its own, so numbers are safe as nonces."""
+
+    def __init__(self, salt: bytes, key: bytes) -> None:
+        try:
+            from cryptography.exceptions import InvalidTag
+            from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+            from cryptography.hazmat.primitives.hashes import SHA256
+            from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+        except ImportError:
+            raise BackupError('encryption needs the package cryptography: install NEO with the'
+                              ' extra `encryption`')
+        derived = HKDF(SHA256(), 32 + TAG, salt, b'NEO backup').derive(key)
+        self._cipher, self.key_check = AESGCM(derived[:32]), derived[32:]
+        self._invalid = InvalidTag
+
+    def seal(self, number: int, data: bytes) -> bytes:
+        return self._cipher.encrypt(number.to_bytes(12, 'big'), data, None)
+
+    def open(self, number: int, sealed: bytes) -> bytes | None:
+        try:
+            return self._cipher.decrypt(number.to_bytes(12, 'big'), sealed, None)
+        except self._invalid:
+            return None
+
+
+Seal = Checksums | Encryption
+
+
+def seal_of(salt: bytes, key: bytes | None) -> Seal:
+    return Checksums(salt) if key is None else Encryption(salt, key)
+
+
+def read_key(path: str) -> bytes:
+    """What is in that file, without white space around it."""
+    with open(path, 'rb') as file:
+        key = file.read(LONGEST_KEY + 1)
+    if len(key) > LONGEST_KEY or len(key.strip()) < SHORTEST_KEY:
+        raise BackupError('%s is not a key: it needs %d to %d random characters. Make one with'
+                          ' `openssl rand -hex 32`' % (path, SHORTEST_KEY, LONGEST_KEY))
+    return key.strip()

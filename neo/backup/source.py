@@ -1,0 +1,122 @@
+"""A cluster, read as entries, in bounded memory, while it serves and packs."""
+import time
+from collections.abc import Iterator
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from ..client import blob_record
+from ..client.core.client import Client
+from ..client.exception import BrokenData, NoObject
+from ..client.records import unpack
+from ..cluster.ids import without_chunks
+from ..protocol.types import CHUNKS, Cut, Encoding, StoredMetadata, StoredRecord
+from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION, Entry
+from .errors import BackupError
+
+
+class State(NamedTuple):
+    """Of a cluster, at `time` or a little later."""
+    time: float
+    cluster_id: bytes
+    history: bytes
+    past: Any                   # of the client: what was read in another one does not count
+    last: int
+    cuts: tuple[Cut, ...]
+    packed: int                 # no record above it was removed
+    collected: int              # objects are missing that were deleted as garbage up to there
+
+    @property
+    def whole_from(self) -> int:
+        """The first moment of which packs have removed nothing."""
+        return min(max(self.packed, self.collected), self.last)
+
+
+class Source:
+    """`storage` is a client of the cluster `name`, best without a cache."""
+
+    def __init__(self, name: str, storage: Any) -> None:
+        self.name, self.storage = name, storage
+        self._access, self._history = storage._access, storage._history
+
+    def look(self) -> State:
+        """The primary sends a table before its answer to a later sync: every pack that has removed
+        something by now is in it."""
+        while True:
+            now, past = time.time(), self._access.ready().core.past
+            last = self._access.run(Client.sync)
+            state: State = self._access.call(_state, now, last)
+            if state.past == past:
+                return state
+
+    def metadata(self, tid: int) -> StoredMetadata | None:
+        """None if there is no such transaction.  No pack removes them."""
+        found: StoredMetadata | None = self._access.run(Client.transaction_info, tid)
+        return found
+
+    def transactions(self, start: int, stop: int) -> Iterator[
+            tuple[StoredMetadata, Iterator[Entry]]]:
+        """From `start` to below `stop`.  The entries of each are to be read before the next."""
+        described, records = self._history.stored(start, stop)
+        groups = groupby(records, attrgetter('tid'))
+        tid, group = next(groups, (stop, iter(())))
+        for metadata in described:
+            if tid < metadata.tid:
+                break
+            yield metadata, self._entries(metadata, group if tid == metadata.tid else iter(()))
+            if tid == metadata.tid:
+                tid, group = next(groups, (stop, iter(())))
+        if tid < stop:
+            raise BackupError('cluster %s has records of transaction %#018x without its metadata:'
+                              ' run `neoctl check`' % (self.name, tid))
+
+    def _entries(self, metadata: StoredMetadata, records: Iterator[StoredRecord]) -> Iterator[
+            Entry]:
+        tid, _, status, user, description, extension, oids = metadata
+        oids = without_chunks(oids)
+        yield TRANSACTION, tid, status, user, description, extension, oids
+        missing = set(oids)
+        for oid, _, encoding, expected, stored, data_tid in records:
+            if oid >= CHUNKS:
+                continue                # the deletion of a part of a blob
+            missing.discard(oid)
+            if stored is None:
+                yield RECORD, oid, None, None
+            elif encoding == Encoding.BLOB:
+                yield BLOB, oid, unpack(encoding, expected, stored, oid, tid), data_tid
+                yield from self._chunks(oid, tid, blob_record.parse(stored))
+            else:
+                yield RECORD, oid, unpack(encoding, expected, stored, oid, tid), data_tid
+        for oid in sorted(missing):
+            yield REMOVED, oid
+
+    def _chunks(self, oid: int, tid: int, blob: Any) -> Iterator[Entry]:
+        size = 0
+        try:
+            for chunk in self.storage._reads.chunks(
+                    self._access.current(), blob_record.oids_of(blob), tid):
+                size += len(chunk)
+                yield CHUNK, chunk
+            if size != blob.size:
+                raise BrokenData('it has %d bytes instead of %d' % (size, blob.size))
+        except BrokenData as error:
+            if not self._is_packed(oid, tid):
+                raise BrokenData('blob %#x of transaction %#018x: %s' % (oid, tid, error))
+            yield REMOVED, oid
+
+    def _is_packed(self, oid: int, tid: int) -> bool:
+        """Is that revision gone, or about to go?"""
+        state = self.look()
+        if tid > state.packed:
+            return False
+        try:
+            found = self._access.run(Client.object_history, oid, state.whole_from + 1, 1)
+        except NoObject:
+            return True
+        return not found or found[0].tid != tid
+
+
+def _state(core: Any, now: float, last: int) -> State:
+    table = core.table
+    return State(now, core.cluster_id, core.history, core.past, last, tuple(table.cuts),
+                 table.packed, table.last_pack.collected)

@@ -1,0 +1,286 @@
+"""neobackup: back up a NEO cluster into a folder, and restore any moment from there."""
+import argparse
+import errno
+import logging
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from typing import Any
+
+from transaction.interfaces import TransientError
+from zc.lockfile import LockError
+from ZODB.POSException import POSError
+
+from .. import __version__
+from ..backup import report
+from ..backup.backup import Backup
+from ..backup.branches import Branch, Span, choose
+from ..backup.errors import BackupError, Damaged
+from ..backup.folder import Folder
+from ..backup.objects import ObjectRestore
+from ..backup.restore import BackupSide, ClusterSide, FileSide, Restore
+from ..backup.seals import read_key
+from ..backup.source import Source
+from ..client.Storage import Storage
+from ..cluster.ids import tid_text
+from ..ctl import tids
+from ..ctl.show import count
+from ..migrate.migration import Interrupted
+from ..migrate.progress import MB, Progress
+from ..migrate.sides import MigrationError, reason
+from ..protocol.types import MAX_OID
+from .arguments import keep_private
+from .neomigrate import INTERRUPTED, Stop, writing
+from .options import Parser, period, typed
+
+EXAMPLE = """\
+  neobackup /backup/test -m 127.0.0.1:10000 -c test --keep 90d
+  neobackup --list /backup/test
+  neobackup --restore /backup/test -m 127.0.0.1:10000 -c test --at '2026-12-19 22:00'
+
+If a backup or a restore is interrupted, run the same command again: it goes on."""
+CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
+# The options that each job takes, beside those of all.
+TAKES = {
+    'a backup': (*CLUSTER, 'follow', 'keep', 'full'),
+    '--list': ('list',),
+    '--check': ('check',),
+    '--restore': (*CLUSTER, 'restore', 'at', 'branch', 'compress'),
+    '--to-filestorage': ('restore', 'to_filestorage', 'blob_dir', 'at', 'branch'),
+    '--object': (*CLUSTER, 'restore', 'object', 'dry_run', 'at', 'branch', 'compress')}
+
+
+def moments(text: str) -> Span:
+    """A time in whole seconds is any moment of that second."""
+    return tids.tid(text), tids.tid_to_keep(text)
+
+
+def oid(text: str) -> int:
+    try:
+        found = int(text, 16 if text.lower().startswith('0x') else 10)
+    except ValueError:
+        found = -1
+    if not 0 <= found <= MAX_OID:
+        raise ValueError('%r is not an oid: write it as in 0x1a2b' % text)
+    return found
+
+
+def parser() -> Parser:
+    result = Parser(prog='neobackup', description='Back up a NEO cluster while it serves, and'
+                    ' restore any moment.', epilog=EXAMPLE, allow_abbrev=False,
+                    formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = result.add_argument
+    add('folder', metavar='FOLDER', help='folder of the backup, of one cluster')
+    add('-m', '--masters', metavar='"HOST:PORT …"', help='masters of the cluster')
+    add('-c', '--cluster', metavar='NAME', help='name of the cluster')
+    add('--follow', action='store_true', help='stay, and back up what is committed within a second')
+    add('--keep', metavar='TIME', type=typed(period), help='keep the moments of this time, such as'
+        ' `90d`, and remove older full copies (default: keep all)')
+    add('--full', action='store_true', help='make a new full copy, and go on from that')
+    add('--list', action='store_true', help='show which moments can be restored')
+    add('--check', action='store_true', help='read all files, and say what is damaged')
+    add('--restore', action='store_true', help='restore into an empty cluster, or as the next'
+        ' options say')
+    add('--to-filestorage', metavar='PATH', help='restore into this new FileStorage')
+    add('-b', '--blob-dir', metavar='DIR', help='blob folder of that FileStorage')
+    add('--object', metavar='OID', type=typed(oid), help='restore only this object, and what it'
+        ' refers to that no longer exists, as a new transaction; needs --at')
+    add('-n', '--dry-run', action='store_true', help='list what --object would restore')
+    add('--at', metavar='WHEN', type=moments, help='restore this moment: a tid, or a time, in UTC'
+        ' unless its offset is given (default: the last one)')
+    add('--branch', metavar='N', type=int, help='restore from this branch of --list (default: the'
+        ' newest one that has the moment)')
+    add('--compress', metavar='HOW', help='compress restored data in the cluster: yes, no,'
+        ' zlib[=LEVEL] or zstd[=LEVEL] (default: no)')
+    add('--encryption-key', metavar='FILE', help='key with which the backup is encrypted (default:'
+        ' none)')
+    add('--ca', metavar='FILE', help='certificate of the cluster\'s authority, if that has TLS')
+    add('--cert', metavar='FILE', help='certificate of neobackup, for TLS; a read-only one is'
+        ' enough for backups')
+    add('--key', metavar='FILE', help='its private key')
+    add('--secret-file', metavar='FILE', help='secret of the cluster, if that has one')
+    add('-l', '--logfile', metavar='FILE', help='log to this file (default: stderr)')
+    add('-v', '--verbose', action='store_true', help='log more')
+    add('--version', action='version', version='%(prog)s ' + __version__)
+    return result
+
+
+def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
+    """The job, as in TAKES, and the options.  None is ignored that does not belong to it."""
+    reader = parser()
+    options = reader.parse_args(arguments)
+    given = {name for name, value in vars(options).items()
+             if value is not None and value is not False}
+    job = next((job for job in reversed(TAKES) if job[2:].replace('-', '_') in given), 'a backup')
+    for name in sorted(given & set().union(*TAKES.values()) - {*TAKES[job]}):
+        reader.error('--%s is not an option of %s' % (name.replace('_', '-'), job))
+    if 'masters' in TAKES[job] and not {'masters', 'cluster'} <= given:
+        reader.error('%s needs the cluster: give -m and -c' % job)
+    if job == '--object' and options.at is None:
+        reader.error('--object needs the moment: give --at')
+    return job, options
+
+
+class Command:
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        self.options = options
+        self.progress, self.stop = Progress(sys.stderr), Stop()
+
+    def run(self, job: str) -> int:
+        """The exit status."""
+        key = self.options.encryption_key
+        folder = Folder(self.options.folder, None if key is None else read_key(key))
+        if job == 'a backup':
+            with writing(folder.path), folder.writing():
+                return self.back_up(folder)
+        with folder.reading():
+            if job in ('--list', '--check'):
+                return self.show(folder)
+            branch, moment = choose(folder.branches, self.options.at, self.options.branch)
+            with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
+                restore = self.restore_object if job == '--object' else self.restore
+                return restore(folder, branch, moment, spool)
+
+    def say(self, text: str) -> None:
+        self.progress.clear()
+        print('neobackup: %s' % text, file=sys.stderr, flush=True)
+
+    def connect(self, read_only: bool = True) -> Source:
+        options = self.options
+        return Source(options.cluster, Storage(
+            options.masters, options.cluster, read_only=read_only, cache_size=0, read_ahead=False,
+            slow_after=0, wait=False, compress=options.compress or False, ca=options.ca,
+            cert=options.cert, key=options.key, secret_file=options.secret_file))
+
+    # -- the jobs ---------------------------------------------------------------------------------
+    def back_up(self, folder: Folder) -> int:
+        options = self.options
+        with closing(Backup(folder, self.connect, self.progress, self.say, self.stop, options.keep,
+                            options.full)) as backup:
+            self.stop.listen()
+            if options.follow:
+                backup.follow()
+                return 0
+            try:
+                state = backup.run()
+            except Interrupted:
+                raise BackupError('interrupted. To go on, run the same command')
+        self.progress.clear()
+        print('%s has cluster %s up to %s: %s added, %.1f MB' % (
+            folder.path, options.cluster, tid_text(state.last),
+            count(backup.copying.copied, 'transaction'), backup.copying.written / MB)
+            if state.last else 'cluster %s is empty: nothing to back up' % options.cluster)
+        return 0
+
+    def show(self, folder: Folder) -> int:
+        if self.options.check:
+            report.read_all(folder, self.progress)
+        print(*report.lines(folder, time.time()), sep='\n', flush=True)
+        problems = report.problems(folder)
+        if folder.current is None:
+            problems.append('no backup was completed')
+        for problem in problems:
+            self.say(problem)
+        if folder.damaged or any(branch.problem for branch in folder.branches):
+            self.say('put these files back from a copy, or make a backup with --full')
+        if self.options.check and not problems:
+            print('nothing is damaged in %s' % count(len(folder.whole), 'file'))
+        return 1 if problems else 0
+
+    def restore(self, folder: Folder, branch: Branch, moment: int, spool: str) -> int:
+        source = BackupSide(folder, branch, moment, spool)
+        again = '--at %#018x --branch %d' % (moment, branch.number)
+        with self.destination(folder, branch, source, spool) as destination:
+            self.say('restoring %s from branch %d' % (tid_text(moment), branch.number))
+            self.stop.listen()
+            restore = Restore(source, destination, self.progress, self.stop)
+            try:
+                restore.restore()
+            except Interrupted:
+                raise BackupError('interrupted: %s is not complete. To go on, run the command with'
+                                  ' %s' % (destination.name, again))
+            except Damaged as error:
+                raise BackupError('%s: %s is not complete. --check says what can be restored' % (
+                    error, destination.name))
+        for tid, lost in sorted(destination.shortened.items()):
+            self.say('%s can not keep all metadata of transaction %#018x: %s' % (
+                destination.name, tid, lost))
+        print('%s is restored and compared: %s, up to %s' % (
+            destination.name, count(restore.total, 'transaction'), tid_text(restore.last)))
+        return 0
+
+    @contextmanager
+    def destination(self, folder: Folder, branch: Branch, source: BackupSide,
+                    spool: str) -> Iterator[Any]:
+        path, blob_dir = self.options.to_filestorage, self.options.blob_dir
+        with ExitStack() as stack:
+            if path is not None:
+                if source.has_blobs and blob_dir is None:
+                    raise BackupError('the backup has blobs: give a folder for them, --blob-dir')
+                stack.enter_context(writing(path))
+                yield stack.enter_context(closing(FileSide(path, blob_dir, spool)))
+                return
+            cluster = self.connect(read_only=False)
+            side = stack.enter_context(closing(ClusterSide(cluster, spool, self.unavailable)))
+            state, file = cluster.look(), branch.files[0]
+            if state.cluster_id == file.cluster_id:
+                # Half of a restore must not be taken for the last backup.
+                if state.history == file.history:
+                    raise BackupError(
+                        '%s is not empty: branch %d is the backup of what it has now. Empty it with'
+                        ' `neoctl truncate 0x0`, or go on with a restore by its --branch' % (
+                            side.name, branch.number))
+                try:
+                    stack.enter_context(folder.alone())
+                except OSError as error:
+                    if error.errno not in (errno.EROFS, errno.EACCES):
+                        raise
+            yield side
+
+    def unavailable(self, error: Exception) -> None:
+        if self.stop():
+            raise Interrupted
+        self.say('trying again: %s' % reason(error))
+
+    def restore_object(self, folder: Folder, branch: Branch, moment: int, spool: str) -> int:
+        cluster = self.connect(read_only=self.options.dry_run)
+        with closing(cluster.storage):
+            cluster.look()              # before the long part
+            self.progress.start('reading', 0, None, False)
+            restore = ObjectRestore(folder, branch, moment, cluster, spool,
+                                    lambda done: self.progress.update(done, done))
+            restore.plan(self.options.object)
+            self.progress.clear()
+            for number, wanted in restore.wanted.items():
+                print('%#x  %s  %s, as of %s' % (
+                    number, wanted.class_name or '?', 'replaced' if wanted.exists else 'recreated',
+                    tid_text(wanted.tid)))
+            for number in restore.lost:
+                self.say('object %#x is referred to, and did not exist then either' % number)
+            objects = count(len(restore.wanted), 'object')
+            print('%s would be restored' % objects if self.options.dry_run else
+                  '%s restored by transaction %s' % (objects, tid_text(restore.commit())))
+        return 0
+
+
+def main(arguments: list[str] | None = None) -> int:
+    job, options = parse(arguments)
+    keep_private()
+    command = Command(options)
+    try:
+        logging.basicConfig(
+            filename=options.logfile, level=logging.INFO if options.verbose else logging.WARNING,
+            format='%(asctime)s %(levelname)s %(name)s: %(message)s')
+        return command.run(job)
+    except (MigrationError, POSError, TransientError, LockError, OSError, ValueError) as error:
+        command.say('the FileStorage is in use: ' * isinstance(error, LockError) + reason(error))
+        return INTERRUPTED if command.stop.asked else 1
+    except KeyboardInterrupt:
+        return INTERRUPTED
+
+
+if __name__ == '__main__':
+    sys.exit(main())

@@ -1,0 +1,19 @@
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from neo.local.mariadb import in_memory
+
+from ..daemons import Cluster
+from .sites import Site
+
+
+@pytest.fixture
+def site() -> Iterator[Site]:
+    """In memory, where an fsync costs nothing."""
+    with Cluster(storages=2, admin=True) as cluster, tempfile.TemporaryDirectory(
+            dir=in_memory()) as directory:
+        cluster.wait_running()
+        yield Site(cluster, Path(directory))

@@ -1,0 +1,160 @@
+"""A cluster with a history that is known, and its backups."""
+import io
+import os
+import signal
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import closing, redirect_stderr, redirect_stdout
+from pathlib import Path
+from typing import Any
+
+from ZODB.blob import Blob
+from ZODB.Connection import TransactionMetaData
+from ZODB.FileStorage import FileStorage
+from ZODB.POSException import POSKeyError
+from ZODB.serialize import ObjectWriter
+from ZODB.utils import p64, u64, z64
+
+from neo.backup.backup import Backup
+from neo.backup.folder import Folder
+from neo.backup.source import Source
+from neo.client.undo import id_of
+from neo.migrate.progress import Progress
+from neo.protocol.packets import Truncate
+from neo.scripts import neobackup
+
+from ..daemons import Cluster
+
+BLOB = ObjectWriter().serialize(Blob())
+# {oid: (tid, data, bytes of a blob)}
+Contents = dict[int, tuple[int, bytes, bytes | None]]
+
+
+def run(*arguments: Any) -> tuple[int, str]:
+    """The exit status of neobackup, and all that it says.  This process stays as it was."""
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+    mask, said = os.umask(0o022), io.StringIO()
+    try:
+        with redirect_stdout(said), redirect_stderr(said):
+            status = neobackup.main(list(map(str, arguments)))
+    except SystemExit as end:
+        status = int(end.code or 0)
+    finally:
+        os.umask(mask)
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+    return status, said.getvalue()
+
+
+def succeeds(*arguments: Any) -> str:
+    status, said = run(*arguments)
+    assert status == 0, said
+    return said
+
+
+def fails(*arguments: Any) -> str:
+    status, said = run(*arguments)
+    assert status in (1, 2), said
+    return said
+
+
+def address(cluster: Cluster) -> tuple[str, ...]:
+    return '-m', cluster.masters, '-c', cluster.name
+
+
+def contents(storage: Any, oids: int) -> Contents:
+    """Of the objects below that oid, as applications read them."""
+    found: Contents = {}
+    for oid in range(oids):
+        try:
+            data, tid = storage.load(p64(oid))
+        except POSKeyError:
+            continue
+        blob = None
+        if data == BLOB:
+            with storage.openCommittedBlobFile(p64(oid), tid) as file:
+                blob = file.read()
+        found[oid] = u64(tid), data, blob
+    return found
+
+
+def references(data: bytes) -> list[bytes]:
+    """Records are `text oid oid…`."""
+    return [] if data == BLOB else [p64(int(word)) for word in data.split()[1:]]
+
+
+class Site:
+    OIDS = 12
+
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        self.cluster, self.directory, self.folder = cluster, directory, directory / 'backup'
+        self.storage = cluster.client(cache_size=0)
+        self.said: list[str] = []
+
+    # -- what happens to the cluster ------------------------------------------------------------
+    def commit(self, records: dict[int, bytes | None], blobs: dict[int, bytes] | None = None,
+               undo: int | None = None) -> int:
+        """None deletes."""
+        storage, transaction = self.storage, TransactionMetaData('anna', 'a change')
+        storage.tpc_begin(transaction)
+        try:
+            if undo is not None:
+                storage.undo(id_of(undo), transaction)
+            for oid, data in records.items():
+                if data is None:
+                    storage.deleteObject(p64(oid), self._serial(oid), transaction)
+                else:
+                    storage.store(p64(oid), self._serial(oid), data, '', transaction)
+            for oid, data in (blobs or {}).items():
+                path = self.directory / 'upload'
+                path.write_bytes(data)
+                storage.storeBlob(p64(oid), self._serial(oid), BLOB, str(path), '', transaction)
+            storage.tpc_vote(transaction)
+            return int(u64(storage.tpc_finish(transaction)))
+        finally:
+            storage.tpc_abort(transaction)
+
+    def _serial(self, oid: int) -> Any:
+        try:
+            return self.storage.history(p64(oid))[0]['tid']
+        except POSKeyError:
+            return z64
+
+    def pack(self, seconds: float | None = None) -> None:
+        self.storage.pack(seconds or time.time() + 1, references)
+
+    def truncate(self, tid: int) -> None:
+        self.cluster.ask(Truncate(tid))
+        self.storage.close()
+        self.storage = self.cluster.client(cache_size=0)
+
+    def contents(self) -> Contents:
+        return contents(self.storage, self.OIDS)
+
+    # -- its backups ----------------------------------------------------------------------------
+    def back_up(self, *options: Any) -> str:
+        return succeeds(self.folder, *address(self.cluster), *options)
+
+    def back_up_with(self, stop: Callable[[], bool], **options: Any) -> None:
+        """`stop` is called after each transaction."""
+        def connect() -> Source:
+            return Source('test', self.cluster.client(read_only=True, cache_size=0))
+        with Folder(str(self.folder)).writing() as folder, closing(Backup(
+                folder, connect, Progress(io.StringIO()), self.said.append, stop,
+                **options)) as backup:
+            backup.run()
+
+    def restored(self, *options: Any) -> Contents:
+        with tempfile.TemporaryDirectory(dir=self.directory) as folder:
+            path, blobs = folder + '/Data.fs', folder + '/blobs'
+            succeeds('--restore', self.folder, '--to-filestorage', path, '-b', blobs, *options)
+            with closing(FileStorage(path, blob_dir=blobs, read_only=True)) as storage:
+                return contents(storage, self.OIDS)
+
+    def refused(self, *options: Any) -> str:
+        return fails('--restore', self.folder, '--to-filestorage', self.directory / 'no.fs',
+                     '-b', self.directory / 'no.blobs', *options)
+
+    def files(self) -> list[Path]:
+        return sorted(self.folder.glob('*.neobackup'))

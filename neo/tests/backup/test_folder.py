@@ -1,0 +1,202 @@
+"""Files that are damaged, missing, encrypted, too many or too old."""
+import os
+import time
+import tracemalloc
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from neo.backup import merging
+from neo.backup.copying import Copying
+from neo.backup.errors import Damaged
+from neo.backup.expiry import new_copy_pays, remove_expired
+from neo.backup.files import Name, read_entries
+from neo.backup.folder import Folder
+from neo.backup.source import Source
+from neo.protocol.limits import MiB
+
+from ..full_disk import SmallDisk
+from .sites import Site, address, fails, succeeds
+
+DAY = 86400
+
+
+def flip(path: Path, place: int) -> None:
+    data = bytearray(path.read_bytes())
+    data[place] ^= 1
+    path.write_bytes(data)
+
+
+def three_files(site: Site) -> list[int]:
+    tids = []
+    for number in range(3):
+        tids.append(site.commit({0: b'%d' % number}))
+        site.back_up()
+    return tids
+
+
+@pytest.mark.parametrize('key', [None, b'k' * 32])
+def test_any_changed_byte_and_any_cut_is_noticed(site: Site, key: bytes | None) -> None:
+    site.commit({0: b'root'})
+    (site.directory / 'key').write_bytes(key or b'')
+    site.back_up(*['--encryption-key', site.directory / 'key'] * bool(key))
+    path, = site.files()
+    name, whole = Name.parse(path.name), path.read_bytes()
+    assert name and list(read_entries(str(site.folder), name, key))
+    for place, byte in enumerate(whole):
+        for changed in whole[:place], whole[:place] + bytes([byte ^ 1]) + whole[place + 1:]:
+            path.write_bytes(changed)
+            with pytest.raises(Damaged):
+                list(read_entries(str(site.folder), name, key))
+
+
+@pytest.mark.parametrize('harm', ['missing', 'torn', 'changed'])
+def test_harm_in_the_middle(site: Site, harm: str) -> None:
+    first, *_ = three_files(site)
+    middle = site.files()[1]
+    if harm == 'missing':
+        middle.unlink()
+    elif harm == 'torn':
+        os.truncate(middle, 200)
+    else:
+        flip(middle, 90)
+    said = fails('--check', site.folder)
+    assert 'lacks what follows %#018x' % first in said and 'to %#018x' % first in said
+    assert 'damaged' in site.refused()
+    assert site.restored('--at', hex(first))[0][1] == b'0'
+    assert 'new full copy' in site.back_up(*['--full'] * (harm == 'changed'))
+    assert site.restored() == site.contents()
+
+
+def test_encryption(site: Site) -> None:
+    secret = Random(0).randbytes(2 * MiB)       # which is not compressed
+    site.commit({0: b'root'}, {1: secret})
+    for name in 'right', 'wrong':
+        (site.directory / name).write_text(name * 8 + '\n')
+    (site.directory / 'short').write_text('password')
+    right, wrong, short = [('--encryption-key', site.directory / name)
+                           for name in ('right', 'wrong', 'short')]
+    site.back_up(*right)
+    path, = site.files()
+    assert secret[1000:1020] not in path.read_bytes() and b'anna' not in path.read_bytes()
+    assert site.restored(*right) == site.contents()
+    for key, said in (wrong, 'another key'), ((), 'is encrypted'), (short, 'is not a key'):
+        assert said in site.refused(*key)
+        assert said in fails(site.folder, *address(site.cluster), *key)
+    assert site.files() == [path]
+    site.folder = site.directory / 'plain'
+    site.back_up()
+    assert 'is not encrypted' in fails(site.folder, *address(site.cluster), *right)
+
+
+def test_a_full_disk(site: Site) -> None:
+    disk = SmallDisk(site.directory / 'disk', MiB)
+    try:
+        site.folder = Path(disk.folder, 'backup')
+        first = site.commit({0: b'root'})
+        site.back_up()
+        site.commit({}, {1: Random(0).randbytes(2 * MiB)})
+        assert '%s: No space left' % site.folder in fails(site.folder, *address(site.cluster))
+        assert site.cluster.describe().backup.last.tid == first
+        succeeds('--check', site.folder)
+        disk.resize(3 * MiB)
+        site.back_up()
+        assert site.restored() == site.contents()
+    finally:
+        disk.close()
+
+
+def test_a_large_transaction_takes_little_memory(site: Site) -> None:
+    site.commit({0: b'root', 3: b'deleted', 4: b'before'})
+    records = {oid: b'%8d' % oid * (MiB // 16) for oid in range(68, 3, -1)}
+    site.commit({**records, 3: None}, {1: bytes(30 * MiB)})
+    site.commit({}, undo=site.commit(dict.fromkeys(range(4, 14), b'undone')))
+    then = site.contents()
+    tracemalloc.start()
+    try:
+        site.back_up()
+        succeeds('--check', site.folder)
+        site.truncate(0)
+        succeeds('--restore', site.folder, *address(site.cluster))
+        succeeds('--restore', site.folder, '--to-filestorage', site.directory / 'Data.fs',
+                 '-b', site.directory / 'blobs')
+        assert tracemalloc.get_traced_memory()[1] < 30 * MiB
+    finally:
+        tracemalloc.stop()
+    assert site.contents() == then
+
+
+def test_small_files_are_merged_and_removed_later(site: Site) -> None:
+    source, states = Source('test', site.cluster.client()), {}
+    with Folder(str(site.folder)).writing() as folder:
+        copying = Copying(folder, source, print, lambda: False)
+        for number in range(merging.MANY + 1):
+            tid = site.commit({0: b'%d' % number})
+            if number == 50:
+                site.commit({0: b'packed'})
+                site.pack()
+                lost = tid
+            elif number % 25 == 0:
+                states[tid] = site.contents()
+            copying.catch_up()
+    site.back_up()
+    assert len(site.files()) == merging.MANY + 2
+    for path in site.files():
+        os.utime(path, (0, time.time() - merging.GRACE))
+    with Folder(str(site.folder)).reading():
+        site.back_up()
+    assert len(site.files()) == merging.MANY + 2
+    site.back_up()
+    assert len(site.files()) == 2
+    assert {tid: site.restored('--at', hex(tid)) for tid in states} == states
+    site.refused('--at', hex(lost))
+
+
+def copies_after_expiry(site: Site, days: int) -> set[int]:
+    with Folder(str(site.folder)).writing() as folder:
+        list(remove_expired(folder, time.time() + days * DAY, 90 * DAY, site.said.append))
+        return {branch.copy for branch in folder.branches}
+
+
+def test_an_old_copy_goes_when_a_later_one_is_old_enough_and_whole(site: Site) -> None:
+    three_files(site)
+    assert copies_after_expiry(site, 1000) == {1}
+    site.back_up('--full')
+    assert copies_after_expiry(site, 89) == {1, 2}
+    newer = site.files()[-1]
+    flip(newer, 90)
+    with pytest.raises(Damaged):
+        copies_after_expiry(site, 91)
+    assert len(site.files()) == 4
+    flip(newer, 90)
+    assert copies_after_expiry(site, 91) == {2}
+    assert site.restored() == site.contents()
+
+
+def test_a_new_copy_pays_after_a_pack(site: Site) -> None:
+    three_files(site)
+    source = Source('test', site.cluster.client())
+
+    def pays(days: int) -> bool:
+        with Folder(str(site.folder)).reading() as folder:
+            return new_copy_pays(folder, source.look()._replace(time=time.time() + days * DAY),
+                                 90 * DAY)
+    assert not pays(1000)
+    site.pack()
+    assert pays(91) and not pays(89)
+    site.back_up_with(lambda: False, keep=0)
+    site.back_up_with(lambda: False, keep=0)
+    assert [path.name[:4] for path in site.files()] == ['0002']
+    assert site.restored() == site.contents()
+
+
+@pytest.mark.parametrize('typed, said', [
+    ('F', 'give -m and -c'), ('--list F --keep 9d', '--keep is not an option of --list'),
+    ('F -m h:1 -c c --at 0x1', '--at is not an option of a backup'),
+    ('--restore F -m h:1 -c c -n', '--dry-run is not an option of --restore'),
+    ('--restore F -m h:1 -c c --object 0', 'give --at'), ('F --keep 90', 'not a length of time'),
+    ('--list F', 'there is no backup in'), ('--check F/nothing', 'No such file'),
+    ('F/not/mounted -m h:1 -c c', 'No such file')])
+def test_what_is_refused(tmp_path: Path, typed: str, said: str) -> None:
+    assert said in fails(*typed.replace('F', str(tmp_path)).replace('h:1', '127.0.0.1:1').split())

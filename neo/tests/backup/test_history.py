@@ -1,0 +1,220 @@
+"""Backups go on after whatever happens to the cluster, and offer only what they have."""
+import signal
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import ZODB
+from ZODB.FileStorage import FileStorage
+
+from neo.backup.errors import BackupError
+from neo.backup.folder import Folder
+from neo.backup.holes import Holes
+from neo.backup.source import State
+from neo.cluster.ids import moment
+from neo.migrate.migration import Interrupted
+from neo.protocol.limits import BLOB_CHUNK
+from neo.protocol.types import StoredMetadata
+
+from ..daemons import Cluster, wait_for
+from .sites import Site, address, contents, fails, succeeds
+
+
+def test_later_runs_add_files_and_change_none(site: Site) -> None:
+    assert 'is empty' in site.back_up() and not site.files()
+    first = site.commit({0: b'one'}, {1: b'a' * (2 * BLOB_CHUNK + 1)})
+    then = site.contents()
+    assert '1 transaction added' in site.back_up()
+    before = {path: path.read_bytes() for path in site.files()}
+    assert sum(map(len, before.values())) < BLOB_CHUNK // 10
+    assert '0 transactions added' in site.back_up() and len(site.files()) == 1
+    last = site.commit({0: b'two'})
+    site.back_up()
+    assert before.items() < {path: path.read_bytes() for path in site.files()}.items()
+    assert site.restored() == site.contents()
+    assert site.restored('--at', moment(last - 200)) == then
+    assert site.cluster.describe().backup.last.tid == last
+    assert 'does not have the state' in site.refused('--at', hex(first - 1))
+    assert 'does not have the state' in site.refused('--at', '2100-01-01')
+
+
+def test_a_pack_removes_only_what_was_not_backed_up(site: Site) -> None:
+    saved = site.commit({0: b'root 1 2', 1: b'one', 2: b'two', 3: b'garbage'})
+    then = site.contents()
+    site.back_up()
+    lost = site.commit({0: b'root 1', 1: b'more', 2: None})
+    site.commit({1: b'most'})
+    site.pack()
+    site.back_up()
+    assert site.restored('--at', hex(saved)) == then
+    assert 'Nearest: %#018x' % (lost - 1) in site.refused('--at', hex(lost))
+    assert site.restored() == site.contents() and set(site.contents()) == {0, 1}
+
+
+def test_a_blob_is_packed_away_while_it_is_read(site: Site) -> None:
+    site.commit({0: b'root 1'})
+    old = site.commit({}, {1: b'old'})
+    site.commit({}, {1: b'new'})
+    calls = iter([None, site.pack])     # the records of all three have come by then
+
+    def meanwhile() -> bool:
+        (next(calls, None) or bool)()
+        return False
+    site.back_up_with(meanwhile)
+    assert site.restored() == site.contents()
+    site.refused('--at', hex(old))
+
+
+def test_a_record_is_missing_that_no_pack_has_removed() -> None:
+    state = State(0.0, b'', b'', None, 9, (), packed=4, collected=4)
+    holes = Holes(state, None)
+    holes.see(StoredMetadata(5, 5, ' ', b'', b'', b'', (7,)))
+    holes.removed(7)
+    with pytest.raises(BackupError, match='lacks object 0x7'):
+        holes.end(state, True)
+
+
+def test_a_truncation_begins_a_branch(site: Site) -> None:
+    kept = site.commit({0: b'kept'})
+    removed = site.commit({0: b'removed'})
+    then = site.contents()
+    site.back_up()
+    site.truncate(kept)
+    assert 'branch 2 goes on from' in site.back_up()
+    assert site.restored() == site.contents() != then
+    site.commit({1: b'later'})
+    site.back_up()
+    assert site.restored() == site.contents()
+    assert site.restored('--at', hex(removed)) == site.restored('--branch', 1) == then
+    assert 'branch 2: goes on from branch 1' in succeeds('--list', site.folder)
+
+
+def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
+    with Cluster(storages=2, replicas=1, admin=True) as cluster:
+        site = Site(cluster, tmp_path)
+        site.commit({0: b'kept'})
+        cluster.kill(cluster.storages[1])
+        site.commit({0: b'lost'})
+        then = site.contents()
+        site.back_up()
+        cluster.close_clients()
+        cluster.kill()
+        cluster.start([cluster.master, cluster.storages[1], cluster.admin])
+        wait_for(lambda: not cluster.ctl('start', '--force')[1], 'the start is forced')
+        site.storage = cluster.client(cache_size=0)
+        site.commit({1: b'later'})
+        assert 'brought back' in site.back_up()
+        assert site.restored() == site.contents() and site.contents()[0][1] == b'kept'
+        assert site.restored('--branch', 1) == then
+
+
+def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
+    """The history has the same id."""
+    cluster = site.cluster
+
+    def stopped() -> list[Path]:
+        site.storage.close()
+        cluster.stop()
+        return list(cluster.directory.glob('storage*.sqlite*'))
+
+    def start() -> None:
+        cluster.start()
+        site.storage = cluster.client(cache_size=0)
+
+    site.commit({0: b'kept'})
+    copies = {path: path.read_bytes() for path in stopped()}
+    start()
+    site.commit({0: b'lost'})
+    site.back_up()
+    for path in stopped():
+        path.unlink()
+    for path, data in copies.items():
+        path.write_bytes(data)
+    start()
+    site.commit({1: b'later'})
+    assert 'a new full copy begins' in site.back_up()
+    assert site.restored() == site.contents()
+
+
+def test_a_restore_into_the_same_cluster(site: Site) -> None:
+    early = site.commit({0: b'one'}, {1: b'blob'})
+    then = site.contents()
+    site.commit({}, undo=site.commit({0: b'two'}, {1: b'other'}))
+    late = site.commit({0: b'three'})
+    latest = site.contents()
+    site.back_up()
+    restore = '--restore', site.folder, *address(site.cluster)
+    assert 'is not empty' in fails(*restore)
+    site.truncate(0)
+    assert 'is empty' in site.back_up()
+    with Folder(str(site.folder)).writing():
+        assert 'another neobackup' in fails(*restore)
+    succeeds(*restore, '--at', hex(early))
+    assert site.contents() == then
+    site.back_up()                      # as cron would, after an interruption
+    assert '--branch' in fails(*restore)
+    assert '4 transactions' in succeeds(*restore, '--branch', 1)
+    assert site.contents() == latest
+    assert 'is not empty' in fails(*restore, '--at', hex(early), '--branch', 1)
+    site.back_up()
+    assert site.restored('--at', hex(late), '--branch', 2) == latest
+
+
+def test_another_cluster_of_the_same_name(site: Site) -> None:
+    site.commit({0: b'root'})
+    lost = site.commit({0: b'lost'})
+    site.commit({0: b'root 1'}, {1: b'blob'})
+    site.pack()
+    site.back_up()
+    with Cluster() as other:
+        succeeds('--restore', site.folder, *address(other))
+        assert contents(other.client(), Site.OIDS) == site.contents()
+        assert 'another cluster, called test as well' in fails(site.folder, *address(other))
+        # It does not know of the pack, and its backup has the same hole.
+        site.folder = site.directory / 'other'
+        succeeds(site.folder, *address(other))
+    assert site.restored() == site.contents()
+    site.refused('--at', hex(lost))
+
+
+def test_an_interrupted_run_goes_on(site: Site) -> None:
+    for number in range(5):
+        site.commit({number: b'data'})
+    calls = iter([False, False])
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: next(calls, True))
+    assert site.cluster.describe().backup is None
+    assert 'no backup was completed' in site.refused()
+    (site.folder / '.unfinished-00').write_bytes(b'of a run that was killed')
+    assert '3 transactions added' in site.back_up()
+    assert site.restored() == site.contents() and not list(site.folder.glob('.*'))
+
+
+def test_following_while_nodes_are_killed(tmp_path: Path) -> None:
+    folder = tmp_path / 'backup'
+    with Cluster(storages=2, replicas=1, masters=3, admin=True) as cluster:
+        db = ZODB.DB(cluster.client())
+        follower = cluster.process('backup', 'neo.scripts.neobackup', folder, *address(cluster),
+                                   '--follow')
+
+        def commit(value: int) -> None:
+            for attempt in connection.transaction_manager.attempts(10):
+                with attempt:
+                    connection.root()['value'] = value
+            wait_for(lambda: list(folder.glob('*-%s.*' % db.lastTransaction().hex())), 'the file')
+
+        connection = db.open()
+        commit(1)
+        assert 'another neobackup' in fails(folder, *address(cluster))
+        primary, = [it.name for it in cluster.describe().nodes
+                    if it.id == cluster.describe().primary]
+        cluster.kill(*[daemon for daemon in cluster.master_daemons if daemon.name == primary])
+        commit(2)
+        cluster.kill(cluster.storages[0])
+        commit(3)
+        follower.signal(signal.SIGTERM)
+        assert follower.wait() == 0, follower.log()
+        db.close()
+    succeeds('--restore', folder, '--to-filestorage', tmp_path / 'Data.fs')
+    with closing(ZODB.DB(FileStorage(str(tmp_path / 'Data.fs')))) as db:
+        assert db.open().root()['value'] == 3

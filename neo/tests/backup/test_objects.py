@@ -1,0 +1,36 @@
+"""One object back into a site that runs."""
+from contextlib import closing
+
+import ZODB
+from persistent.mapping import PersistentMapping
+from ZODB.blob import Blob
+
+from ..daemons import Cluster
+from .sites import Site, address, fails, succeeds
+
+
+def test_what_is_gone_comes_back_and_the_rest_stays(site: Site) -> None:
+    with closing(ZODB.DB(site.cluster.client(server_sync=True))) as db:
+        with db.transaction() as connection:
+            folder = connection.root()['folder'] = PersistentMapping()
+            shared = connection.root()['shared'] = PersistentMapping(value='old')
+            folder['page'] = PersistentMapping(image=Blob(b'pixels'), shared=shared, up=folder)
+        oid, then = '0x' + folder._p_oid.hex(), '0x' + db.lastTransaction().hex()
+        with db.transaction() as connection:
+            del connection.root()['folder']['page']
+            connection.root()['shared']['value'] = 'new'
+        site.back_up()
+        db.pack()
+        last = db.lastTransaction()
+        restore = '--restore', site.folder, '--at', then, '--object'
+        said = succeeds(*restore, oid, *address(site.cluster), '-n')
+        assert 'ZODB.blob.Blob  recreated' in said and '3 objects would be restored' in said
+        assert 'no object 0x99' in fails(*restore, '0x99', *address(site.cluster))
+        with Cluster() as other:
+            assert 'another database' in fails(*restore, oid, *address(other))
+        assert site.cluster.client().lastTransaction() == last
+        assert '3 objects restored' in succeeds(*restore, oid, *address(site.cluster))
+        with db.transaction() as connection:
+            page = connection.root()['folder']['page']
+            with page['image'].open() as file:
+                assert (file.read(), page['shared']['value']) == (b'pixels', 'new')

@@ -1,0 +1,116 @@
+"""Every moment that a backup offers is what the database was then, whatever has happened.
+
+More seeds: NEO_BACKUP_SEEDS=200.
+"""
+import os
+from contextlib import suppress
+from random import Random
+
+import pytest
+from ZODB.POSException import UndoError
+from ZODB.utils import u64
+
+from neo.backup.folder import Folder
+from neo.cluster.ids import time_of
+from neo.migrate.migration import Interrupted
+from neo.protocol.limits import BLOB_CHUNK
+
+from .sites import Contents, Site, address, succeeds
+
+STEPS = 45
+
+
+class Model:
+    """`states` are what applications have read after each transaction, in any history; `tids` are
+    those of the present one."""
+
+    def __init__(self, site: Site, rnd: Random) -> None:
+        self.site, self.rnd = site, rnd
+        self.states: dict[int, list[Contents]] = {}
+        self.tids: list[int] = []
+        self.packed = 0
+        self.note(site.commit({0: b'root'}))
+
+    def note(self, tid: int) -> None:
+        self.tids.append(tid)
+        self.states[tid] = [self.site.contents()]
+
+    def commit(self) -> None:
+        rnd, existing = self.rnd, set(self.site.contents())
+        oids = rnd.sample(range(1, Site.OIDS), 3)
+        records: dict[int, bytes | None] = {oids[0]: b'%d' % rnd.getrandbits(32)}
+        if oids[1] in existing and rnd.random() < .3:
+            records[oids[1]] = None
+        blobs = {oids[2]: rnd.randbytes(rnd.choice([0, 10, BLOB_CHUNK + 1]))} if (
+            rnd.random() < .4) else {}
+        if rnd.random() < .5:
+            records[0] = b' '.join([b'root', *[
+                b'%d' % oid for oid in sorted({*existing, oids[0], *blobs}) if rnd.random() < .8]])
+        self.note(self.site.commit(records, blobs))
+
+    def undo(self) -> None:
+        if self.tids[1:]:
+            with suppress(UndoError):
+                self.note(self.site.commit({}, undo=self.rnd.choice(self.tids[1:][-3:])))
+
+    def pack(self) -> None:
+        self.packed = max(self.packed, self.rnd.choice(self.tids[-6:]))
+        self.site.pack(time_of(self.packed) + 1e-5)
+        state = self.states[self.tids[-1]][-1]
+        for transaction in self.site.storage.iterator():
+            if u64(transaction.tid) > self.tids[-1]:    # it has collected garbage
+                self.tids.append(u64(transaction.tid))
+                self.states[self.tids[-1]] = [self.site.contents()]
+        assert self.site.contents().items() <= state.items()
+
+    def truncate(self) -> None:
+        possible = [tid for tid in self.tids[-5:] if tid > self.packed]
+        if possible:
+            tid = self.rnd.choice(possible)
+            self.site.truncate(tid)
+            del self.tids[self.tids.index(tid) + 1:]
+            self.states[tid].append(self.site.contents())       # collected garbage stays away
+
+    def back_up(self) -> None:
+        """Something happens after any transaction that it reads."""
+        def meanwhile() -> bool:
+            chance = self.rnd.random()
+            if chance < .02:
+                raise KeyboardInterrupt
+            if chance < .1:
+                self.rnd.choice([self.commit, self.pack, self.pack, self.truncate])()
+            return chance > .93
+        with suppress(Interrupted, KeyboardInterrupt):
+            self.site.back_up_with(meanwhile, full=self.rnd.random() < .1)
+
+
+@pytest.mark.parametrize('seed', range(int(os.environ.get('NEO_BACKUP_SEEDS', 3))))
+def test_all_that_is_offered_is_what_was(site: Site, seed: int) -> None:
+    rnd = Random(seed)
+    model = Model(site, rnd)
+    for step in rnd.choices([model.commit, model.undo, model.pack, model.truncate, model.back_up],
+                            [10, 3, 2, 1, 4], k=STEPS):
+        step()
+    site.back_up()
+    succeeds('--check', site.folder)
+    assert site.restored() == site.contents()
+    with Folder(str(site.folder)).reading() as folder:
+        branches = folder.branches
+    compared = 0
+    for branch in branches:
+        own = branch.files[0].fork
+        for first, last in branch.spans():
+            for moment in {first, last, *[tid for tid in model.states if first <= tid <= last]}:
+                if moment >= own:       # others are read from the same files as in its parent
+                    then = max(tid for tid in model.states if tid <= moment)
+                    found = site.restored('--at', hex(moment), '--branch', branch.number)
+                    assert found in model.states[then], (branch.number, hex(moment))
+                    compared += 1
+    assert compared
+    # The same into a cluster.
+    branch, last = rnd.choice([(it, last) for it in branches for _, last in it.spans()])
+    expected = site.restored('--at', hex(last), '--branch', branch.number)
+    site.truncate(0)
+    succeeds('--restore', site.folder, *address(site.cluster), '--at', hex(last), '--branch',
+             branch.number)
+    assert site.contents() == expected
