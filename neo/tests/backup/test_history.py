@@ -1,23 +1,38 @@
 """Backups go on after whatever happens to the cluster, and offer only what they have."""
 import signal
+from collections.abc import Callable
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 
 import pytest
 import ZODB
 from ZODB.FileStorage import FileStorage
 
+from neo.backup.entries import RECORD, REMOVED, TRANSACTION
 from neo.backup.errors import BackupError
+from neo.backup.files import Hole
 from neo.backup.folder import Folder
 from neo.backup.holes import Holes
 from neo.backup.source import State
-from neo.cluster.ids import moment
+from neo.cluster.ids import moment, time_of
 from neo.migrate.migration import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import StoredMetadata
 
 from ..daemons import Cluster, wait_for
 from .sites import Site, address, contents, fails, succeeds
+
+
+def at_call(number: int, action: Callable[[], object]) -> Callable[[], bool]:
+    """For `back_up_with`: call 0 is before anything is read, each other one after a transaction."""
+    calls = count()
+
+    def meanwhile() -> bool:
+        if next(calls) == number:
+            action()
+        return False
+    return meanwhile
 
 
 def test_later_runs_add_files_and_change_none(site: Site) -> None:
@@ -55,14 +70,37 @@ def test_a_blob_is_packed_away_while_it_is_read(site: Site) -> None:
     site.commit({0: b'root 1'})
     old = site.commit({}, {1: b'old'})
     site.commit({}, {1: b'new'})
-    calls = iter([None, site.pack])     # the records of all three have come by then
-
-    def meanwhile() -> bool:
-        (next(calls, None) or bool)()
-        return False
-    site.back_up_with(meanwhile)
+    site.back_up_with(at_call(1, site.pack))    # the records of all three have come by then
     assert site.restored() == site.contents()
     site.refused('--at', hex(old))
+
+
+def test_a_run_goes_on_if_a_pack_overtakes_it(site: Site) -> None:
+    site.commit({0: b'old'})
+
+    def overtake() -> None:
+        site.commit({0: b'new'})
+        site.commit({})
+        site.pack()
+    site.back_up_with(at_call(0, overtake))
+    assert site.restored() == site.contents()
+
+
+def test_an_undo_points_to_what_another_copy_has_packed(site: Site) -> None:
+    site.commit({0: b'data'})
+    site.back_up()
+    with Folder(str(site.folder)).writing() as folder, folder.new_file() as writer:
+        first, = folder.whole.values()
+        tid = first.name.last
+        for entry in [(TRANSACTION, tid + 1, ' ', b'', b'', b'', (1,)), (REMOVED, 1),
+                      (TRANSACTION, tid + 2, ' ', b'', b'', b'', (1,)),
+                      (RECORD, 1, b'undone', tid + 1)]:
+            writer.add(entry)
+        folder.add(writer, first._replace(name=first.name._replace(after=tid, last=tid + 2),
+                                          holes=(Hole(tid + 1, tid + 2, True),)))
+    site.truncate(0)
+    succeeds('--restore', site.folder, *address(site.cluster))
+    assert site.contents()[1] == (tid + 2, b'undone', None)
 
 
 def test_a_record_is_missing_that_no_pack_has_removed() -> None:
@@ -87,6 +125,23 @@ def test_a_truncation_begins_a_branch(site: Site) -> None:
     assert site.restored() == site.contents()
     assert site.restored('--at', hex(removed)) == site.restored('--branch', 1) == then
     assert 'branch 2: goes on from branch 1' in succeeds('--list', site.folder)
+
+
+def test_a_truncation_while_it_reads(site: Site) -> None:
+    kept = site.commit({0: b'kept'})
+    site.commit({0: b'removed'})
+    site.back_up_with(at_call(2, lambda: site.truncate(kept)))
+    assert site.restored() == site.contents()
+
+
+def test_garbage_stays_away_whose_deletion_is_truncated(site: Site) -> None:
+    first = site.commit({0: b'root', 1: b'garbage'})
+    kept = site.commit({0: b'kept'})
+    site.back_up()
+    site.pack(time_of(first) + 1e-5)
+    site.truncate(kept)
+    site.back_up()
+    assert site.restored() == site.contents() and 1 not in site.contents()
 
 
 def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
@@ -188,6 +243,21 @@ def test_an_interrupted_run_goes_on(site: Site) -> None:
     (site.folder / '.unfinished-00').write_bytes(b'of a run that was killed')
     assert '3 transactions added' in site.back_up()
     assert site.restored() == site.contents() and not list(site.folder.glob('.*'))
+
+
+def test_following_beside_a_new_full_copy_and_through_a_truncation(site: Site) -> None:
+    kept = site.commit({0: b'kept'})
+    site.back_up()
+    follower = site.cluster.process('backup', 'neo.scripts.neobackup', site.folder,
+                                    *address(site.cluster), '--follow', '--full')
+
+    def wait(branch: int, tid: int) -> None:
+        wait_for(lambda: list(site.folder.glob('0002-%04d-*-%016x.*' % (branch, tid))), 'the file')
+    wait(2, kept)
+    wait(2, site.commit({0: b'removed'}))
+    site.truncate(kept)
+    wait(3, site.commit({1: b'later'}))
+    assert site.restored() == site.contents() and follower.runs
 
 
 def test_following_while_nodes_are_killed(tmp_path: Path) -> None:

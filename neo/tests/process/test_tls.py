@@ -93,6 +93,10 @@ def test_commands(cluster: Any, folder: Path, tmp_path: Path) -> None:
                  *options)
     assert copied.returncode == 0, copied.stderr
     assert (tmp_path / 'copy.fs').stat().st_mode & 0o007 == 0       # others can't read it
+    saved = run('neobackup', tmp_path / 'backup', '-m', cluster.masters, '-c', 'test',
+                *arguments_of(files(folder, 'report')))
+    assert (saved.returncode, saved.stderr) == (0, '')
+    assert (tmp_path / 'backup').stat().st_mode & 0o007 == 0
 
 
 def test_who_may_only_read(cluster: Any, folder: Path) -> None:
