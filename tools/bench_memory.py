@@ -20,7 +20,7 @@ from neo.runtime.driver import Driver
 from neo.runtime.meter import resident
 
 AT_ONCE = 100               # transactions
-REVISIONS = 10              # of an object: then a new one is made, so that there are ever more
+REVISIONS = 2               # of an object, then a new one is made: caches are full after a fifth
 SIZE = 200                  # bytes of one
 METADATA = ' ', b'user', b'description', b''
 Writer = Generator[Any, Any, None]      # gives operations, and is given their results

@@ -465,6 +465,12 @@ class Work:
         self.storage.copyTransactionsFrom(source)
         source.close()
 
+    def copy_blobs(self, path, blob_dir):
+        """The same with blobs."""
+        source = FileStorage(path, blob_dir=blob_dir, read_only=True)
+        self.storage.copyTransactionsFrom(source)
+        source.close()
+
     def write_blobs(self, size, count):
         """MB/s, from the beginning of each commit to its end."""
         self.open()
@@ -513,6 +519,18 @@ def make_file(path, size):
             manager.commit()
         connection.cacheMinimize()
     connection.close()
+    db.close()
+
+
+def make_file_with_blobs(path, blob_dir, megabytes):
+    """Each transaction has a MB: 50 objects, and a blob that is as large as they are together."""
+    db = ZODB.DB(FileStorage(path, blob_dir=blob_dir), cache_size=100)
+    for _ in range(megabytes):
+        with db.transaction() as connection:
+            folder = Folder()
+            folder.items = [PersistentList([os.urandom(10_000)]) for _ in range(50)]
+            folder.file = Blob(os.urandom(500_000))
+            connection.add(folder)
     db.close()
 
 

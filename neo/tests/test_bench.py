@@ -47,6 +47,12 @@ if find_spec('psycopg2'):           # where tools/install-postgresql was run
             'commit': {'NEO', 'RelStorage, PostgreSQL'}}
 
 
+def test_backups():
+    found = json.loads(bench('--json', '--backup', '2'))
+    assert all(figures['backup (s)'] > 0 and figures['restore (s)'] > 0
+               for figures in (found['neobackup'], found['repozo and cp']))
+
+
 def test_memory():
     found = json.loads(bench('--json', '--memory', '255'))
     assert [row['commits'] for row in found] == [255 * tenth // 10 for tenth in range(11)]
