@@ -26,18 +26,18 @@ CHORES = 60.0                   # … the end of all chores, and their next begi
 class Backup:
     """`connect()` gives a Source, `say(text)` tells people something, and `stop()` says whether
     they want it to end.  Moments are kept for `keep` seconds (None: for ever).  With `full`, a new
-    full copy is made."""
+    full copy is made.  `share` is that of Copying."""
 
     def __init__(self, folder: Folder, connect: Callable[[], Source], progress: Progress,
                  say: Callable[[str], None], stop: Callable[[], bool], keep: float | None = None,
-                 full: bool = False) -> None:
+                 full: bool = False, share: float = 1.0) -> None:
         self._folder, self._connect, self._progress = folder, connect, progress
         self._say, self._stop, self._keep = say, stop, keep
         # A new full copy is wanted as long as this is the current one.
         self._outdated = self._current_copy() if full else None
         self._shows_progress = True
         self._warning: str | None = None
-        self.copying = Copying(folder, connect(), say, self._is_to_stop)
+        self.copying = Copying(folder, connect(), say, self._is_to_stop, share)
 
     def close(self) -> None:
         self.copying.source.storage.close()

@@ -15,6 +15,7 @@ from .errors import BackupError
 from .files import Name, Summary, Writer
 from .folder import Folder
 from .holes import Holes
+from .pace import Pace
 from .source import Source, State
 
 # A file ends with the transaction that brings it above one of these: so much is lost by a crash.
@@ -35,12 +36,15 @@ class Tip(NamedTuple):
 
 class Copying:
     """`stop()` says whether the user wants it to end, and is asked after each transaction.
-    `say(text)` tells people of a new branch.  `copied` counts transactions, `written` bytes."""
+    `say(text)` tells people of a new branch.  `copied` counts transactions, `written` bytes.
+    It takes this `share` of the time while applications commit."""
 
     def __init__(self, folder: Folder, source: Source, say: Callable[[str], None],
-                 stop: Callable[[], bool]) -> None:
+                 stop: Callable[[], bool], share: float = 1.0) -> None:
         self._folder, self.source, self._say, self._stop = folder, source, say, stop
         self.copied = self.written = 0
+        self._pace = Pace(share)
+        self._has_begun = False
 
     def catch_up(self) -> State:
         """Until the folder has a complete backup of the cluster in the state that is returned, or
@@ -122,6 +126,9 @@ class Copying:
             raise Interrupted
         if tip.complete and tip.after == state.last:
             return True
+        if not (self._has_begun and tip.after):     # a run begins, or a new full copy
+            self._pace.begin(state.last)
+            self._has_begun = True
         with self._folder.new_file() as writer:
             try:
                 summary = self._fill(writer, tip, state, time.monotonic() + seconds)
@@ -146,6 +153,7 @@ class Copying:
                 if entry[0] == REMOVED:
                     holes.removed(entry[1])
                 blobs += entry[0] == BLOB
+                self._pace.worked(metadata.tid, self.source.heard)
             first, last, count = first or metadata.tid, metadata.tid, count + 1
             self.copied += 1
             if self._stop() or writer.size >= FILE_SIZE or time.monotonic() >= deadline:

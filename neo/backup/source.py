@@ -39,6 +39,12 @@ class Source:
         self.name, self.storage = name, storage
         self._access, self._history = storage._access, storage._history
 
+    @property
+    def heard(self) -> int:
+        """The last tid, as far as that is known without asking."""
+        heard: int = self._access.session.core.heard
+        return heard
+
     def look(self) -> State:
         """The primary sends a table before its answer to a later sync: every pack that has removed
         something by now is in it."""

@@ -20,6 +20,7 @@ from ..backup.branches import Branch, Span, choose
 from ..backup.errors import BackupError, Damaged
 from ..backup.folder import Folder
 from ..backup.objects import ObjectRestore
+from ..backup.pace import SHARE
 from ..backup.restore import BackupSide, ClusterSide, FileSide, Restore
 from ..backup.seals import read_key
 from ..backup.source import Source
@@ -33,7 +34,7 @@ from ..migrate.sides import MigrationError, reason
 from ..protocol.types import MAX_OID
 from .arguments import keep_private
 from .neomigrate import INTERRUPTED, Stop, writing
-from .options import Parser, period, typed
+from .options import Parser, integer, period, typed
 
 EXAMPLE = """\
   neobackup /backup/test -m 127.0.0.1:10000 -c test --keep 90d
@@ -44,7 +45,7 @@ If a backup or a restore is interrupted, run the same command again: it goes on.
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
 # The options that each job takes, beside those of all.
 TAKES = {
-    'a backup': (*CLUSTER, 'follow', 'keep', 'full'),
+    'a backup': (*CLUSTER, 'follow', 'keep', 'full', 'background_share'),
     '--list': ('list',),
     '--check': ('check',),
     '--restore': (*CLUSTER, 'restore', 'at', 'branch', 'compress'),
@@ -78,6 +79,8 @@ def parser() -> Parser:
     add('--follow', action='store_true', help='stay, and back up what is committed within a second')
     add('--keep', metavar='TIME', type=typed(period), help='keep the moments of this time, such as'
         ' `90d`, and remove older full copies (default: keep all)')
+    add('--background-share', metavar='PERCENT', type=typed(integer(1, 100)), help='share of the'
+        ' time that it works while applications commit (default: %d)' % SHARE)
     add('--full', action='store_true', help='make a new full copy, and go on from that')
     add('--list', action='store_true', help='show which moments can be restored')
     add('--check', action='store_true', help='read all files, and say what is damaged')
@@ -159,7 +162,7 @@ class Command:
     def back_up(self, folder: Folder) -> int:
         options = self.options
         with closing(Backup(folder, self.connect, self.progress, self.say, self.stop, options.keep,
-                            options.full)) as backup:
+                            options.full, (options.background_share or SHARE) / 100)) as backup:
             self.stop.listen()
             if options.follow:
                 backup.follow()

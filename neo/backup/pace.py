@@ -1,0 +1,32 @@
+"""A backup leaves applications their time: while they commit, it pauses (docs/design/backups.md)."""
+import time
+from collections.abc import Callable
+
+SHARE = 10              # percent of the time
+WORK = 0.02             # seconds between two pauses, at least
+LONGEST = 0.25          # seconds of one: Ctrl-C is noticed, and who follows stays near
+
+
+class Pace:
+    """Work gets this `share` of the time, from 0 to 1, while others commit."""
+
+    def __init__(self, share: float, clock: Callable[[], float] = time.monotonic,
+                 sleep: Callable[[float], None] = time.sleep) -> None:
+        self._share, self._clock, self._sleep = share, clock, sleep
+        self._old = 0                   # the last tid when the work began …
+        self._heard = 0                 # … and at the last look
+        self._since = 0.0
+
+    def begin(self, last: int) -> None:
+        """What is committed after this tid is copied without pauses, or a backup might never catch
+        up."""
+        self._old = self._heard = last
+        self._since = self._clock()
+
+    def worked(self, tid: int, heard: int) -> None:
+        """… on this transaction; `heard` is the last one of the cluster."""
+        took = self._clock() - self._since
+        if took >= WORK:
+            if tid <= self._old and heard != self._heard:
+                self._sleep(min(LONGEST, took * (1 / self._share - 1)))
+            self._heard, self._since = heard, self._clock()
