@@ -114,7 +114,7 @@ def _last(branches: list[Branch]) -> tuple[Branch, int]:
         if branch.problem:
             problem = branch.problem
             break
-        if branch.complete:
+        if branch.complete and branch.latest():
             return branch, branch.latest()
     raise BackupError('%s. To restore an earlier state, give --at. %s' % (
         problem, _nearest(branches, 1 << 64)))

@@ -144,7 +144,8 @@ class Copying:
 
     def _fill(self, writer: Writer, tip: Tip, state: State, deadline: float) -> Summary | None:
         """None if the cluster was brought back meanwhile: nobody knows of which history it is."""
-        holes = Holes(state, self.source.metadata(tip.after) if tip.after else None)
+        holes = Holes(state, self.source.metadata(tip.after) if tip.after else None,
+                      [branch.last for branch in self._folder.branches])
         first, last, count, blobs = 0, tip.after, 0, 0
         for metadata, entries in self.source.transactions(tip.after + 1, state.last + 1):
             holes.see(metadata)

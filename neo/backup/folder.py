@@ -21,6 +21,7 @@ class Folder:
         self.path, self.key = path, key
         self.whole: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
+        self._stamps: dict[Name, tuple[int, int] | None] = {}   # of when each was loaded
         self._branches: list[Branch] | None = None
 
     # -- who uses it --------------------------------------------------------------------------
@@ -61,25 +62,35 @@ class Folder:
 
     # -- what it has --------------------------------------------------------------------------
     def refresh(self) -> None:
-        """Notice files that have come or gone."""
+        """Notice files that have come, gone or changed."""
         names = set(filter(None, map(Name.parse, os.listdir(self.path))))
         known = {*self.whole, *self.damaged}
         for name in known - names:
             self._forget(name)
-        for name in sorted(names - known):
-            self._load(name)
+        for name in sorted(names):
+            if name not in known or self._stamps.get(name) != self._stamp(name):
+                self._load(name)
         if len({file.cluster_id for file in self.whole.values()}) > 1:
             raise BackupError('%s has files of several clusters: give each a folder of its own'
                               % self.path)
 
     def _load(self, name: Name) -> None:
         self._forget(name)
+        self._stamps[name] = self._stamp(name)
         try:
             self.whole[name] = read_summary(self.path, name, self.key)
         except Damaged as error:
             self.damaged[name] = str(error)
 
+    def _stamp(self, name: Name) -> tuple[int, int] | None:
+        try:
+            found = self.stat(name)
+        except OSError:
+            return None
+        return found.st_size, found.st_mtime_ns
+
     def _forget(self, name: Name) -> None:
+        self._stamps.pop(name, None)
         self.whole.pop(name, None)
         self.damaged.pop(name, None)
         self._branches = None
@@ -112,8 +123,8 @@ class Folder:
         try:
             yield from read_frames(self.path, name, self.key)
         except Damaged as error:
-            self._forget(name)
-            self.damaged[name] = str(error)
+            self.whole.pop(name, None)
+            self.damaged[name], self._branches = str(error), None
             raise
 
     def entries(self, chain: Iterable[tuple[Summary, int]], moment: int) -> Iterator[Entry]:

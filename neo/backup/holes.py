@@ -1,4 +1,6 @@
 """Which moments can't be restored from what is read (docs/design/backups.md, "Packs")."""
+from collections.abc import Iterable
+
 from ..client.packing.deletions import is_of_pack
 from ..protocol.types import StoredMetadata
 from .errors import BackupError
@@ -9,14 +11,16 @@ PACKED = 'p'                    # the status of a transaction
 
 
 class Holes:
-    """Of one file, which follows the transaction `previous` of the cluster in this `state`."""
+    """Of one file, which follows the transaction `previous` of the cluster in this `state`.
+    `ends` are the last transactions of all branches: the cluster may have lost some unawares."""
 
-    def __init__(self, state: State, previous: StoredMetadata | None) -> None:
+    def __init__(self, state: State, previous: StoredMetadata | None,
+                 ends: Iterable[int] = ()) -> None:
         self._found: list[Hole] = []
         self._last = previous.tid if previous else 0
         # The highest tids that truncations have removed, of those that were not passed yet.
-        self._cuts = sorted([cut.last for cut in state.cuts if max(cut.tid, self._last) < cut.last],
-                            reverse=True)
+        highest = {*ends, *[cut.last for cut in state.cuts if cut.tid < cut.last]}
+        self._cuts = sorted([tid for tid in highest if tid > self._last], reverse=True)
         self._packed_elsewhere = previous is not None and _is_packed_elsewhere(previous)
         self._first_removed = 0
         self._last_removed = 0, 0       # tid, oid

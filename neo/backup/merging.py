@@ -4,11 +4,13 @@ Like all chores, these are generators, which yield whenever something else may b
 """
 from bisect import bisect_left
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import groupby
 from operator import attrgetter
 
 from ..protocol.limits import MiB
-from .files import Summary
+from .errors import Damaged
+from .files import Name, Summary
 from .folder import Folder
 
 SMALL = 4 * MiB                 # bytes
@@ -48,13 +50,28 @@ def _merge(folder: Folder, files: list[Summary]) -> Iterator[None]:
 
 def remove_merged(folder: Folder, now: float) -> Iterator[None]:
     """… once the file that has them was read back."""
+    for merged, within in _doubled(folder):
+        if now - folder.stat(merged).st_mtime >= GRACE:
+            for _ in folder.frames(merged):
+                yield
+            folder.remove(within)
+
+
+def read_merged(folder: Folder) -> None:
+    """After this, small files that are still there stand in for a merged one that is damaged."""
+    for merged, _ in _doubled(folder):
+        with suppress(Damaged):
+            for _frame in folder.frames(merged):
+                pass
+
+
+def _doubled(folder: Folder) -> Iterator[tuple[Name, list[Name]]]:
+    """Merged files, each with those that it has made needless, if there are any."""
     for branch in folder.branches:
         used = {file.name for file in branch.files}
         spare = [name for name in branch.names if name not in used]     # they are sorted
         for merged in [file.name for file in branch.files if file.level]:
             start, stop = [bisect_left(spare, tid, key=AFTER) for tid in merged[2:]]
             within = [name for name in spare[start:stop] if name.last <= merged.last]
-            if within and now - folder.stat(merged).st_mtime >= GRACE:
-                for _ in folder.frames(merged):
-                    yield
-                folder.remove(within)
+            if within:
+                yield merged, within

@@ -13,6 +13,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64, z64
 
 from ..client.packing.references import of_record
+from ..cluster.cuts import since
 from ..cluster.ids import tid_text
 from ..cluster.references import class_name
 from ..protocol.types import Encoding
@@ -70,9 +71,12 @@ class ObjectRestore:
         self._check_cluster(tid)
 
     def _check_cluster(self, last: int) -> None:
-        """In another database, the same oids are those of other objects."""
+        """In another database, the same oids are those of other objects.  So they are if its files
+        were put back to older copies; after a cut, no oid is given again."""
         oldest, _ = self._branch.chain[0]
-        same = self._source.look().cluster_id == oldest.cluster_id
+        state = self._source.look()
+        same = state.cluster_id == oldest.cluster_id and since(
+            state.cuts, self._branch.files[0].history)
         if not (self._source.metadata(last) or same and self._source.metadata(oldest.first)):
             raise BackupError('cluster %s is another database: it never had %s' % (
                 self._source.name, tid_text(last)))

@@ -19,6 +19,7 @@ from ..backup.backup import Backup
 from ..backup.branches import Branch, Span, choose
 from ..backup.errors import BackupError, Damaged
 from ..backup.folder import Folder
+from ..backup.merging import read_merged
 from ..backup.objects import ObjectRestore
 from ..backup.pace import SHARE
 from ..backup.restore import BackupSide, ClusterSide, FileSide, Restore
@@ -142,6 +143,7 @@ class Command:
         with folder.reading():
             if job in ('--list', '--check'):
                 return self.show(folder)
+            read_merged(folder)
             branch, moment = choose(folder.branches, self.options.at, self.options.branch)
             with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
                 restore = self.restore_object if job == '--object' else self.restore

@@ -69,6 +69,19 @@ def test_harm_in_the_middle(site: Site, harm: str) -> None:
     assert site.restored() == site.contents()
 
 
+def test_who_stays_notices_a_file_that_is_cut_off_or_put_back(site: Site) -> None:
+    three_files(site)
+    middle = site.files()[1]
+    whole = middle.read_bytes()
+    with Folder(str(site.folder)).writing() as folder:
+        os.truncate(middle, 200)
+        folder.refresh()
+        assert folder.branches[0].problem
+        middle.write_bytes(whole)
+        folder.refresh()
+        assert not folder.branches[0].problem
+
+
 def test_encryption(site: Site) -> None:
     secret = Random(0).randbytes(2 * MiB)       # which is not compressed
     site.commit({0: b'root'}, {1: secret})
@@ -142,6 +155,10 @@ def test_small_files_are_merged_and_removed_later(site: Site) -> None:
             copying.catch_up()
     site.back_up()
     assert len(site.files()) == merging.MANY + 2
+    merged = site.files()[1]
+    flip(merged, 90)                    # the small ones can stand in for it
+    assert site.restored() == site.contents()
+    flip(merged, 90)
     for path in site.files():
         os.utime(path, (0, time.time() - merging.GRACE))
     with Folder(str(site.folder)).reading():

@@ -7,7 +7,10 @@ from pathlib import Path
 
 import pytest
 import ZODB
+from persistent.mapping import PersistentMapping
 from ZODB.FileStorage import FileStorage
+from ZODB.serialize import ObjectWriter
+from ZODB.utils import u64
 
 from neo.backup.entries import RECORD, REMOVED, TRANSACTION
 from neo.backup.errors import BackupError
@@ -149,7 +152,7 @@ def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
         site = Site(cluster, tmp_path)
         site.commit({0: b'kept'})
         cluster.kill(cluster.storages[1])
-        site.commit({0: b'lost'})
+        lost = site.commit({0: b'lost'})
         then = site.contents()
         site.back_up()
         cluster.close_clients()
@@ -160,7 +163,7 @@ def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
         site.commit({1: b'later'})
         assert 'brought back' in site.back_up()
         assert site.restored() == site.contents() and site.contents()[0][1] == b'kept'
-        assert site.restored('--branch', 1) == then
+        assert site.restored('--branch', 1) == site.restored('--at', hex(lost)) == then
 
 
 def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
@@ -179,16 +182,22 @@ def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
     site.commit({0: b'kept'})
     copies = {path: path.read_bytes() for path in stopped()}
     start()
-    site.commit({0: b'lost'})
+    oid = u64(site.storage.new_oid())
+    lost = site.commit({0: b'lost', oid: ObjectWriter().serialize(PersistentMapping())})
+    then = site.contents()
     site.back_up()
     for path in stopped():
         path.unlink()
     for path, data in copies.items():
         path.write_bytes(data)
     start()
-    site.commit({1: b'later'})
+    assert u64(site.storage.new_oid()) == oid
+    site.commit({oid: b'another object'})
+    assert 'another database' in fails('--restore', site.folder, *address(cluster),
+                                       '--object', oid, '--at', hex(lost))
     assert 'a new full copy begins' in site.back_up()
     assert site.restored() == site.contents()
+    assert site.restored('--at', hex(lost)) == then
 
 
 def test_a_restore_into_the_same_cluster(site: Site) -> None:
@@ -243,6 +252,19 @@ def test_an_interrupted_run_goes_on(site: Site) -> None:
     (site.folder / '.unfinished-00').write_bytes(b'of a run that was killed')
     assert '3 transactions added' in site.back_up()
     assert site.restored() == site.contents() and not list(site.folder.glob('.*'))
+
+
+def test_no_moment_is_left_of_a_backup_in_the_middle_of_a_packed_import(site: Site) -> None:
+    def imported(*tids: int) -> None:
+        list(site.storage.import_transactions(
+            [[(tid, 'p', b'', b'', b'', [(tid, b'data', None)]) for tid in tids]]))
+    imported(1)
+    site.back_up()
+    imported(2, 3)
+    calls = iter([False])
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: next(calls, True))
+    assert 'No moment can be restored' in site.refused()
 
 
 def test_following_beside_a_new_full_copy_and_through_a_truncation(site: Site) -> None:

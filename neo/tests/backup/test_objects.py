@@ -4,9 +4,10 @@ from contextlib import closing
 import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
+from ZODB.utils import p64
 
 from ..daemons import Cluster
-from .sites import Site, address, fails, succeeds
+from .sites import BLOB, Site, address, fails, succeeds
 
 
 def test_what_is_gone_comes_back_and_the_rest_stays(site: Site) -> None:
@@ -34,3 +35,12 @@ def test_what_is_gone_comes_back_and_the_rest_stays(site: Site) -> None:
             page = connection.root()['folder']['page']
             with page['image'].open() as file:
                 assert (file.read(), page['shared']['value']) == (b'pixels', 'new')
+
+
+def test_an_object_of_a_transaction_that_was_truncated(site: Site) -> None:
+    kept = site.commit({0: b'root'})
+    removed = site.commit({}, {1: b'blob'})
+    site.back_up()
+    site.truncate(kept)
+    succeeds('--restore', site.folder, *address(site.cluster), '--object', 1, '--at', hex(removed))
+    assert site.cluster.client().load(p64(1))[0] == BLOB
