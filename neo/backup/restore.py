@@ -40,17 +40,21 @@ class BackupSide(Side):
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
         assert not start                # what is restored depends on all before it
-        existing = Oids()
+        existing, highest = Oids(), -1
         for past, removed in transactions(self._entries(), self._spool, keeps_blobs=True):
             # A record that a pack has removed may have been a deletion.  If it was none, a later
             # one follows before the end of the hole.
             revisions = [(oid, None, None) for oid in removed if oid in existing]
+            if removed and max(removed) > highest:
+                # Its oid must not be given again: --object would take one object for the other.
+                revisions.append((max(removed), None, None))
             for oid, data, data_tid in past.revisions:
                 if data_tid is not None and self._is_packed(data_tid):
                     data_tid = None
                 revisions.append((oid, data, data_tid))
             for oid, data, _ in revisions:
                 existing.set(oid, data is not None)
+                highest = max(highest, oid)
             self.position += 1
             # An undo would go back to what may be missing.
             yield past._replace(revisions=revisions,

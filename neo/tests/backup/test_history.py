@@ -226,13 +226,14 @@ def test_a_restore_into_the_same_cluster(site: Site) -> None:
 
 def test_another_cluster_of_the_same_name(site: Site) -> None:
     site.commit({0: b'root'})
-    lost = site.commit({0: b'lost'})
-    site.commit({0: b'root 1'}, {1: b'blob'})
+    lost = site.commit({0: b'lost', 5000: b'removed'})
+    site.commit({0: b'root 1', 5000: None}, {1: b'blob'})
     site.pack()
     site.back_up()
     with Cluster() as other:
         succeeds('--restore', site.folder, *address(other))
         assert contents(other.client(), Site.OIDS) == site.contents()
+        assert u64(other.client().new_oid()) > 5000     # older backups have that object
         assert 'another cluster, called test as well' in fails(site.folder, *address(other))
         # It does not know of the pack, and its backup has the same hole.
         site.folder = site.directory / 'other'
