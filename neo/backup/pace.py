@@ -1,4 +1,4 @@
-"""A backup leaves applications their time: while they commit, it pauses (docs/design/backups.md)."""
+"""A backup pauses while applications commit (docs/design/backups.md, "Pauses")."""
 import time
 from collections.abc import Callable
 
