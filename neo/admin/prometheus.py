@@ -71,6 +71,11 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
     if description.backup and description.backup.last:
         yield 'neo_last_backup_timestamp_seconds', 'The moment that the last backup has', [
             ({}, '%.3f' % description.backup.last.time)]
+    following = found['following']
+    if following:
+        for what in 'seconds', 'transactions':
+            yield 'neo_upstream_lag_' + what, 'How far it is behind the cluster that it follows', [
+                ({}, following[what])] * (following[what] is not None)
     if description.last_tid:
         yield 'neo_last_transaction_timestamp_seconds', 'When the last one was committed', [
             ({}, '%.3f' % time_of(description.last_tid))]

@@ -10,7 +10,7 @@ from ..client.core.client import Client
 from ..client.exception import BrokenData, NoObject
 from ..client.records import unpack
 from ..cluster.ids import without_chunks
-from ..protocol.types import CHUNKS, Cut, Encoding, StoredMetadata, StoredRecord
+from ..protocol.types import CHUNKS, REMOVED_BY_PACK, Cut, Encoding, StoredMetadata, StoredRecord
 from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION, Entry
 from .errors import BackupError
 
@@ -85,6 +85,8 @@ class Source:
         for oid, _, encoding, expected, stored, data_tid in records:
             if oid >= CHUNKS:
                 continue                # the deletion of a part of a blob
+            if stored is None and encoding == REMOVED_BY_PACK:
+                continue
             missing.discard(oid)
             if stored is None:
                 yield RECORD, oid, None, None

@@ -23,6 +23,7 @@ from ZODB.utils import p64, u64
 from zope.interface import implementer
 
 from ..cluster.addresses import parse_list
+from ..cluster.partition_table import read_only_text
 from ..protocol import limits
 from ..runtime.forks import at_first_use, begin_anew, here
 from ..runtime.protection import ProtectionError, protection
@@ -191,7 +192,9 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return cluster_id and '%s:%s' % (self._name, cluster_id.hex())
 
     def isReadOnly(self):
-        return self._read_only
+        """Also while the cluster follows another one."""
+        table = self._access.core.table
+        return self._read_only or table is not None and table.follows
 
     def supportsUndo(self):
         return True
@@ -322,6 +325,9 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def _check_writable(self):
         if self._read_only:
             raise ReadOnlyError()
+        table = self._access.core.table
+        if table is not None and table.follows:
+            raise ReadOnlyError(read_only_text(table))
 
     def tpc_begin(self, transaction, tid=None, status=' '):
         """With `tid`, which must be above the last one, that will be its tid."""

@@ -1,5 +1,6 @@
 """Is a cluster as it was configured, and may a node be stopped without harm?  For monitoring, and
 for whoever takes a machine out for maintenance."""
+from ..protocol.limits import FOLLOWER_LAG
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState
 from .balance import rows_text
@@ -39,6 +40,8 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
     if _lacks_backup(found):
         wrong.append(('backup', 'the last backup is ' + found['backup']['text']
                       if found['backup']['tid'] else 'no backup is known'))
+    if _is_behind(found):
+        wrong.append(('following', 'it follows ' + found['following']['text']))
     protection = security(description) or ''
     if protection.startswith('none'):
         wrong.append(('security', 'whoever reaches the cluster can read and change all data'))
@@ -49,6 +52,11 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
 
 def _lacks_backup(found: Data) -> bool:
     return bool(found['backup'] and found['backup']['too_old'])
+
+
+def _is_behind(found: Data) -> bool:
+    following = found['following']
+    return bool(following and (following['trouble'] or (following['seconds'] or 0) > FOLLOWER_LAG))
 
 
 def _missed(description: DescribeCluster.Answer) -> list[NodeInfo]:
@@ -81,6 +89,9 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
         result.append('To go on with TLS: %s.' % found['security'].partition('Next: ')[2])
     if _lacks_backup(found):
         result.append('Make a backup, and see why the last one has failed or did not run.')
+    if _is_behind(found):
+        result.append('Check the upstream cluster and the line to it. If it is lost for ever, run'
+                      ' `neoctl set cluster STOPPING_BACKUP`.')
     if not down and found['filling']:
         result.append('Wait until all rows are copied before you stop another node.')
     return result

@@ -30,6 +30,7 @@ def newer_features(table):
         ('pack-gc is false', not table.collects),
         ('a storage is drained or being dropped', table.leaving),
         ('the cluster was truncated by this release', any(cut.term for cut in table.cuts)),
+        ('the cluster follows another one, or has done so', table.upstream),
         (DISPUTED, table.disputes)) if is_used]
 
 
@@ -41,23 +42,31 @@ def would_forget(peer, table):
         feature != DISPUTED for feature in newer_features(table))
 
 
+def read_only_text(table):
+    """Why nothing can be changed in the cluster of this PartitionTable, which follows."""
+    return ('this cluster follows cluster %s, and is read-only. To make it serve: neoctl set'
+            ' cluster STOPPING_BACKUP' % table.upstream.cluster)
+
+
 class PartitionTable:
     """`rows[i]` maps the storages that have a cell of row i to its CellState; `masters` are the
     ids of those that vote; `cuts` see cuts.py, the others see Table."""
 
     __slots__ = ('term', 'ptid', 'key', 'replicas', 'rows', 'partitions', 'masters', 'cuts',
                  'packed', 'last_pack', 'leaving', 'collects', 'disputes', 'drained', 'readable',
-                 'writable',
+                 'writable', 'upstream', 'follows',
                  '_storages', '_readers', '_packed', '_out_of_date', '_corrupted')
 
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
-                 last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=()):
+                 last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=(),
+                 upstream=None):
         self.term, self.ptid, self.replicas = term, ptid, replicas
         self.masters = tuple(sorted(masters, key=node_order))
         self.cuts = tuple(cuts)
         self.packed, self.last_pack = packed, last_pack
         self.leaving, self.collects = tuple(sorted(leaving, key=node_order)), collects
         self.drained = tuple([id for id in self.leaving if id in drained])
+        self.upstream, self.follows = upstream, upstream is not None and upstream.ended is None
         self.key, self.partitions = TableKey(term, ptid), len(rows)
         self.rows = [dict(sorted(row.items(), key=lambda cell: node_order(cell[0])))
                      for row in rows]
@@ -78,14 +87,14 @@ class PartitionTable:
                    [{cell.storage: CellState(cell.state) for cell in row}
                     for row in packed.rows], packed.masters, packed.cuts, packed.packed,
                    packed.last_pack, packed.leaving, packed.collects, packed.disputes,
-                   packed.drained)
+                   packed.drained, packed.upstream)
 
     def pack(self):
         if self._packed is None:
             self._packed = Table(self.term, self.ptid, self.replicas, tuple(
                 tuple(Cell(storage, int(state)) for storage, state in row.items())
                 for row in self.rows), self.masters, self.cuts, self.packed, self.last_pack,
-                self.leaving, self.collects, self.disputes, self.drained)
+                self.leaving, self.collects, self.disputes, self.drained, self.upstream)
         return self._packed
 
     def storages(self):
@@ -139,7 +148,7 @@ class PartitionTable:
             term=self.term, ptid=self.ptid + 1, replicas=self.replicas, rows=self.rows,
             masters=self.masters, cuts=self.cuts, packed=self.packed, last_pack=self.last_pack,
             leaving=self.leaving, collects=self.collects, disputes=self.disputes,
-            drained=self.drained) | changes)
+            drained=self.drained, upstream=self.upstream) | changes)
 
     def outdated(self, cells):
         """The next one of the same primary, with these cells, (row, storage), out of date."""
@@ -183,6 +192,15 @@ class PartitionTable:
     def with_collection(self, collects):
         """The next one of the same primary, by which packs collect garbage, or do not."""
         return self._changed(collects=collects)
+
+    def with_upstream(self, upstream):
+        """The next one of the same primary, with this Upstream."""
+        return self._changed(upstream=upstream)
+
+    @property
+    def whole(self):
+        """The last transaction that is shown, if later ones are not; else None."""
+        return self.upstream.whole if self.follows else None
 
     def with_disputes(self, disputes):
         """The next one of the same primary, with these Disputes, one for a row at most."""

@@ -20,7 +20,9 @@ class Nothing(Exception):
 
 
 def state_of(description: DescribeCluster.Answer) -> str:
-    return ClusterState(description.state).name
+    """A cluster that follows another one runs as any other does."""
+    follows = description.state == ClusterState.RUNNING and following(description)
+    return ClusterState(ClusterState.BACKINGUP if follows else description.state).name
 
 
 def cluster(description: DescribeCluster.Answer) -> Data:
@@ -203,6 +205,25 @@ def backup(description: DescribeCluster.Answer) -> Data | None:
             'text': duration(age) + ' old' + (', more than ' + duration(most)) * too_old}
 
 
+def following(description: DescribeCluster.Answer) -> Data | None:
+    """Whom it follows, and how far behind; None if it does not."""
+    upstream = description.table and description.table.upstream
+    if not upstream or upstream.ended is not None:
+        return None
+    milliseconds, transactions, more, trouble = description.lag or (None, None, False, '')
+    behind = [] if milliseconds is None else [duration(milliseconds // 1000)]
+    if transactions is not None:
+        behind.append('%s%d transaction%s' % (
+            'at least ' * more, transactions, 's' * (transactions != 1)))
+    text = 'cluster ' + upstream.cluster + (', %s behind' % ' and '.join(behind)) * bool(behind)
+    if upstream.whole is not None:
+        text += '; what is copied is shown once it is past the last pack there'
+    return {'cluster': upstream.cluster, 'cluster_id': upstream.cluster_id.hex(),
+            'seconds': None if milliseconds is None else milliseconds / 1000,
+            'transactions': transactions, 'trouble': trouble or None,
+            'text': text + (trouble and '; it can not go on: ' + trouble)}
+
+
 def duration(seconds: int) -> str:
     """For people: `50 s`, `12 min`, `3 h 5 min`, `4 days`."""
     if seconds < 60:
@@ -270,5 +291,6 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'last_tid': last(description, description.last_tid),
             'last_time': moment(description.last_tid),
             'backup': backup(description),
+            'following': following(description),
             'security': security(description),
             'trouble': {node['id']: node['condition'] for node in found if node['condition']}}

@@ -19,6 +19,7 @@ DIGITS = 9                      # of a number: of a row, or of copies
 MOST_DAYS = 10000               # with which the time of a pack is one at all
 CERTIFICATES = 'certificates'   # the folder of `neoctl cert`
 AUTHORITY_LIFETIME, LIFETIME, MOST_LIFETIME = 20 * 365, 2 * 365, 36500   # days of a certificate
+STATES = 'RUNNING|STOPPING|STARTING_BACKUP|STOPPING_BACKUP'      # that can be set
 LATER = '%s is not available in this version'
 BOOLEANS = ConfigParser.BOOLEAN_STATES
 KINDS = [kind.name.lower() for kind in LETTERS]
@@ -115,7 +116,7 @@ def cluster_state(text):
     try:
         return ClusterState[text.upper()]
     except KeyError:
-        raise argparse.ArgumentTypeError('%r is neither RUNNING nor STOPPING' % text)
+        raise argparse.ArgumentTypeError('%r is none of %s' % (text, STATES.replace('|', ', ')))
 
 
 # -- what is done ---------------------------------------------------------------------------
@@ -365,8 +366,9 @@ def _add_top(commands, add):
 
 
 def _add_set(what, add):
-    sub = add(what, 'cluster', _set_cluster, 'start (RUNNING) or stop (STOPPING) the cluster')
-    sub.add_argument('state', type=cluster_state, metavar='RUNNING|STOPPING')
+    sub = add(what, 'cluster', _set_cluster, 'start (RUNNING) or stop (STOPPING) the cluster; have'
+              ' it follow another one (STARTING_BACKUP), or serve again (STOPPING_BACKUP)')
+    sub.add_argument('state', type=cluster_state, metavar=STATES)
     sub = add(what, 'primary', _set_primary, 'have this master lead. No commit fails')
     sub.add_argument('node', type=node, metavar='NODE')
     sub = add(what, 'replicas', _set_replicas, 'how many extra copies each row is to have; run'

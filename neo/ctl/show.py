@@ -165,6 +165,9 @@ def summary_lines(description):
     if backup is not None:
         extra.append(('backup', backup['text'] + (
             ': as of %(time)s, up to %(tid)s' % backup if backup['tid'] else '')))
+    following = found.pop('following')
+    if following is not None:
+        extra.append(('following', following['text']))
     secured = found.pop('security')
     if secured is not None:
         extra.append(('security', secured))

@@ -63,7 +63,7 @@ def decode(body, known=True, version=PRESENT):
         raise ProtocolError('not a packet: %d bytes' % len(body))
     cls = BY_CODE.get(code)
     if cls is None or not 0x92 <= first <= 0x9f:
-        raise ProtocolError('unknown packet %s' % code)
+        cls = _of_many_fields(body, code)
     if len(body) > cls.plain or not known:
         _check_sizes(cls, body, known)
     try:
@@ -82,6 +82,17 @@ def decode(body, known=True, version=PRESENT):
     if packet is None:
         raise ProtocolError('%s with wrong fields' % cls.__name__)
     return packet, request_id
+
+
+def _of_many_fields(body, code):
+    """The class of a packet whose array has more than 15 items, and so a longer header."""
+    cls = None
+    if len(body) > 4 and body[:2] == b'\xdc\0' and body[2] > 15:
+        code = body[4] if body[3] == 0xcc else body[3] if body[3] <= 0x7f else None
+        cls = BY_CODE.get(code)
+    if cls is None:
+        raise ProtocolError('unknown packet %s' % code)
+    return cls
 
 
 def _check_sizes(cls, body, known):

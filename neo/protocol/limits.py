@@ -329,3 +329,9 @@ class Amounts(NamedTuple):
 
 
 AMOUNTS = Amounts()
+
+# -- a cluster that follows another one ---------------------------------------------------------
+FOLLOWER_WAIT = 5.0         # seconds that STARTING_BACKUP waits for an admin node: they ask oftener
+FOLLOWER_LAG = 300          # seconds behind, from which monitoring warns: no burst lasts so long
+UPSTREAM_TIMEOUT = 10.0     # seconds without the upstream cluster until that is called trouble
+MAX_DEFLATED = 4 * MiB      # of one answer: to compress more would keep a storage from its clients

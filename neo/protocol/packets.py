@@ -10,12 +10,13 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_
                      UNDO_OBJECTS)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, Durations,
-                    EncodingType, ErrorCodeType, Filling, Imported, Label, List, Loaded, Machine,
-                    MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType,
+                    EncodingType, ErrorCodeType, Filling, Imported, Label, Lag, List, Loaded,
+                    Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType,
                     ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, ProtectionType,
                     Record, RecordPosition, Revision, RowCopy, RowTid, Rows, Session, SlowOperation,
                     Span, Spent, StorageActivity, StorageId, StoredMetadata, StoredRecord, Table,
-                    TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished, Uuid, Vitals)
+                    TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished, Upstream, Uuid,
+                    Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -645,11 +646,13 @@ class DescribeCluster:
         filling: List(Filling)
         packing: List(Packing)
         backup: New(Optional(BackupAge), None)
+        lag: New(Optional(Lag), None)
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
 class SetClusterState:
-    """RUNNING: start.  STOPPING: end what is in progress, then all nodes leave."""
+    """RUNNING: start.  STOPPING: end what is in progress, then all nodes leave.
+    STARTING_BACKUP and STOPPING_BACKUP: follow another cluster, or serve again."""
     state: ClusterStateType
 
     class Answer:
@@ -682,6 +685,7 @@ class DescribeIds:
         filling: List(Filling)
         packing: List(Packing)
         backup: New(Optional(BackupAge), None)
+        lag: New(Optional(Lag), None)
 
 
 @request(code=104, route='master -> client, master -> storage', new=True)
@@ -908,6 +912,46 @@ class KeepBackup:
 class BackupKept:
     """What the sender was told last by `KeepBackup`, if anything: before it grants a term."""
     backup: Backup
+
+
+# -- a cluster that follows another one (docs/design/following.md) ----------------------------
+@request(code=92, route='client -> storage', new=True)
+class CopyHistory:
+    """As `ListRecords`, with the chunks of blobs, or as `ListTransactions` for `metadata`."""
+    metadata: Bool
+    start: Tid
+    after_oid: Optional(Oid)
+    stop: Tid
+    rows: Rows
+
+    class Answer:
+        parts: List(Data)           # together: the frame of the answer to that, compressed by zlib
+
+
+@request(code=93, route='client -> master', new=True, writes=True)
+class Follow:
+    """The sender can copy from the upstream cluster, and has come so far.  One client at a time is
+    appointed to do so, until it is lost, or has trouble while another one asks."""
+    lag: Lag
+
+    class Answer:
+        appointed: Bool
+        last_tid: Tid               # shown or not; nothing is in finish
+
+
+@request(code=94, route='client -> master', new=True, writes=True)
+class SetUpstream:
+    """Of who is appointed, and knows that `last_tid` is the last transaction.  One table has this
+    `upstream`, removes what is above `keep`, and begins this `pack` unless it is none.  `message`
+    is for the operator who waits for STARTING_BACKUP."""
+    upstream: Upstream
+    last_tid: Tid
+    keep: Optional(Tid)
+    pack: Pack
+    message: Text
+
+    class Answer:
+        pass
 
 
 # -- copies of rows ---------------------------------------------------------------------------

@@ -2,10 +2,10 @@
 from typing import Any, ClassVar, dataclass_transform
 
 from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, Copies, Durations,
-                    Filling, Imported, Loaded, Member, Metadata, NodeInfo, ObjectSerial, Origin,
-                    Pack, Packing, Record, RecordPosition, Revision, RowCopy, RowTid, SlowOperation,
-                    Span, Spent, StorageActivity, StoredMetadata, StoredRecord, Table, TableKey,
-                    Type, Undone, Unfinished, Vitals)
+                    Filling, Imported, Lag, Loaded, Member, Metadata, NodeInfo, ObjectSerial,
+                    Origin, Pack, Packing, Record, RecordPosition, Revision, RowCopy, RowTid,
+                    SlowOperation, Span, Spent, StorageActivity, StoredMetadata, StoredRecord,
+                    Table, TableKey, Type, Undone, Unfinished, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -384,6 +384,7 @@ class DescribeCluster(_Packet):
         filling: tuple[Filling, ...]
         packing: tuple[Packing, ...]
         backup: BackupAge | None = ...
+        lag: Lag | None = ...
 
 class SetClusterState(_Packet):
     state: int
@@ -406,6 +407,7 @@ class DescribeIds(_Packet):
         filling: tuple[Filling, ...]
         packing: tuple[Packing, ...]
         backup: BackupAge | None = ...
+        lag: Lag | None = ...
 
 class TellActivity(_Packet):
     class Answer(_Packet):
@@ -534,6 +536,29 @@ class KeepBackup(_Packet):
 
 class BackupKept(_Packet):
     backup: Backup
+
+class CopyHistory(_Packet):
+    metadata: bool
+    start: int
+    after_oid: int | None
+    stop: int
+    rows: tuple[int, ...]
+    class Answer(_Packet):
+        parts: tuple[bytes, ...]
+
+class Follow(_Packet):
+    lag: Lag
+    class Answer(_Packet):
+        appointed: bool
+        last_tid: int
+
+class SetUpstream(_Packet):
+    upstream: Upstream
+    last_tid: int
+    keep: int | None
+    pack: Pack
+    message: str
+    class Answer(_Packet): ...
 
 class Digest(_Packet):
     row: int

@@ -302,6 +302,10 @@ class Encoding(IntEnum):
     PLAIN, ZLIB, ZSTD, BLOB, CHUNK, COLLECTED = range(6)
 
 
+# The encoding of a deletion that stands, in a follower, for what a pack has removed upstream.
+REMOVED_BY_PACK = Encoding.CHUNK
+
+
 class ErrorCode(IntEnum):
     """Why a request was refused; the client maps these to exceptions."""
     PROTOCOL = 0        # what was sent makes no sense; the connection is closed
@@ -347,6 +351,12 @@ Dispute = Struct('Dispute', """Copies of a row that are to be compared, in what 
 tid `first` to `last`: that of `right` is right, as the operator says, and stays until then.  None:
 they differ, nobody knows which one is right, and all stay.""",
                  row=Count, right=Optional(StorageId), first=Tid, last=Tid)
+Upstream = Struct('Upstream', """The cluster that this one follows, and the `history` of it that was
+copied.  What is above `whole`, if that is given, lacks what a pack has removed there, and is not
+shown yet.  Once following has `ended`, that is the history with which this cluster went on, and
+`whole` the last transaction that it had copied.""",
+                  cluster=Name, cluster_id=Uuid, history=Uuid, whole=Optional(Tid),
+                  ended=Optional(Uuid))
 Table = Struct('Table', """`masters` are those with a durable state: they vote, as storages with a
 readable cell do.  `cuts` are those of its history, the last one last.  Nothing up to `packed` may
 be undone any more; `last_pack` is what storages carry out.  Those that are `leaving` give their
@@ -357,7 +367,8 @@ rows to others, and then leave the cluster.  The `drained` among them stay there
                packed=Tid, last_pack=Pack, leaving=New(List(StorageId, limits.MAX_NODES), ()),
                collects=New(Bool, True),
                disputes=New(List(Dispute, limits.MAX_PARTITIONS), ()),
-               drained=New(List(StorageId, limits.MAX_NODES), ()))
+               drained=New(List(StorageId, limits.MAX_NODES), ()),
+               upstream=New(Optional(Upstream), None))
 Rows = List(Count, limits.MAX_PARTITIONS)       # of a partition table
 Member = Struct('Member', """Which storage or master has an id: it is known by its identity before
 it knows its id itself.  By its last name and address, people know it while it is away.  Storages
@@ -382,6 +393,10 @@ Backup = Struct('Backup', """A backup has all up to `tid`, which was the last tr
 BackupAge = Struct('BackupAge', """The `last` backup, if any is known, is so many `seconds` old.  An
 admin node adds how many are the `most` (0: no limit).""",
                    last=Optional(Backup), seconds=Count, most=Count)
+Lag = Struct('Lag', """How far a cluster is behind the one that it follows: it has all that was
+committed so many `milliseconds` ago, and lacks so many `transactions`, or `more` (None: not known).
+`trouble` is why it can't go on.""",
+             milliseconds=Optional(Count), transactions=Optional(Count), more=Bool, trouble=Text)
 # Seconds: 1, 1.5, 2, 3, 5 and 7 times each power of ten, from 0.1 ms to 70 s.
 BOUNDS = tuple([float('%se%d' % (factor, power)) for power in range(-4, 2)
                 for factor in ('1', '1.5', '2', '3', '5', '7')])

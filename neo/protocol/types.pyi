@@ -117,6 +117,8 @@ class Encoding(IntEnum):
     CHUNK = 4
     COLLECTED = 5
 
+REMOVED_BY_PACK: Encoding
+
 class ErrorCode(IntEnum):
     PROTOCOL = 0
     NOT_READY = 1
@@ -210,6 +212,19 @@ class Dispute(NamedTuple):
     @staticmethod
     def as_former(value: Dispute) -> Any: ...
 
+class Upstream(NamedTuple):
+    cluster: str
+    cluster_id: bytes
+    history: bytes
+    whole: int | None
+    ended: bytes | None
+    @staticmethod
+    def of(value: Any) -> Upstream: ...
+    @staticmethod
+    def of_former(value: Any) -> Upstream: ...
+    @staticmethod
+    def as_former(value: Upstream) -> Any: ...
+
 class Table(NamedTuple):
     term: int
     ptid: int
@@ -223,6 +238,7 @@ class Table(NamedTuple):
     collects: bool = ...
     disputes: tuple[Dispute, ...] = ...
     drained: tuple[str, ...] = ...
+    upstream: Upstream | None = ...
     @staticmethod
     def of(value: Any) -> Table: ...
     @staticmethod
@@ -307,6 +323,18 @@ class BackupAge(NamedTuple):
     def of_former(value: Any) -> BackupAge: ...
     @staticmethod
     def as_former(value: BackupAge) -> Any: ...
+
+class Lag(NamedTuple):
+    milliseconds: int | None
+    transactions: int | None
+    more: bool
+    trouble: str
+    @staticmethod
+    def of(value: Any) -> Lag: ...
+    @staticmethod
+    def of_former(value: Any) -> Lag: ...
+    @staticmethod
+    def as_former(value: Lag) -> Any: ...
 
 BOUNDS: tuple
 

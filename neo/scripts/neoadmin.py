@@ -8,9 +8,14 @@ from .. import admin
 from ..admin import web
 from ..admin.node import Admin
 from ..runtime.http import Answer
-from . import alerting, own_page
+from . import alerting, following, own_page
 from .daemon import run_daemon
 from .options import ADMIN
+
+
+def check(options):
+    following.check(options)
+    return alerting.check(options)
 
 
 def make(options, address):
@@ -23,6 +28,7 @@ def make(options, address):
 def listen(options, node, loop):
     """For browsers and monitoring; and tell people by itself."""
     alerting.begin(options, node, logging.getLogger().log)
+    following.begin(options, logging.getLogger().log)
     if options.http is not None:
         page = resources.files(admin).joinpath('page.html').read_text('utf-8')
 
@@ -35,7 +41,7 @@ def listen(options, node, loop):
 
 def main(arguments=None):
     return run_daemon(ADMIN, 'Admin node of a NEO cluster: neoctl connects to it.', arguments,
-                      alerting.check, make, listen)
+                      check, make, listen)
 
 
 if __name__ == '__main__':

@@ -229,6 +229,18 @@ OPTIONS = [
            [STORAGE], in_file=False),
     Option('backup-max-age', None, period, 'warn if the last backup is older, such as `26h`, or if'
            ' there is none', 'TIME', [ADMIN], default='no limit'),
+    Option('upstream-cluster', None, cluster_name, 'name of the cluster that this one follows after'
+           ' `neoctl set cluster STARTING_BACKUP`', 'NAME', [ADMIN]),
+    Option('upstream-masters', None, parse_list, 'addresses of its masters', '"HOST:PORT …"',
+           [ADMIN]),
+    Option('upstream-ca', None, path, 'certificate of its authority, if it has TLS', 'FILE',
+           [ADMIN]),
+    Option('upstream-cert', None, path, 'certificate of a read-only client of it', 'FILE', [ADMIN]),
+    Option('upstream-key', None, path, 'private key of that certificate', 'FILE', [ADMIN]),
+    Option('upstream-secret-file', None, path, 'its secret, if it has one instead of TLS', 'FILE',
+           [ADMIN]),
+    Option('rescue-dir', None, path, 'folder for transactions that only this cluster has, which are'
+           ' removed so that it can follow', 'FOLDER', [ADMIN], default='the current one'),
     Option('alert-command', None, line, 'run this command when something is wrong, and when it is'
            ' over: it can read the message', 'COMMAND', [ADMIN]),
     Option('alert-email', None, mail_addresses, 'send such messages to this address', 'ADDRESS',

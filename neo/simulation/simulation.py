@@ -63,29 +63,32 @@ class Outcome:
 class Simulation:
     """Masters M1…, of which `stateful` are those with a state file, storages S1…, an admin A1,
     clients C1…; `nodes` may replace the classes of nodes by kind: 'master', 'storage', 'admin' and
-    'client'.  `disk(random, name)` gives the Disk of a storage, if that is not in memory."""
+    'client'.  `disk(random, name)` gives the Disk of a storage, if that is not in memory.
+
+    A second cluster is `beside` another Simulation: they share time and network, and the names of
+    its machines end with its `site`."""
 
     def __init__(self, seed=0, storages=1, replicas=0, partitions=1, clients=1, show=None,
                  nodes=(), amounts=AMOUNTS, autostart=None, stray=False, disk=None, masters=1,
-                 stateful=()):
+                 stateful=(), beside=None, site=''):
         self.seed = seed
         self.nodes = {'master': Master, 'storage': Storage, 'admin': Admin,
                       'client': Client} | dict(nodes)
         self.amounts = amounts
         self.partitions, self.replicas = partitions, replicas
         self.autostart = autostart or storages
-        self.storage_names = ['S%d' % (i + 1) for i in range(storages)]
-        self.world = World(seed, show)
+        self.storage_names = ['S%d%s' % (i + 1, site) for i in range(storages)]
+        self.world = World(seed, show, beside and beside.world)
         self.history = History()
         self.world.on_start = self._started
         self.world.on_death = self._died
         self.applications = {}          # machine name -> the present Application
         self.on_application = None      # function(application): gives it threads
         self._rnd = Random('applications %s' % seed)
-        self.master_names = ['M%d' % (i + 1) for i in range(masters)]
+        self.master_names = ['M%d%s' % (i + 1, site) for i in range(masters)]
         self.masters = [(name.lower(), 10000) for name in self.master_names]
         self.introduced = True          # everybody is given all masters, and not only one
-        self.admin = 'a1', 10000
+        self.admin = 'a1' + site, 10000
         self._operators = {}            # machine name -> function(process): it has ended
         for name in self.master_names:
             self._add(name, self._master)
@@ -93,9 +96,9 @@ class Simulation:
         for name in self.storage_names:
             rnd = Random('%s %s' % (seed, name))
             self._add(name, self._storage, Disk(rnd) if disk is None else disk(rnd, name))
-        self._add('A1', self._admin)
+        self._add('A1' + site, self._admin)
         for i in range(clients):
-            self.world.add(Machine('C%d' % (i + 1), None, self._client))
+            self.world.add(Machine('C%d%s' % (i + 1, site), None, self._client))
         self.stray = self._add_stray() if stray else None
         self.strangers = None           # Strangers, if there are any
 

@@ -45,12 +45,15 @@ class World:
 
     TURN = .0002                # seconds, at most, between an event and the turn for it
 
-    def __init__(self, seed, show=None):
+    def __init__(self, seed, show=None, beside=None):
         self.seed = seed
         self.scheduler = Scheduler()
         self.trace = Trace(self.scheduler, show)
         self.rnd = Random('world %s' % seed)
         self.network = Network(self.scheduler, Random('network %s' % seed), self.trace)
+        if beside is not None:          # the World of another cluster
+            self.scheduler, self.trace = beside.scheduler, beside.trace
+            self.network = beside.network
         self.machines = {}
         self.violations = []
         self.lawless = False        # nodes lie: nothing is a violation but that others end by it

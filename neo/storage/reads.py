@@ -1,8 +1,9 @@
 """What a storage lets clients read, and other storages copy: never something of which others may
 not know yet."""
 from ..cluster.node import Refused, handles
-from ..protocol.packets import (ListObjects, ListRecords, ListTransactions, Load, LoadSome, Measure,
-                                ObjectHistory, RowsTold)
+from ..protocol.deflation import deflated
+from ..protocol.packets import (CopyHistory, ListObjects, ListRecords, ListTransactions, Load,
+                                LoadSome, Measure, ObjectHistory, RowsTold)
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, NodeKind, RecordPosition,
                               RowTid)
 from .read_ahead import neighbours, neighbours_of_some, told_at_once
@@ -193,6 +194,19 @@ def list_records(node, peer, packet, request_id):
         records = records[:-1]                              # the same
         next = RecordPosition(records[-1].tid, records[-1].oid)
     node.answer(peer, request_id, ListRecords.Answer(records, next))
+
+
+@handles(CopyHistory, sender=CLIENT, phase=RUNNING)
+def copy_history(node, peer, packet, request_id):
+    if range_must_wait(node, peer, packet, packet.stop, request_id):
+        return
+    part = packet.stop, node.partitions, packet.rows, *chunk_for(node, peer)
+    if packet.metadata:
+        answer = ListTransactions.Answer(*look(node, node.engine.transactions, packet.start, *part))
+    else:
+        answer = ListRecords.Answer(*look(
+            node, node.engine.records, packet.start, packet.after_oid, *part))
+    node.answer(peer, request_id, CopyHistory.Answer(deflated(answer)))
 
 
 @handles(ListObjects, sender=CLIENT, phase=RUNNING)

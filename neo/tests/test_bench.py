@@ -136,6 +136,13 @@ def test_a_made_up_site(modules):
     assert again.pages == site.pages
 
 
+def test_the_lag_of_a_follower():
+    done = subprocess.run([sys.executable, BENCH, '--follower', '--quick', '--json'],
+                          stdout=subprocess.PIPE, timeout=60, check=True)
+    found = json.loads(done.stdout)
+    assert found['commits/s while followed'] > 0 and found['lag, most (s)'] < 30
+
+
 def test_no_checkout(tmp_path):
     done = subprocess.run([sys.executable, BENCH, '--against', tmp_path], stderr=subprocess.PIPE,
                           timeout=60)

@@ -55,6 +55,8 @@ class Client(ClientNode):
 
         With MAX_ID as `before` it is the current revision: as of this call, not as of what has
         been heard."""
+        if before > self.heard + 1 and self.table is not None and self.table.whole is not None:
+            before = self.heard + 1     # of a follower: what is later is not whole yet
         entry = self.cached(oid, before)
         if entry is not None:
             return succeeded(entry.record())

@@ -48,7 +48,7 @@ def sync(master, peer, packet, request_id):
 
     def confirmed():
         if peer.connection in master.peers:
-            master.answer(peer, request_id, Sync.Answer(serving.transactions.last_told))
+            master.answer(peer, request_id, Sync.Answer(serving.following.last_shown))
     serving.confirmation.ask(confirmed)
 
 
@@ -73,6 +73,9 @@ def finish(master, peer, packet, request_id):
     if packet.imposed:
         check_imposed(master, tables, transactions, serving.clock, packet, may_be_ahead)
     table = tables.in_force
+    if table.follows:
+        serving.following.check_writer(peer)
+        highest = max(highest, highest_chunk(packet))
     tables.check_routing(packet.table, peer.data.taken)
     written, touched = rows(packet, table.partitions)
     storages, missing = votes(master.members, master.storages, tables, packet, touched)
@@ -110,6 +113,11 @@ def check_oids(packet, most):
                               ' stored now, %#x' % (last, most))
         highest = max(highest, last)
     return highest
+
+
+def highest_chunk(packet):
+    """The number of it.  A follower brings those that another primary has given."""
+    return max([max(imported.oids, default=0) % CHUNKS for imported in packet.imposed], default=0)
 
 
 def check_imposed(node, tables, transactions, clock, packet, may_be_ahead):
@@ -188,8 +196,8 @@ class Commits:
     """Of one term: what becomes of transactions on which all their storages have said what they
     can."""
 
-    def __init__(self, node, members, outcomes, begin_again):
-        self._node, self._members = node, members
+    def __init__(self, node, members, tables, outcomes, begin_again):
+        self._node, self._members, self._tables = node, members, tables
         self._outcomes, self._begin_again = outcomes, begin_again
 
     def tell(self, transaction):
@@ -202,7 +210,8 @@ class Commits:
             node.answer(client, transaction.request_id, Finish.Answer(
                 transaction.ttid, transaction.tid, transaction.slowest,
                 int(transaction.took * 1e6), transaction.spent))
-        for tid, oids in transaction.changes:
+        table = self._tables.in_force
+        for tid, oids in () if table.follows and table.whole is not None else transaction.changes:
             packet = Invalidate(tid, without_chunks(oids))
             for peer in self._members.clients.values():
                 if peer is not client:

@@ -29,9 +29,15 @@ def set_cluster_state(master, peer, packet, request_id):
     elif state == ClusterState.STOPPING:
         ordered(master, peer, 'the cluster is to stop')
         master.stopping.order(peer, request_id)
+    elif state == ClusterState.STARTING_BACKUP:
+        master.status.check_runs()
+        master.serving.following.start(peer, request_id)
+    elif state == ClusterState.STOPPING_BACKUP:
+        master.status.check_runs()
+        master.serving.following.stop(peer, request_id)
     else:
-        raise refused('the state of the cluster can be set to RUNNING or to STOPPING, not to %s',
-                      state.name)
+        raise refused('the state of the cluster can be set to RUNNING, STOPPING, STARTING_BACKUP or'
+                      ' STOPPING_BACKUP, not to %s', state.name)
 
 
 def start(master, peer, packet, request_id):
@@ -55,11 +61,12 @@ def describe_ids(master, peer, packet, request_id):
     serving = master.serving
     master.answer(peer, request_id, DescribeIds.Answer(
         master.cluster.id,
-        serving.transactions.last_told if serving else 0,
+        serving.following.last_shown if serving else 0,
         serving.oids.next - 1 if serving else 0,
         serving.filling.progress() if serving else (),
         serving.packing.progress() if serving else (),
-        master.backups.age()))
+        master.backups.age(),
+        serving.following.lag() if serving else None))
 
 
 @handles(Check, sender=ADMIN)

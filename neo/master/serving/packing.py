@@ -11,6 +11,7 @@ The table is all there is to remember: another primary goes on where this one wa
 from ...cluster.cuts import binding, is_removed
 from ...cluster.ids import node_order, tid_text
 from ...cluster.node import Refused, handles, refused
+from ...cluster.partition_table import read_only_text
 from ...protocol import limits
 from ...protocol.packets import OrderPack, PackAdvanced, PackProgress, SetPackGc
 from ...protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind
@@ -56,6 +57,12 @@ class Packing:
         self._collected = max(self._collected, packet.collected)
         self._orders[peer, request_id] = None
         self.go_on()
+
+    def take(self, table, pack):
+        """That of the upstream cluster, when `is_over`: the table with which it begins."""
+        self._due = True
+        self._collected = max(self._collected, pack.collected)
+        return table.to_be_packed(pack.tid)
 
     def table_changed(self):
         table = self._tables.in_force
@@ -167,6 +174,8 @@ def _removed(progress):
 @handles(OrderPack, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def order_pack(master, peer, packet, request_id):
     last_told = master.serving.transactions.last_told
+    if master.tables.newest.follows:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
     if peer.version != PRESENT and not master.tables.newest.collects:
         # It orders this before it deletes what it has found.
         raise refused('packs keep garbage here (neoctl set pack-gc false), and this client is of an'

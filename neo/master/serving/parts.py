@@ -13,6 +13,7 @@ from .commits import Commits
 from .departing_cells import Departures
 from .dropped_storages import DroppedStorages
 from .filling import FILL, Filling
+from .following import Following
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
 from .oids import Oids
@@ -45,7 +46,7 @@ class Serving:
         self.oids = Oids(node, tables, lambda: self.filling.storages(), next_oid,
                          master.amounts.oids_reserved)
         self.outcomes = Outcomes(node, tables)
-        self.commits = Commits(node, members, self.outcomes, master.begin_again)
+        self.commits = Commits(node, members, tables, self.outcomes, master.begin_again)
         self.confirmation = Confirmation(node, members, tables)
         self.blocking = BlockingClients(node, members, announcements, master.idle_timeout,
                                         self._has_nothing_older)
@@ -68,6 +69,8 @@ class Serving:
                                  self.last_copies, self.orders)
         self.truncation = Truncation(node, members, tables, transactions, self.packing,
                                      master.truncations)
+        self.following = Following(node, members, tables, transactions, self.packing,
+                                   self.truncation, self.orders)
 
         self.timers = {
             IDLE: self._look_at_clients, FILL: self.filling.taken, PACK: self.packing.go_on,
@@ -130,3 +133,4 @@ class Serving:
         self.confirmation.give_up()
         self.checking.give_up()
         self.orders.give_up()
+        self.following.give_up()

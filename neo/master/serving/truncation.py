@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 from ...cluster.context import Gathering
 from ...cluster.cuts import PACKED, binding
 from ...cluster.ids import tid_text
-from ...cluster.node import Node, Peer, handles, refused
-from ...cluster.partition_table import PartitionTable
+from ...cluster.node import Node, Peer, Refused, handles, refused
+from ...cluster.partition_table import PartitionTable, read_only_text
 from ...protocol.packets import FindLast, FindTransactions, Truncate
 from ...protocol.types import NO_PACK, Cut, ErrorCode, NodeKind, Span
 from ..announcements import ordered
@@ -28,6 +28,7 @@ class Order(NamedTuple):
     peer: Peer
     request_id: int
     cut: Cut
+    answer: Any = None          # if it is not that of a Truncate
 
 
 class Truncation:
@@ -41,6 +42,8 @@ class Truncation:
     def check(self, tid: int) -> None:
         """Raises Refused."""
         last_told, table = self._transactions.last_told, self._tables.newest
+        if table.follows:
+            raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
         if tid > last_told == 0:
             raise refused('there is nothing to remove: the cluster has no transactions')
         if tid > last_told:
@@ -68,29 +71,36 @@ class Truncation:
                 'nothing was committed after ' + tid_text(last) if last
                 else 'the cluster has no transactions')))
             return
+        ordered(node, peer, 'all %s is to be removed', (
+            'after %s' % tid_text(last) if last else 'that was committed'))
+        self._orders.append(Order(peer, request_id, self.cut(table, last, node.rnd.randbytes(16))))
+
+    def cut(self, table: PartitionTable, last: int, history: bytes) -> Cut:
+        """Write a table like this one that leads to that history, in which `last` is the last."""
         # Nodes of the former version would take what comes back for what was removed.  The cut has
         # nothing then that is lost with them, or in their format: cuts are compared.
         term = table.term if all(it.knows(FindLast) for it in self._members.obedient()) else 0
         # No tid is given any more until that is in force, and then this term ends.
-        cut = Cut(self._tables.history_of(table), node.rnd.randbytes(16), last,
-                  transactions.last_given, (), term, table.last_pack.tid if term else 0)
-        self._orders.append(Order(peer, request_id, cut))
-        ordered(node, peer, 'all %s is to be removed', (
-            'after %s' % tid_text(last) if last else 'that was committed'))
+        cut = Cut(self._tables.history_of(table), history, last,
+                  self._transactions.last_given, (), term, table.last_pack.tid if term else 0)
         following = table.cut(cut)
         if not last:                    # where nothing is left, nothing was packed
             following = PartitionTable.unpack(
                 following.pack()._replace(packed=0, last_pack=NO_PACK))
         self._tables.write(following)
+        return cut
+
+    def answer_later(self, order: Order) -> None:
+        self._orders.append(order)
 
     def answer(self) -> None:
         """The cluster runs again: what was in force by then is done, all else is not."""
         node = self._node
-        for peer, request_id, cut in self._orders:
+        for peer, request_id, cut, answer in self._orders:
             if peer.connection not in node.peers:
                 continue
             if cut in self._tables.in_force.cuts:
-                node.answer(peer, request_id, Truncate.Answer(
+                node.answer(peer, request_id, answer or Truncate.Answer(
                     'all after %s is removed: the last transaction is %s' % (
                         tid_text(cut.tid), tid_text(self._transactions.last_told)) if cut.tid
                     else 'everything is removed'))

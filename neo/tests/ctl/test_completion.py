@@ -16,7 +16,7 @@ IDS = 'neoctl() { echo "S1 | storage"; echo "M1 | master"; echo "A$2 | admin"; }
     ('print node st', ['storage']), ('print summary --ch', ['--check']), ('cert n', ['node']),
     ('-a x:1 drain S', ['S1']), ('-a x:1 kill A', ['Ax:1']),
     ('--address=x:1 drain S', ['S1']), ('drop --n', ['--now']), ('drop M', []),
-    ('set primary M', ['M1']), ('set pack-gc t', ['true']), ('set cluster S', ['STOPPING']),
+    ('set primary M', ['M1']), ('set pack-gc t', ['true']), ('set cluster R', ['RUNNING']),
     ('top co', ['conflicts']), ('top classes --si', ['--since']), ('nonsense', [])])
 def test_bash(typed: str, proposed: list[str]) -> None:
     script = completion.script('bash', neoctl.parser()) + IDS

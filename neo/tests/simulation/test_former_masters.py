@@ -24,6 +24,7 @@ def test_it_does_not_lead_where_that_would_be_lost() -> None:
     order(sim, SetPackGc(False))
     assert not collects(sim)
     sim.kill('M1', 'M2')
+    sim.world.machines['M3'].incarnations = 0       # else it may be upgraded, by chance
     sim.restart('M3')
     assert sim.world.machines['M3'].versions == (FORMER, FORMER)
     assert not sim.run_for(20, sim.running)

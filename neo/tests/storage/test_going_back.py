@@ -5,7 +5,7 @@ import pytest
 
 from neo.cluster.going_back import of_stored, stored
 from neo.protocol import limits
-from neo.protocol.types import Cut, Dispute, ErrorCode, Table
+from neo.protocol.types import Cut, Dispute, ErrorCode, Table, Upstream
 from neo.storage.engine.memory import MemoryEngine
 from neo.storage.state import FORMAT, FORMER_FORMAT, OBSTACLES, State
 
@@ -19,6 +19,7 @@ NEWER: list[tuple[dict[str, Any], str]] = [
     ({'leaving': ('S1',)}, 'a storage is drained or being dropped'),
     ({'leaving': ('S1',), 'drained': ('S1',)}, 'a storage is drained or being dropped'),
     ({'disputes': (Dispute(0, None, 0, 9),)}, 'copies differ'),
+    ({'upstream': Upstream('paris', b'p' * 16, b'h' * 16, None, None)}, 'the cluster follows'),
     ({'cuts': (CUT._replace(term=1, packed=3),)}, 'the cluster was truncated')]
 CAN = 'the former release can open this database'
 CAN_NOT = "the former release can't open this database: "

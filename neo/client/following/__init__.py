@@ -1,0 +1,1 @@
+"""Copying all that another cluster commits (docs/design/following.md)."""

@@ -1,0 +1,334 @@
+"""Two clusters of which one follows the other, with cut lines, killed nodes, packs, truncations and
+switches: `tools/simulate --two-sites`.
+
+Each transaction writes into object 0 what all other objects and chunks have.  So whoever reads can
+tell whether what he is shown is a whole past, whatever was packed or truncated since.
+"""
+from collections import Counter
+from collections.abc import Callable, Generator
+from contextlib import closing
+from functools import partial
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+from msgpack import packb, unpackb
+from ZODB.POSException import ReadOnlyError
+
+from ..client.exception import NEOStorageError, NoObject, NoRevision
+from ..client.following.follower import Follower
+from ..ctl.node import Ctl
+from ..protocol.checksum import NO_DATA, checksum
+from ..protocol.limits import AMOUNTS
+from ..protocol.packets import Lock, SetClusterState, Truncate
+from ..protocol.types import CHUNKS, ClusterState, Encoding, Record
+from .following import SimulatedHost
+from .run import Result
+from .simulation import Simulation
+
+Thread = Generator[Any, Any, Any]
+Content = dict[int, tuple[int, bytes | None]]       # oid -> (tid, data); None: it was deleted
+START, STOP = (SetClusterState(state) for state in (
+    ClusterState.STARTING_BACKUP, ClusterState.STOPPING_BACKUP))
+MOST_OBJECTS = 12
+
+
+class Site:
+    """A cluster with its application, its operator, and its followers."""
+
+    def __init__(self, sim: Any, name: str, rnd: Random) -> None:
+        self.sim, self.name, self._rnd, self.world = sim, name, rnd, sim.world
+        self.hosts: list[SimulatedHost] = []
+        self.writes = False             # its application commits again and again
+        self.tids: list[int] = []       # of what it has committed
+        self.collected = 0              # below that, its packs may have removed chunks
+        self._request: Any = None
+        self._ended: Any = None
+        self.world.on_send = self._watch
+        sim.add_operator('O1' + name, lambda machine, rnd: Ctl(rnd, sim.admin, self._request),
+                         lambda process: setattr(self, '_ended', process.node))
+
+    def _watch(self, process: Any, packet: Any) -> None:
+        if type(packet) is Lock:
+            serving = process.node.serving
+            found = serving and serving.transactions.by_ttid.get(packet.ttid)
+            table = process.node.tables.in_force
+            if found and found.client.data.name.startswith('F') != table.follows:
+                self.world.violation('site %s commits for the wrong client' % self.name)
+
+    @property
+    def client(self) -> Any:
+        return self.sim.applications['C1' + self.name].client
+
+    def do(self, thread: Thread) -> Any:
+        return self.sim.do('C1' + self.name, thread)
+
+    def ask(self, request: Any) -> tuple[Any, str | None]:
+        """`(answer, why there is none)`, as neoctl gets it."""
+        self._request, self._ended = request, None
+        self.world.start('O1' + self.name)
+        self.sim.run_for(60, lambda: self._ended)
+        return self._ended.result, self._ended.failure
+
+    def order(self, request: Any) -> str:
+        """Until it is done."""
+        for _ in range(20):
+            answer, failure = self.ask(request)
+            if answer is not None:
+                return str(answer.message)
+            self.sim.run_for(1)
+        raise AssertionError('%s: %s' % (request, failure))
+
+    # -- the application --------------------------------------------------------------------------
+    def work(self) -> Thread:
+        while True:
+            yield self._rnd.expovariate(5)
+            try:
+                yield from self.look()
+                if self.writes or self.client.table.follows:
+                    yield from self.commit()
+            except (NEOStorageError, ReadOnlyError):
+                pass
+
+    def _load(self, oid: int, before: int) -> Thread:
+        try:
+            return (yield self.client.load_before(oid, before))
+        except (NoObject, NoRevision):
+            return None
+
+    def _content(self, before: int) -> Thread:
+        root = yield from self._load(0, before)
+        listed = unpackb(root[4]) if root else ()
+        return root, {oid: (tid or root[0], data) for oid, tid, data in listed}
+
+    def look(self) -> Thread:
+        """The oracle: what is shown is a whole state."""
+        client = self.client
+        yield client.sync()
+        last, past = client.heard, client.past
+        root, content = yield from self._content(last + 1)
+        wrong = [] if (root[0] if root else 0) == last else [0]
+        for oid, (tid, data) in content.items():
+            if oid >= CHUNKS and data is None:
+                continue                # nothing refers to it: a follower may still have it
+            found = yield from self._load(oid, last + 1)
+            if (found and (found[0], found[4])) != (data and (tid, data)):
+                wrong.append(oid)
+        yield client.sync()
+        if past == client.past and last >= max(client.table.packed,
+                                               client.table.last_pack.collected):
+            self.world.counts['states seen' + ' in a follower' * client.table.follows] += 1
+            self.world.counts['states seen while later ones are not whole'] += (
+                client.table.whole is not None)
+            if wrong:
+                self.world.violation('site %s shows no whole state at %#x: objects %s' % (
+                    self.name, last, wrong))
+
+    def commit(self) -> Thread:
+        client, rnd = self.client, self._rnd
+        yield client.sync()
+        past, last = client.past, client.heard
+        root, content = yield from self._content(last + 1)
+        changes = yield from self._changes(content)
+        transaction = yield client.begin()
+        try:
+            if past != client.past or last and not root:
+                return
+            for oid, data in changes.items():
+                record = _record(oid, content.get(oid, (0,))[0], data)
+                yield (client.store_chunk if oid >= CHUNKS and data else client.store)(
+                    transaction, record)
+            gone = [oid for oid, (_, data) in content.items() if data is None][:-3]
+            content.update({oid: (0, data) for oid, data in changes.items()})
+            yield client.store(transaction, _record(0, root[0] if root else 0, packb(
+                [(oid, *it) for oid, it in content.items() if oid not in gone])))
+            conflicts = yield client.vote(transaction, (' ', b'', rnd.randbytes(4), b''))
+            serves = not (transaction.table.follows or client.table.follows)
+            if serves and any(base == 0 and oid for oid, base, *_ in conflicts):
+                self.world.violation('site %s gives an oid that is in use: %s' % (
+                    self.name, conflicts))
+            if not conflicts:
+                tid = yield client.finish(transaction)
+                self.tids.append(tid)
+                self.world.counts['commits'] += 1
+        finally:
+            client.abort(transaction)
+
+    def _changes(self, content: Content) -> Thread:
+        rnd = self._rnd
+        alive = [oid for oid, (_, data) in content.items() if data]
+        changes: dict[int, bytes | None] = {}
+        for oid in rnd.sample(alive, min(len(alive), rnd.randint(0, 2))):
+            goes = len(alive) > MOST_OBJECTS or rnd.random() < .1
+            if goes or oid < CHUNKS:
+                changes[oid] = None if goes else rnd.randbytes(8)
+        for _ in range(rnd.randint(0, 2)):
+            oid = yield self.client.new_oid()
+            changes[oid + CHUNKS * (rnd.random() < .4)] = rnd.randbytes(8)
+        return changes
+
+    def pack(self, tid: int) -> Thread:
+        self.collected = max(self.collected, self._rnd.choice([tid, self.client.heard]))
+        yield self.client.order_pack(tid, min(self.collected, self.client.heard))
+        self.world.counts['packs'] += 1
+
+
+def _record(oid: int, base: int, data: bytes | None) -> Record:
+    encoding = (Encoding.PLAIN if oid < CHUNKS else Encoding.CHUNK if data else Encoding.COLLECTED)
+    return Record(oid, base, None, encoding, checksum(data) if data else NO_DATA, data, None)
+
+
+class TwoSites:
+    """Site `a` serves and `b` is empty, at first.  `shape` replaces what is chosen for both."""
+
+    def __init__(self, seed: int, show: Any = None, kind: type[Follower] = Follower,
+                 batch: int | None = None, **shape: Any) -> None:
+        self.seed, rnd = seed, Random('two sites %s' % seed)
+        self._rnd = rnd
+        sites: list[Site] = []
+        for name in 'ab':
+            storages, masters = rnd.randint(1, 3), rnd.choice([1, 1, 3])
+            sim = Simulation('%s%s' % (seed, name), **{
+                'storages': storages, 'replicas': rnd.randrange(min(2, storages)),
+                'partitions': rnd.randint(1, 5), 'masters': masters, 'show': show,
+                'stateful': ['M%d%s' % (i + 1, name) for i in range(masters)] * (masters > 1),
+                'amounts': AMOUNTS._replace(chunk_rows=rnd.choice([3, 20, 2000])),
+                'beside': sites[0].sim if sites else None, 'site': name, **shape})
+            sites.append(Site(sim.start(), name, rnd))
+        self.a, self.b = self.serving, self.following = sites
+        self.run_for = self.a.sim.run_for
+        make = partial(kind, batch=batch or rnd.choice([1, 3, 1000]))
+        for here, there in (self.a, self.b), (self.b, self.a):
+            here.hosts = [SimulatedHost('%d%s' % (i + 1, here.name), here.sim, there.sim, make)
+                          for i in range(rnd.randint(1, 2))]
+            here.do(here.work())
+        self.heal()
+
+    def close(self) -> None:
+        for host in *self.a.hosts, *self.b.hosts:
+            host.kill()
+
+    @property
+    def counts(self) -> Counter[str]:
+        return Counter(self.a.world.counts + self.b.world.counts)
+
+    # -- what can happen --------------------------------------------------------------------------
+    def cut_line(self) -> None:
+        for here, there in (self.a, self.b), (self.b, self.a):
+            for host in here.hosts:
+                for name in there.world.permanent():
+                    there.world.network.cut(host.machines[1][1], name)
+                    there.world.network.cut(name, host.machines[1][1])
+
+    def heal(self) -> None:
+        for site in self.a, self.b:
+            site.world.heal()
+            for host in site.hosts:
+                host.start()
+
+    def _kill_node(self) -> None:
+        site = self._rnd.choice([self.a, self.b])
+        site.sim.kill(self._rnd.choice(site.sim.master_names + site.sim.storage_names))
+
+    def _kill_follower(self) -> None:
+        self._rnd.choice(self.following.hosts).kill()
+
+    def _reset(self) -> None:
+        world, name = self._rnd.choice(self._rnd.choice(self.following.hosts).machines)
+        world.reset(name)
+
+    def _recent(self) -> int:
+        return self._rnd.choice(self.serving.tids[-8:] or [0])
+
+    def _pack(self) -> None:
+        if self._recent():
+            self.serving.do(self.serving.pack(self._recent()))
+
+    def _truncate(self) -> None:
+        tid = max(self._recent(), self.serving.collected) if self._rnd.random() < .9 else 0
+        if self.serving.ask(Truncate(tid))[0] is not None:
+            self.serving.tids = [it for it in self.serving.tids if it <= tid]
+            self.serving.world.counts['truncations'] += 1
+
+    def switch(self) -> str:
+        """The former one goes on to commit for a while, and follows then.  Gives what it says."""
+        old, new = self.following, self.serving = self.serving, self.following
+        new.sim.restart()
+        new.order(STOP)
+        new.writes, new.tids, new.collected = True, [], max(new.collected, old.collected)
+        self.run_for(self._rnd.random())
+        old.writes = False
+        self.heal()
+        self.run_for(3)
+        new.world.counts['switches'] += 1
+        failure = old.ask(START)[1] or ''
+        if 'copy everything anew' in failure:
+            old.order(Truncate(0))
+            old.world.counts['copies made anew'] += 1
+        return old.order(START)
+
+    # -- a whole run ------------------------------------------------------------------------------
+    def run(self, steps: int = 25) -> list[str]:
+        """All that was not as it should be."""
+        rnd, self.a.writes = self._rnd, True
+        kinds: list[Callable[[], Any]] = [
+            self.cut_line, self._kill_node, self._kill_follower, self._reset, self._truncate,
+            *[self._pack, self.heal] * 3]
+        self.run_for(rnd.random() * 3)
+        if rnd.random() < .5:
+            self._pack()
+        self.b.order(START)
+        for _ in range(steps):
+            fault = self.switch if rnd.random() < .05 else rnd.choice(kinds)
+            self.a.world.counts['fault: ' + fault.__name__.strip('_')] += fault != self.heal
+            fault()
+            self.run_for(rnd.choice([.01, .1, 1, 3]) * rnd.random())
+        return self.judge()
+
+    def judge(self) -> list[str]:
+        """Once all works again, both have the same."""
+        self.heal()
+        self.run_for(3)
+        self.serving.writes = False
+        for _ in range(30):
+            self.run_for(2)
+            differences = self._differences()
+            if not differences:
+                break
+        return [*self.a.world.violations, *self.b.world.violations, *differences]
+
+    def _differences(self) -> list[str]:
+        sims = self.serving.sim, self.following.sim
+        primaries = [sim.primary() for sim in sims]
+        if None in primaries or not all(it.serving.packing.is_over() for it in primaries):
+            return ['a cluster does not run, or packs for ever']
+        lag = primaries[1].serving.following.lag()
+        if lag.trouble or lag.transactions != 0 or primaries[1].tables.in_force.whole is not None:
+            return ['the follower does not catch up: %s' % (lag,)]
+        theirs, ours = [sim.past() for sim in sims]
+        packed = max(ours.pack.tid, theirs.pack.tid, ours.pack.collected, theirs.pack.collected)
+        return [*theirs.different, *ours.different, *['%s differ' % what for what, same in (
+            ('transactions', _described(theirs) == _described(ours)),
+            ('packs', ours.pack.tid >= theirs.pack.tid),
+            ('records', _since(theirs, packed) == _since(ours, packed)),
+            ('chunks', {it for it in theirs.chunks.items() if it[0][1] > packed}
+             <= ours.chunks.items())) if not same]]
+
+
+def run_two_sites(seed: int, show: Any = None) -> Result:
+    with closing(TwoSites(seed, show)) as sites:
+        violations = sites.run()
+    result = Result(SimpleNamespace(seed=seed, sim=sites.a.sim))
+    result.violations, result.counts = violations, sites.counts
+    result.commits = result.attempts = result.counts.pop('commits', 0)
+    return result
+
+
+def _described(past: Any) -> dict[int, Any]:
+    return {tid: tuple(oids) for tid, (_, oids) in past.transactions.items()}
+
+
+def _since(past: Any, packed: int) -> dict[tuple[int, int], bytes | None]:
+    """The records that are needed to read the history from that tid on."""
+    return {(oid, tid): data for (oid, tid), data in past.data.items()
+            if tid > packed or data is not None and past.before(oid, packed + 1)[0] == tid}

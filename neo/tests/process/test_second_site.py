@@ -1,0 +1,168 @@
+"""docs/second-site.md with real daemons: there and back, with blobs and TLS."""
+import json
+import os
+import re
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+import transaction
+import ZODB
+from ZODB.blob import Blob
+from ZODB.FileStorage import FileStorage
+from ZODB.POSException import ReadOnlyError
+from ZODB.utils import u64
+
+from neo.admin import prometheus
+from neo.client.following import sites
+from neo.scripts import neoadmin, neoctl
+
+from .. import pages
+from ..daemons import Cluster, wait_for
+from .test_tls import files
+
+PAGE = 'second-site.md'
+LARGE = os.urandom(3_000_000)
+
+
+class Site:
+    def __init__(self, name: str, folder: Path, stack: ExitStack, **shape: Any) -> None:
+        self.name, self.folder, self._stack = name, folder / name, stack
+        for typed in 'init', 'node node', 'client zope':
+            self.cert(*typed.split())
+        self.cluster = stack.enter_context(Cluster(
+            name=name, admin=True, start=False, tls=files(self.folder, 'node'), **shape))
+        self.cluster.options = files(self.folder, 'zope')
+
+    def cert(self, *words: str) -> None:
+        assert neoctl.main(['cert', *words, '--dir', str(self.folder)]) == 0
+
+    def start(self, other: 'Site') -> None:
+        cluster, text = self.cluster, pages.files(PAGE)['neo.conf of lyon']
+        for written, here in (('/etc/neo/paris/lyon', other.folder / self.name),
+                              ('/etc/neo/paris', other.folder), ('/var/lib/neo', self.folder),
+                              ('= paris', '= ' + other.name),
+                              ('192.0.2.1:10000', other.cluster.masters)):
+            text = text.replace(written, str(here))
+        (self.folder / 'neo.conf').write_text(text)
+        cluster.admin = cluster.daemon('neoadmin', 'admin', '--bind', cluster.admin_port,
+                                       '-f', self.folder / 'neo.conf')
+        cluster.start()
+        cluster.wait_running()
+
+    def ctl(self, *words: str) -> Any:
+        return self.cluster.ctl(*['--%s=%s' % it for it in files(self.folder, 'node').items()],
+                                *words)
+
+    def open(self) -> Any:
+        return self._stack.enter_context(closing(ZODB.DB(self.cluster.client(server_sync=True))))
+
+    def stored(self) -> list[Any]:
+        """Which revisions there are, the chunks of blobs included."""
+        with closing(self.cluster.client()) as storage:
+            site = sites.Site(storage._access.ready())
+            return [record[:4] for record in site.records(0, u64(storage.lastTransaction()))]
+
+    def wait_for(self, other: 'Site') -> None:
+        def has_all() -> bool:
+            found = self.cluster.describe()
+            return bool(found.last_tid == other.cluster.describe().last_tid and found.lag
+                        and found.lag.transactions == 0)
+        wait_for(has_all, '%s has all' % self.name)
+
+
+def put(db: Any, **blobs: bytes) -> None:
+    with db.transaction() as connection:
+        connection.root().update({name: Blob(data) for name, data in blobs.items()})
+
+
+def content(db: Any) -> dict[str, bytes]:
+    found = {}
+    with db.transaction() as connection:
+        for name, blob in connection.root().items():
+            with blob.open() as file:
+                found[name] = file.read()
+    return found
+
+
+def test_there_and_back(tmp_path: Path) -> None:
+    commands = re.findall(r'^ +(\w+)\$ neoctl (.*)\n((?: +(?!\w+\$)\S.*\n)*)', pages.text(PAGE),
+                          re.M)
+
+    def next_command() -> str:
+        """It prints what the page says, but for figures."""
+        name, typed, printed = commands.pop(0)
+        text, status = {'paris': paris, 'lyon': lyon}[name].ctl(*typed.split())
+        assert status == 0, text
+        for line in printed.splitlines():
+            assert re.sub(r'\d[\da-fx.]*', '0', line.strip()) in re.sub(r'\d[\da-fx.]*', '0', text)
+        return str(text)
+
+    with ExitStack() as stack:
+        paris = Site('paris', tmp_path, stack, storages=2, partitions=5)
+        lyon = Site('lyon', tmp_path, stack, storages=2, replicas=1, partitions=3)
+        typed = commands.pop(0)[1]
+        paris.cert(*typed.split()[1:])
+        lyon.cert(*typed.replace('lyon', 'paris').split()[1:])
+        paris.start(lyon)
+        lyon.start(paris)
+        first = paris.open()
+        put(first, large=b'replaced', small=b'small')
+        put(first, large=LARGE)
+        first.pack()
+        put(first, undone=b'undone')
+        with transaction.TransactionManager() as undoing:
+            first.undo(first.undoLog(0, 1)[0]['id'], undoing)
+        text, status = paris.ctl('set', 'cluster', 'STARTING_BACKUP')
+        assert status and 'not empty, and shares no history' in text
+
+        next_command()
+        lyon.wait_for(paris)
+        next_command()
+        second = lyon.open()
+        assert content(second) == {'large': LARGE, 'small': b'small'}
+        put(first, later=LARGE)
+        put(first, later=b'later')
+        wait_for(lambda: content(second).get('later') == b'later', 'applications hear of commits')
+        assert second.storage.isReadOnly()
+        for refused in lambda: put(second, no=b''), second.pack:
+            with pytest.raises(ReadOnlyError, match='follows cluster paris'):
+                refused()
+        first.pack()
+        wait_for(lambda: lyon.stored() == paris.stored(), 'it takes the pack', 10)
+        assert 'read-only' in lyon.ctl('truncate', '0x0')[0]
+        lyon.wait_for(paris)
+        assert json.loads(lyon.ctl('--json', 'print', 'summary')[0])['following'][
+            'transactions'] == 0
+        assert '\nneo_upstream_lag_transactions 0\n' in prometheus.text(
+            lyon.cluster.describe(), None)
+
+        next_command()
+        put(first, lost=b'only in paris')
+        put(second, new=LARGE[::-1])
+        wanted = {'large': LARGE, 'small': b'small', 'later': b'later', 'new': LARGE[::-1]}
+        assert content(second) == wanted
+
+        said = next_command()
+        assert 'Only this cluster had 1 transaction,' in said
+        kept = Path(said.rpartition(' kept in ')[2])
+        with closing(FileStorage(str(kept / 'Data.fs'), read_only=True)) as file:
+            assert len(list(file.iterator())) == 1
+        assert [it.read_bytes() for it in kept.rglob('*.blob')] == [b'only in paris']
+        paris.wait_for(lyon)
+        next_command()
+        assert 'Only' not in next_command() and not commands
+        put(first, back=b'back')
+        lyon.wait_for(paris)
+        assert content(first) == content(second) == {**wanted, 'back': b'back'}
+        assert not [site for site in (paris, lyon) if 'Traceback' in site.cluster.admin.log()]
+
+
+@pytest.mark.parametrize('options, said', [
+    ('--upstream-cluster paris', 'give both upstream-cluster and upstream-masters'),
+    ('--upstream-cluster paris --upstream-masters 127.0.0.1:1 --upstream-ca x', 'all three'),
+    ('--rescue-dir missing', 'missing is no folder')])
+def test_options_that_do_not_fit(options: str, said: str, capsys: Any) -> None:
+    assert neoadmin.main(['-c', 'lyon', '--check-config', *options.split()]) == 2
+    assert said in capsys.readouterr().err

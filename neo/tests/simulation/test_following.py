@@ -1,0 +1,227 @@
+"""A cluster that follows another one."""
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from neo.client.following.follower import Follower
+from neo.cluster import health, summary
+from neo.cluster.going_back import obstacles_in
+from neo.protocol.checksum import checksum
+from neo.protocol.packets import DescribeCluster, ForceStart, SetPackGc, Truncate
+from neo.protocol.types import CHUNKS, Encoding, Record
+from neo.protocol.versions import FORMER
+from neo.simulation.two_sites import START, STOP, Site, TwoSites
+
+
+@pytest.fixture
+def sites() -> Iterator[TwoSites]:
+    with closing(TwoSites(1, storages=2, replicas=1, masters=1, stateful=())) as sites:
+        write(sites.a)
+        yield sites
+        assert not sites.a.world.violations + sites.b.world.violations
+
+
+def write(site: Site, seconds: float = 2) -> None:
+    site.writes = True
+    site.sim.run_for(seconds)
+    site.writes = False
+    site.sim.run_for(1)
+
+
+def described(site: Site) -> Any:
+    return site.ask(DescribeCluster())[0]
+
+
+def following(site: Site) -> Any:
+    return summary.following(described(site))
+
+
+@pytest.mark.parametrize('seed', [1, 2, 3, 10])
+def test_seeds(seed: int) -> None:
+    with closing(TwoSites(seed)) as sites:
+        assert sites.run() == []
+        assert sites.counts['states seen in a follower']
+
+
+def fall_behind_a_pack(sites: TwoSites) -> int:
+    """… and begin to copy again; gives the last transaction that was whole."""
+    sites.b.order(START)
+    sites.run_for(2)
+    whole = sites.a.tids[-1]
+    sites.cut_line()
+    write(sites.a, 5)
+    sites.a.sim.wait(sites.a.do(sites.a.pack(sites.a.tids[-1])))
+    sites.heal()
+    return whole
+
+
+def stop_half_way(sites: TwoSites) -> None:
+    transactions = sites.b.sim.primary().serving.transactions
+    before = transactions.last_told
+    assert sites.run_for(30, lambda: transactions.last_told > before)
+    for host in sites.b.hosts:
+        host.kill()
+    assert transactions.last_told < sites.a.tids[-1]
+    sites.run_for(2)
+
+
+def test_it_shows_and_serves_its_last_whole_state() -> None:
+    with closing(TwoSites(1, batch=2)) as sites:
+        write(sites.a)
+        whole = fall_behind_a_pack(sites)
+        stop_half_way(sites)
+        assert sites.b.client.heard == described(sites.b).last_tid == whole
+        assert 'once it is past the last pack' in following(sites.b)['text']
+        assert '%#018x' % whole in sites.b.order(STOP)
+        write(sites.b)
+        assert sites.b.tids and not sites.b.world.violations
+
+
+class Careless(Follower):
+    """A planted bug: it shows at once what it copies."""
+
+    def _take_pack(self, here: Any, there: Any) -> bool:
+        return here.last < there.whole_from or super()._take_pack(here, there)
+
+
+def test_the_oracle_finds_a_state_that_is_not_whole() -> None:
+    with closing(TwoSites(1, kind=Careless, batch=2)) as sites:
+        write(sites.a)
+        fall_behind_a_pack(sites)
+        stop_half_way(sites)
+        assert 'shows no whole state' in sites.b.world.violations[0]
+
+
+def test_what_operators_see(sites: TwoSites) -> None:
+    assert following(sites.b) is None
+    sites.a.order(SetPackGc(False))
+    sites.b.order(START)
+    sites.run_for(2)
+    found = described(sites.b)
+    assert summary.state_of(found) == 'BACKINGUP' and health.check(found)[0] == health.OK
+    assert following(sites.b)['text'].endswith('0 s and 0 transactions behind')
+    assert obstacles_in(found.table) and not found.table.collects
+    sites.cut_line()
+    sites.run_for(45)
+    assert following(sites.b)['seconds'] >= 45
+    level, why = health.check(described(sites.b))
+    assert level == health.WARNING and 'it can not go on' in why
+    for host in sites.b.hosts:
+        host.kill()
+    sites.run_for(10)
+    assert 'no admin node' in following(sites.b)['trouble']
+    assert sites.judge() == []
+
+
+def test_transactions_that_are_missing_are_counted() -> None:
+    with closing(TwoSites(1, batch=2)) as sites:
+        write(sites.a, 5)
+        sites.b.order(START)
+        serving = sites.b.sim.primary().serving
+        assert sites.run_for(5, lambda: serving.following.lag().transactions)
+        assert serving.following.lag().transactions == len(sites.a.tids) - 2
+
+
+def test_who_can_not_begin_to_follow(sites: TwoSites) -> None:
+    def refusal(site: Site, request: Any = START) -> str:
+        return site.ask(request)[1] or ''
+    a, b = sites.a, sites.b
+    write(b)
+    assert 'shares no history' in refusal(b)
+    b.order(Truncate(0))
+    b.order(START)
+    assert 'follows this one' in refusal(a)
+    assert 'read-only' in refusal(b, Truncate(0))
+    b.order(STOP)
+    for host in b.hosts:
+        host.kill()
+    assert 'no admin node' in refusal(b)
+
+
+def test_a_node_of_the_former_release_is_in_the_way(sites: TwoSites) -> None:
+    machine = sites.b.world.machines['C1b']
+    sites.b.sim.kill('C1b')
+    machine.versions, machine.incarnations = (FORMER, FORMER), 0
+    sites.b.sim.restart('C1b')
+    sites.run_for(1)
+    assert 'older release' in (sites.b.ask(START)[1] or '')
+
+
+def test_what_only_the_former_one_had_is_kept(sites: TwoSites) -> None:
+    a, b = sites.a, sites.b
+    b.order(START)
+    sites.run_for(2)
+    shared = len(a.tids)
+    b.order(STOP)
+    write(a)
+    write(b)
+    assert 'had %d transactions' % (len(a.tids) - shared) in a.order(START)
+    assert [it for host in a.hosts for it in host.kept] == [(a.tids[shared - 1], a.tids[-1])]
+    sites.serving, sites.following = b, a
+    assert sites.judge() == []
+
+
+def test_nothing_is_copied_once_it_serves(sites: TwoSites) -> None:
+    """The follower is in the middle of a round, and its line comes back."""
+    sites.b.order(START)
+    sites.run_for(2)
+    sites.a.writes = True
+    sent = sites.a.world.counts['CopyHistory']
+    assert sites.run_for(5, lambda: sites.a.world.counts['CopyHistory'] > sent)
+    sites.cut_line()
+    sites.b.order(STOP)
+    last = described(sites.b).last_tid
+    sites.heal()
+    sites.run_for(5)
+    assert described(sites.b).last_tid == last < sites.a.tids[-1]
+
+
+def test_the_number_of_a_copied_chunk_is_not_given_again(sites: TwoSites) -> None:
+    def store(client: Any) -> Any:
+        transaction = yield client.begin()
+        yield client.store_chunk(transaction, Record(
+            CHUNKS + 10 ** 7, 0, None, Encoding.CHUNK, checksum(b'x'), b'x', None))
+        yield client.vote(transaction, (' ', b'', b'', b''))
+        return (yield client.finish(transaction))
+    sites.a.world.lawless = sites.b.world.lawless = True        # object 0 does not list it
+    sites.b.order(START)
+    stored = sites.a.do(store(sites.a.client))
+    sites.run_for(2)
+    assert '%#018x' % stored.tid in sites.b.order(STOP)
+    assert described(sites.b).last_oid >= 10 ** 7
+
+
+def test_a_forced_start_is_followed_and_what_it_loses_is_kept(sites: TwoSites) -> None:
+    a, b = sites.a, sites.b
+    b.order(START)
+    a.sim.kill('S1a')
+    write(a)
+    a.sim.kill('S2a', 'M1a')
+    a.sim.restart('M1a', 'S1a')
+    sites.run_for(10)
+    a.world.in_force = None             # it does not know the last table
+    a.order(ForceStart())
+    lost = a.tids[-1]
+    a.world.machines['S2a'].permanent = False
+    a.sim.storage_names.remove('S2a')
+    write(a, 5)
+    assert [last for host in b.hosts for _, last in host.kept] == [lost] and a.tids[-1] > lost
+    assert sites.judge() == []
+
+
+def test_another_cluster_of_the_same_name_is_not_followed(sites: TwoSites) -> None:
+    sites.b.order(START)
+    sites.run_for(2)
+    with closing(TwoSites(2, storages=2, replicas=1, masters=1, stateful=())) as others:
+        write(others.a)
+        others.a.sim.kill()
+    sites.a.sim.kill(*sites.a.world.permanent())
+    sites.a.world.lawless = True
+    for name in 'S1a', 'S2a':
+        sites.a.world.machines[name].disk = others.a.world.machines[name].disk
+    sites.a.sim.restart()
+    sites.run_for(30)
+    assert 'another cluster' in following(sites.b)['trouble']
+    assert described(sites.b).last_tid == sites.a.tids[-1]
