@@ -8,7 +8,8 @@
 VENV = .venv
 DIR = var
 ARGS = neo/tests
-JOBS = 2
+# Many tests wait more than they compute.
+JOBS = 4
 EXTRA = test
 
 .PHONY: run test test-python check install clean

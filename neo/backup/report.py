@@ -45,6 +45,16 @@ def problems(folder: Folder) -> list[str]:
             *[branch.problem for branch in folder.branches if branch.problem]]
 
 
+def other_remedy(folder: Folder) -> str:
+    """… for damage than to put files back."""
+    current = folder.current
+    harmed = {branch.copy for branch in folder.branches if branch.problem}
+    if current is None or not harmed or current.copy in harmed:
+        return 'make a backup with --full'
+    return 'remove those of full copy %s when you need none of its moments: branch %d is whole' % (
+        ' and '.join(map(str, sorted(harmed))), current.number)
+
+
 def read_all(folder: Folder, progress: Progress) -> None:
     """After this, the folder knows all files that are damaged."""
     files = sorted(folder.whole.items())

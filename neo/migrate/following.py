@@ -12,12 +12,14 @@ from itertools import takewhile
 
 from ZODB.POSException import POSError
 
+from ..cluster.ids import tid_text
 from .comparison import difference, is_rest_of
 from .migration import Differ, Interrupted, Migration, reading
 from .progress import Progress
 from .sides import MigrationError, Past
 
 PAUSE = 0.25            # seconds between two looks at a source that has nothing new
+QUIET = 1.0             # seconds after the end in which it is to have nothing new
 MANY = 1000             # transactions, for which it is shown how far the copy is
 # What may pass: a server is restarted, or a pack has just removed a file.
 FAILURES = MigrationError, POSError, OSError
@@ -60,6 +62,11 @@ class Following:
         migration.stop = lambda: False
         self._insist()
         migration.progress = self._progress
+        time.sleep(QUIET)
+        if self._insist():
+            raise MigrationError('%s is still written to, and %s may lack the last of that. Stop'
+                                 ' all applications, then run the same command again' % (
+                                     self._source.name, self._destination.name))
         if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
             raise self._changed()
 
@@ -107,8 +114,10 @@ class Following:
         return behind
 
     def _changed(self) -> Differ:
-        return Differ('somebody else has committed to %s, or truncated it. To begin again:'
-                      ' neoctl truncate 0x0' % self._destination.name)
+        return Differ('somebody else has committed to %s, or truncated it: nothing more can be'
+                      ' copied there. It had all up to %s. If applications use it already, what'
+                      ' they have written is only there' % (
+                          self._destination.name, tid_text(self._migration.last)))
 
     def _missing(self) -> tuple[int, int]:
         """How many transactions the destination lacks, and the tid of the first one."""

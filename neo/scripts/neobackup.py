@@ -60,13 +60,22 @@ def moments(text: str) -> Span:
 
 
 def oid(text: str) -> int:
+    """Only with `0x`: digits alone might be meant as decimal, or not, and name another object."""
     try:
-        found = int(text, 16 if text.lower().startswith('0x') else 10)
+        found = int(text, 16) if text.lower().startswith('0x') else -1
     except ValueError:
         found = -1
     if not 0 <= found <= MAX_OID:
         raise ValueError('%r is not an oid: write it as in 0x1a2b' % text)
     return found
+
+
+def time_to_keep(text: str) -> int:
+    seconds: int = period(text)
+    if text.endswith(('m', 's')):
+        raise ValueError('%r is not months, but %s: write hours, days or weeks, as in 26h, 90d or'
+                         ' 8w' % (text, 'minutes' if text.endswith('m') else 'seconds'))
+    return seconds
 
 
 def parser() -> Parser:
@@ -78,8 +87,8 @@ def parser() -> Parser:
     add('-m', '--masters', metavar='"HOST:PORT …"', help='masters of the cluster')
     add('-c', '--cluster', metavar='NAME', help='name of the cluster')
     add('--follow', action='store_true', help='stay, and back up what is committed within a second')
-    add('--keep', metavar='TIME', type=typed(period), help='keep the moments of this time, such as'
-        ' `90d`, and remove older full copies (default: keep all)')
+    add('--keep', metavar='TIME', type=typed(time_to_keep), help='keep the moments of this time,'
+        ' such as `90d`, and remove older full copies (default: keep all)')
     add('--background-share', metavar='PERCENT', type=typed(integer(1, 100)), help='share of the'
         ' time that it works while applications commit (default: %d)' % SHARE)
     add('--full', action='store_true', help='make a new full copy, and go on from that')
@@ -122,6 +131,8 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
         reader.error('--%s is not an option of %s' % (name.replace('_', '-'), job))
     if 'masters' in TAKES[job] and not {'masters', 'cluster'} <= given:
         reader.error('%s needs the cluster: give -m and -c' % job)
+    if job == '--object' and not options.restore:
+        reader.error('--object is an option of --restore')
     if job == '--object' and options.at is None:
         reader.error('--object needs the moment: give --at')
     return job, options
@@ -166,8 +177,14 @@ class Command:
         with closing(Backup(folder, self.connect, self.progress, self.say, self.stop, options.keep,
                             options.full, (options.background_share or SHARE) / 100)) as backup:
             self.stop.listen()
+            if not folder.branches:
+                self.say('a new backup begins in %s' % folder.path)
             if options.follow:
+                self.say('following cluster %s, until Ctrl-C or SIGTERM' % options.cluster)
                 backup.follow()
+                last = folder.current and folder.current.last
+                self.say('stopped. %s' % ('%s has it up to %s' % (folder.path, tid_text(last))
+                                          if last else 'No backup was completed'))
                 return 0
             try:
                 state = backup.run()
@@ -190,7 +207,7 @@ class Command:
         for problem in problems:
             self.say(problem)
         if folder.damaged or any(branch.problem for branch in folder.branches):
-            self.say('put these files back from a copy, or make a backup with --full')
+            self.say('put these files back from a copy, or %s' % report.other_remedy(folder))
         if self.options.check and not problems:
             print('nothing is damaged in %s' % count(len(folder.whole), 'file'))
         return 1 if problems else 0
@@ -200,6 +217,9 @@ class Command:
         again = '--at %#018x --branch %d' % (moment, branch.number)
         with self.destination(folder, branch, source, spool) as destination:
             self.say('restoring %s from branch %d' % (tid_text(moment), branch.number))
+            if len(folder.branches) > 1 and not (self.options.at or self.options.branch):
+                self.say('that is the newest of %d branches: --list shows what the others have'
+                         % len(folder.branches))
             self.stop.listen()
             restore = Restore(source, destination, self.progress, self.stop)
             try:

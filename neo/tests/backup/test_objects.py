@@ -42,5 +42,6 @@ def test_an_object_of_a_transaction_that_was_truncated(site: Site) -> None:
     removed = site.commit({}, {1: b'blob'})
     site.back_up()
     site.truncate(kept)
-    succeeds('--restore', site.folder, *address(site.cluster), '--object', 1, '--at', hex(removed))
+    succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1',
+             '--at', hex(removed))
     assert site.cluster.client().load(p64(1))[0] == BLOB

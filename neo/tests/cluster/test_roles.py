@@ -10,7 +10,8 @@ READS = {
     'CopyHistory', 'ReportBackup',
     'Error', 'Ping', 'Identify', 'TakeTtids', 'TakeOids', 'Abort', 'WhatBecameOf', 'Sync',
     'TableTaken', 'UndosTaken', 'Load', 'LoadSome', 'ObjectHistory', 'ListTransactions',
-    'ListRecords', 'Measure', 'ListObjects', 'FoundBroken', 'PrepareUndo', 'FindEarlier'}
+    'ListRecords', 'Measure', 'ListObjects', 'FoundBroken', 'PrepareUndo', 'FindEarlier',
+    'ReportBackup'}
 
 
 def test_each_packet_of_clients_reads_or_writes() -> None:

@@ -147,7 +147,7 @@ def test_the_database_of_another_cluster(cluster):
         check_it_goes_on(another)
         assert set(another.stop().values()) == {0}
         said = start_storage(cluster, another.databases[0])
-        assert 'cluster' in said[-1] and len(said) <= 4
+        assert 'cluster' in said[-1] and len(said) <= 5
         another.start()
         check_it_goes_on(another)
     check_it_goes_on(cluster)

@@ -108,10 +108,11 @@ def test_the_commands_of_the_manual(server, tmp_path):
             env={'HOME': str(tmp_path), 'PATH': '%s/bin:%s' % (sys.prefix, os.environ['PATH'])})
         assert done.returncode == 0, done.stderr
         return done.stdout
-    (create, disks), (dump, load) = [re.findall(r'^```%s\n(.*?)^```' % kind, PAGE, re.S | re.M)
-                               for kind in ('sql', 'sh')]
+    (create, disks, probes), (dump, load) = [
+        re.findall(r'^```%s\n(.*?)^```' % kind, PAGE, re.S | re.M) for kind in ('sql', 'sh')]
     shell('mariadb', create)
     shell('mariadb', disks)
+    shell('mariadb', re.sub('GRANT .* ON', 'GRANT %s ON' % probes.split(': ')[1].strip(), probes))
     named = re.search(r'--database=(\S+)`', PAGE)[1]
     with Cluster(1, databases=[named + str(server.socket)], admin=True) as cluster:
         cluster.wait_running()
