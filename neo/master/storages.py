@@ -42,8 +42,11 @@ class Storages:
         return peer is not None and peer.data.settled and peer.data.holds(self._tables.in_force)
 
     def has_room(self, id: str) -> bool:
-        """Can it be given rows now?"""
-        return self.is_ready(id) and not self.is_full(id)
+        """Can it be given rows now?  The last table may still be on its way there, as just after
+        another order: that is in force with a majority."""
+        peer = self._members.storages.get(id)
+        return peer is not None and not self.is_full(id) and (self.is_ready(id) or (
+            peer.data.settled and peer.data.held is not None and not peer.silent))
 
     def is_full(self, id: str) -> bool:
         """Has this one, which is there, no space for what it has missed?"""

@@ -45,6 +45,17 @@ def test_who_is_only_just_coming_is_waited_for(end):
             'no storage waits' if end == 'gone' else 'the cluster must be RUNNING')
 
 
+def test_who_was_added_gets_rows_before_it_has_written_that_table():
+    """`neoctl add all; neoctl tweak`: it is no voter, so the first did not wait for it."""
+    desk = Desk(1)
+    desk.newcomer()
+    desk.admin.say(AddStorages(()))
+    write(desk.storages[0])
+    assert desk.admin.take(AddStorages.Answer)
+    desk.admin.say(Tweak((), True))
+    assert 'Not available' not in desk.admin.take(Tweak.Answer)[0].message
+
+
 def test_who_was_added_is_so_after_a_restart():
     desk = Desk(1)
     desk.newcomer()

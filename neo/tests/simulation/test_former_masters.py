@@ -26,10 +26,7 @@ def test_it_does_not_lead_where_that_would_be_lost() -> None:
     sim.kill('M1', 'M2')
     sim.world.machines['M3'].incarnations = 0       # else it may be upgraded, by chance
     sim.restart('M3')
-    while sim.world.machines['M3'].versions != (FORMER, FORMER):    # it was upgraded, by chance
-        sim.kill('M3')
-        sim.world.machines['M3'].versions = FORMER, FORMER
-        sim.restart('M3')
+    assert sim.world.machines['M3'].versions == (FORMER, FORMER)
     assert not sim.run_for(20, sim.running)
     sim.restart('M1', 'M2')
     assert sim.run_for(20, sim.running) and not collects(sim)
