@@ -25,11 +25,12 @@ class Session:
 
 class SimulatedHost:
     """Of the Simulation `here`, which follows `there`.  `kept` are `(after, last)` of what was
-    saved."""
+    saved, which takes `keeping` seconds."""
 
     def __init__(self, name: str, here: Any, there: Any, make: Callable[..., Follower]) -> None:
         self.machines = (here.world, 'F' + name), (there.world, 'U' + name)
         self.kept: list[tuple[int, int]] = []
+        self.keeping = 0.0
         self._world, self._make = here.world, make
         self._processes: list[Any] = []
         self._thread: Generator[Any, Any, Any] | None = None
@@ -93,5 +94,7 @@ class SimulatedHost:
         self._world.logged(self._processes[0], level, message)
 
     def keep(self, after: int, last: int) -> str:
+        if self.keeping:
+            self.sleep(self.keeping)
         self.kept.append((after, last))
         return 'a file'

@@ -63,10 +63,14 @@ class Site:
     def do(self, thread: Thread) -> Any:
         return self.sim.do('C1' + self.name, thread)
 
-    def ask(self, request: Any) -> tuple[Any, str | None]:
-        """`(answer, why there is none)`, as neoctl gets it."""
+    def tell(self, request: Any) -> None:
+        """Start neoctl."""
         self._request, self._ended = request, None
         self.world.start('O1' + self.name)
+
+    def ask(self, request: Any) -> tuple[Any, str | None]:
+        """`(answer, why there is none)`, as neoctl gets it."""
+        self.tell(request)
         self.sim.run_for(60, lambda: self._ended)
         return self._ended.result, self._ended.failure
 

@@ -55,6 +55,7 @@ class Follower:
         self._counted_to, self._counted_at = 0, 0.0
         self._more = False                      # … and there are more
         self._compared: Any = None              # the connections with which both agreed
+        self._kept: tuple[Any, str] = None, ''  # what was saved last to go back, and where
 
     def run(self, stop: Callable[[], bool] = lambda: False) -> None:
         while not stop():
@@ -91,6 +92,9 @@ class Follower:
             self._host.sleep(ROUND)
             return
         began, there = self._host.now(), self._look()
+        if there.table.follows and there.table.upstream.cluster_id == here.cluster_id:
+            raise RequestRefused('cluster %s follows this one: run STOPPING_BACKUP there first'
+                                 % self._there.name)
         if not here.table.follows:
             self._trouble = ''
             self._start(here, there)
@@ -119,12 +123,9 @@ class Follower:
 
     # -- one history ------------------------------------------------------------------------------
     def _start(self, here: State, there: State) -> None:
-        name, its = self._there.name, there.table.upstream
+        name = self._there.name
         if there.cluster_id == here.cluster_id:
             raise RequestRefused('`upstream-masters` are those of this cluster itself')
-        if there.table.follows and its.cluster_id == here.cluster_id:
-            raise RequestRefused('cluster %s follows this one: run STOPPING_BACKUP there first'
-                                 % name)
         fork = last_in_both(self._here, self._there, shared(here, there))
         if here.last and not fork:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
@@ -186,7 +187,9 @@ class Follower:
         if last < here.last:
             text = 'cluster %s was brought back to %s' % (self._there.name, tid_text(last))
         if last < shown and (last < most or any(cut.kept for cut in cuts)):
-            text += '. ' + self._keep(last, shown)
+            if self._kept[0] != (here.history, last, shown):    # else the rest was refused before
+                self._kept = (here.history, last, shown), self._keep(last, shown)
+            text += '. ' + self._kept[1]
         self._as_of = self._missing = None
         self._set(here, upstream._replace(history=there.history,
                                           whole=None if last <= shown else upstream.whole),
@@ -215,6 +218,9 @@ class Follower:
         """All up to the last one `there`.  Errors: TransactionFailed, if that has another history
         or pack by now."""
         reading, last = Reading(self._there, there, here.last), here.last
+        if last < there.last and self._missing == 0:    # people switch by that: a batch may be long
+            self._missing, self._more = 1, True
+            self._check_appointed(here)
         while last < there.last:
             with closing(Batch(self._here, here, self._batch)) as batch:
                 try:

@@ -32,6 +32,7 @@ class Following:
         self._transactions, self._packing = transactions, packing
         self._truncation, self._orders = truncation, orders
         self._appointed: Peer | None = None
+        self._gives_way = False                             # it has told of trouble, itself
         self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
         self._lag = UNKNOWN                                 # as it was told last
         self._as_of = 0.0                                   # all that was committed by then is here
@@ -59,6 +60,8 @@ class Following:
         as_of = max(self._as_of, time_of(last) if last and time_of(last) < now else 0.0)
         if self._follower() is None and now - self._since > FOLLOWER_WAIT:
             lag = UNKNOWN._replace(trouble=NOBODY)
+        if lag.transactions == 0 and last < self._transactions.last_told:
+            lag = lag._replace(transactions=1, more=True)   # copied, and not shown yet
         return lag._replace(milliseconds=max(0, int(1000 * (now - as_of))) if as_of else None)
 
     # -- the operator ---------------------------------------------------------------------------
@@ -137,9 +140,9 @@ class Following:
         if not follows and self._starting is None:
             return False
         if peer is not follower:
-            if follower is not None and not (follows and self._lag.trouble):
+            if follower is not None and not (follows and self._gives_way):
                 return False
-            self._appointed = peer
+            self._appointed, self._gives_way = peer, False
         if follows and self._transactions.are_under_way:
             return False                # of the one before it
         self._check_settled()
@@ -148,6 +151,7 @@ class Following:
     def _heard(self, lag: Lag) -> None:
         now = self._since = self._node.now
         self._lag = lag._replace(trouble=as_reason(lag.trouble))
+        self._gives_way = bool(lag.trouble)
         if lag.milliseconds is not None:
             self._as_of = now - lag.milliseconds / 1000
 

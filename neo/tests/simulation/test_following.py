@@ -9,9 +9,10 @@ from neo.client.following.follower import Follower
 from neo.cluster import health, summary
 from neo.cluster.going_back import obstacles_in
 from neo.protocol.checksum import checksum
+from neo.protocol.limits import AMOUNTS
 from neo.protocol.packets import DescribeCluster, ForceStart, SetPackGc, Truncate
 from neo.protocol.types import CHUNKS, Encoding, Record
-from neo.protocol.versions import FORMER
+from neo.protocol.versions import FORMER, PRESENT
 from neo.simulation.two_sites import START, STOP, Site, TwoSites
 
 
@@ -124,6 +125,63 @@ def test_transactions_that_are_missing_are_counted() -> None:
         assert serving.following.lag().transactions == len(sites.a.tids) - 2
 
 
+def test_it_is_behind_while_a_batch_is_on_the_line(sites: TwoSites) -> None:
+    """People switch when it is 0 transactions behind."""
+    sites.b.order(START)
+    sites.run_for(2)
+    serving = sites.b.sim.primary().serving
+    sent = sites.a.world.counts['CopyHistory']
+    sites.a.do(sites.a.commit())
+    assert sites.run_for(5, lambda: sites.a.world.counts['CopyHistory'] > sent)
+    sites.cut_line()
+    sites.run_for(3)
+    assert serving.transactions.last_told < sites.a.tids[-1]
+    assert following(sites.b)['transactions']
+
+
+def test_it_is_behind_until_it_shows_what_it_has(sites: TwoSites) -> None:
+    fall_behind_a_pack(sites)
+    serving, last = sites.b.sim.primary().serving, sites.a.tids[-1]
+    assert sites.run_for(30, lambda: serving.transactions.last_told == last)
+    sites.run_for(5, lambda: serving.following.lag().transactions == 0)
+    assert serving.following.last_shown == last
+
+
+def test_an_admin_node_without_a_line_does_not_hold_up_one_with_a_slow_line() -> None:
+    with closing(TwoSites(1, batch=1000, storages=1, replicas=0, amounts=AMOUNTS)) as sites:
+        assert len(sites.b.hosts) == 2
+        sites.b.order(START)
+        sites.cut_line()
+        write(sites.a)
+        sites.run_for(40)
+        assert following(sites.b)['trouble']
+        network = sites.a.world.network
+        slow, cut = [host.machines[1][1] for host in sites.b.hosts]
+        sites.heal()
+        network.slow[slow] = 10 ** 6
+        for name in sites.a.world.permanent():
+            network.cut(cut, name)
+        transactions = sites.b.sim.primary().serving.transactions
+        assert sites.run_for(120, lambda: transactions.last_told == sites.a.tids[-1])
+
+
+def test_two_that_are_told_at_once_say_that_they_follow_each_other(sites: TwoSites) -> None:
+    a, b = sites.a, sites.b
+    b.order(START)
+    sites.run_for(2)
+    b.order(STOP)
+    sites.run_for(2)
+    for site in a, b:                   # each has seen the other one serve, and goes on later
+        for host in site.hosts:
+            host.keeping = 2.0
+        write(site)
+    a.tell(START)
+    b.tell(START)
+    sites.run_for(10)
+    found = [following(site) for site in (a, b)]
+    assert None in found or all('follows this one' in (it['trouble'] or '') for it in found)
+
+
 def test_who_can_not_begin_to_follow(sites: TwoSites) -> None:
     def refusal(site: Site, request: Any = START) -> str:
         return site.ask(request)[1] or ''
@@ -140,12 +198,16 @@ def test_who_can_not_begin_to_follow(sites: TwoSites) -> None:
     assert 'no admin node' in refusal(b)
 
 
-def test_a_node_of_the_former_release_is_in_the_way(sites: TwoSites) -> None:
+def downgrade_client(sites: TwoSites) -> None:
     machine = sites.b.world.machines['C1b']
     sites.b.sim.kill('C1b')
     machine.versions, machine.incarnations = (FORMER, FORMER), 0
     sites.b.sim.restart('C1b')
     sites.run_for(1)
+
+
+def test_a_node_of_the_former_release_is_in_the_way(sites: TwoSites) -> None:
+    downgrade_client(sites)
     assert 'older release' in (sites.b.ask(START)[1] or '')
 
 
@@ -193,9 +255,13 @@ def test_the_number_of_a_copied_chunk_is_not_given_again(sites: TwoSites) -> Non
     assert described(sites.b).last_oid >= 10 ** 7
 
 
-def test_a_forced_start_is_followed_and_what_it_loses_is_kept(sites: TwoSites) -> None:
+@pytest.mark.parametrize('is_held_up', [False, True])
+def test_a_forced_start_is_followed_and_what_it_loses_is_kept_once(
+        sites: TwoSites, is_held_up: bool) -> None:
     a, b = sites.a, sites.b
     b.order(START)
+    if is_held_up:
+        downgrade_client(sites)
     a.sim.kill('S1a')
     write(a)
     a.sim.kill('S2a', 'M1a')
@@ -207,7 +273,12 @@ def test_a_forced_start_is_followed_and_what_it_loses_is_kept(sites: TwoSites) -
     a.world.machines['S2a'].permanent = False
     a.sim.storage_names.remove('S2a')
     write(a, 5)
-    assert [last for host in b.hosts for _, last in host.kept] == [lost] and a.tids[-1] > lost
+    assert {last for host in b.hosts for _, last in host.kept} == {lost} and a.tids[-1] > lost
+    assert all(len(host.kept) <= 1 for host in b.hosts)
+    if is_held_up:
+        assert 'older release' in following(b)['trouble']
+        b.sim.kill('C1b')
+        b.world.machines['C1b'].versions = PRESENT, PRESENT
     assert sites.judge() == []
 
 
