@@ -71,10 +71,11 @@ def oid(text: str) -> int:
 
 
 def time_to_keep(text: str) -> int:
+    """Not in minutes: who writes 2m means months."""
+    if not text.endswith(('h', 'd', 'w')):
+        raise ValueError('%r is not a length of time in hours, days or weeks: write 26h, 90d or 8w'
+                         % text)
     seconds: int = period(text)
-    if text.endswith(('m', 's')):
-        raise ValueError('%r is not months, but %s: write hours, days or weeks, as in 26h, 90d or'
-                         ' 8w' % (text, 'minutes' if text.endswith('m') else 'seconds'))
     return seconds
 
 

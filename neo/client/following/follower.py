@@ -15,7 +15,7 @@ from ...protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
 from ..exception import NEOStorageError, RequestRefused, TransactionFailed
 from ..imports import BATCH_TRANSACTIONS
 from .batch import Batch, Reading
-from .lineage import cuts_since, last_in_both, left_of, shared
+from .lineage import cuts_since, last_in_both, left_of, shared, took_over_last
 from .sites import Site, State
 
 # Seconds:
@@ -25,8 +25,9 @@ AGAIN = 2.0                     # … and after a failure
 COUNTING = 1.0                  # … two counts of the transactions that are missing
 COUNTED = 10_000                # at once
 PASSING = 3                     # failures in a row that are no trouble, if they may pass
-START_ANEW = ('To copy everything anew, empty this cluster while it does not follow (`neoctl'
-              ' truncate 0x0`), then repeat STARTING_BACKUP')
+START_ANEW = ('To copy everything anew, make a backup of this cluster, empty it while it does not'
+              ' follow (`neoctl truncate 0x0`), then repeat STARTING_BACKUP')
+ELSEWHERE = 'STARTING_BACKUP is for the site that is to become the copy'
 
 
 class Host(Protocol):
@@ -126,10 +127,18 @@ class Follower:
         name = self._there.name
         if there.cluster_id == here.cluster_id:
             raise RequestRefused('`upstream-masters` are those of this cluster itself')
+        if here.last and not there.last:
+            raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
+                                 % (name, ELSEWHERE))
         fork = last_in_both(self._here, self._there, shared(here, there))
         if here.last and not fork:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
                                  ' %s' % (name, START_ANEW))
+        if fork < here.last and took_over_last(here, there):
+            raise RequestRefused(
+                'this cluster has taken over from cluster %s, and has the only copy of what was'
+                ' committed since. %s: run it there. If this was a trial, remove that first: neoctl'
+                ' truncate %#018x' % (name, ELSEWHERE, fork))
         if fork < here.whole_from:
             raise RequestRefused('this cluster was packed after %s, the last transaction that it'
                                  ' shares with cluster %s. %s' % (tid_text(fork), name, START_ANEW))

@@ -21,6 +21,11 @@ def shared(one: State, other: State) -> int:
     return min(max(_copied(one, other), _copied(other, one)), one.last, other.last)
 
 
+def took_over_last(one: State, other: State) -> bool:
+    """Has `one` followed the other one, and for longer than that has ever followed it?"""
+    return _copied(one, other) > _copied(other, one)
+
+
 def last_in_both(here: Site, there: Site, most: int) -> int:
     """The last transaction up to `most`, which the tables allow.  It may be a lower one: a forced
     start does not know what only the storages had that are away."""

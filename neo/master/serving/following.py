@@ -19,6 +19,7 @@ from .transactions import Transactions
 from .truncation import Order, Truncation
 
 START = 'start following'       # timer
+FRESH = 2.0                     # seconds for which it is believed that nothing is missing
 UNKNOWN = Lag(None, None, False, '')
 NOBODY = 'no admin node with `upstream-cluster` and `upstream-masters` is running'
 
@@ -60,6 +61,8 @@ class Following:
         as_of = max(self._as_of, time_of(last) if last and time_of(last) < now else 0.0)
         if self._follower() is None and now - self._since > FOLLOWER_WAIT:
             lag = UNKNOWN._replace(trouble=NOBODY)
+        elif lag.transactions == 0 and now - self._as_of > FRESH:
+            lag = lag._replace(transactions=None)
         if lag.transactions == 0 and last < self._transactions.last_told:
             lag = lag._replace(transactions=1, more=True)   # copied, and not shown yet
         return lag._replace(milliseconds=max(0, int(1000 * (now - as_of))) if as_of else None)
@@ -118,6 +121,10 @@ class Following:
             return
         text = 'the cluster serves: it has %s of cluster %s' % (
             'all up to %s' % tid_text(last) if last else 'nothing', table.upstream.cluster)
+        lag = self.lag()
+        if lag is not None and lag.transactions != 0:
+            text += '. That cluster %s later transactions, which are not here' % (
+                'has' if lag.transactions else 'may have')
         ordered(node, peer, '%s', text)
         history = node.rnd.randbytes(16)
         cut = self._truncation.cut(table.with_upstream(

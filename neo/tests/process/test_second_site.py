@@ -115,7 +115,7 @@ def test_there_and_back(tmp_path: Path) -> None:
         with transaction.TransactionManager() as undoing:
             first.undo(first.undoLog(0, 1)[0]['id'], undoing)
         text, status = paris.ctl('set', 'cluster', 'STARTING_BACKUP')
-        assert status and 'not empty, and shares no history' in text
+        assert status and 'is empty, and this one is not' in text
 
         next_command()
         lyon.wait_for(paris)

@@ -186,6 +186,7 @@ def test_who_can_not_begin_to_follow(sites: TwoSites) -> None:
     def refusal(site: Site, request: Any = START) -> str:
         return site.ask(request)[1] or ''
     a, b = sites.a, sites.b
+    assert 'is empty, and this one is not' in refusal(a)
     write(b)
     assert 'shares no history' in refusal(b)
     b.order(Truncate(0))
@@ -223,6 +224,29 @@ def test_what_only_the_former_one_had_is_kept(sites: TwoSites) -> None:
     assert [it for host in a.hosts for it in host.kept] == [(a.tids[shared - 1], a.tids[-1])]
     sites.serving, sites.following = b, a
     assert sites.judge() == []
+
+
+def test_who_has_taken_over_does_not_go_back_by_a_slip(sites: TwoSites) -> None:
+    """After a trial it can, by a truncation."""
+    a, b = sites.a, sites.b
+    b.order(START)
+    sites.run_for(2)
+    assert 'later transactions' not in b.order(STOP)
+    write(b)
+    assert (b.ask(START)[1] or '').endswith('neoctl truncate %#018x' % a.tids[-1])
+    assert described(b).last_tid == b.tids[-1]
+    b.order(Truncate(a.tids[-1]))
+    b.order(START)
+    assert sites.judge() == []
+
+
+def test_who_has_not_heard_from_upstream_does_not_claim_to_have_all(sites: TwoSites) -> None:
+    sites.b.order(START)
+    sites.run_for(2)
+    sites.cut_line()
+    write(sites.a)
+    assert following(sites.b)['transactions'] is None
+    assert 'may have later transactions' in sites.b.order(STOP)
 
 
 def test_nothing_is_copied_once_it_serves(sites: TwoSites) -> None:
