@@ -45,6 +45,7 @@ def encode(packet, request_id=0, version=PRESENT):
     size = len(body)
     if size <= ROOM:
         _packers.append(pack)
+    del pack                    # else the copy below goes to new pages, and takes twice as long
     if size > limits.MAX_FRAME:
         raise TooLarge('%s of %d bytes is above the limit of %d'
                        % (type(packet).__name__, size, limits.MAX_FRAME))
