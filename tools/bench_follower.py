@@ -1,10 +1,12 @@
 """The lag of a cluster that follows another one under full load: `tools/bench --follower`."""
 import tempfile
 import time
+from collections.abc import Callable
 from contextlib import closing
 from multiprocessing import get_context
 from pathlib import Path
 from statistics import median
+from typing import Any
 
 import ZODB
 from persistent.mapping import PersistentMapping
@@ -20,7 +22,7 @@ SECONDS = 20.0
 LOOK = .02                  # seconds between two looks at the follower
 
 
-def write(masters, number, seconds, commits):
+def write(masters: str, number: int, seconds: float, commits: Any) -> None:
     """Small commits, without a pause."""
     with closing(ZODB.DB(Storage(masters, 'test'))) as db:
         connection, count = db.open(), 0
@@ -31,7 +33,7 @@ def write(masters, number, seconds, commits):
     commits.put(count)
 
 
-def load(upstream, seconds, look):
+def load(upstream: Any, seconds: float, look: Callable[[], None]) -> float:
     """Commits per second; `look()` is called again and again meanwhile."""
     context = get_context('fork')
     commits = context.Queue()
@@ -45,28 +47,28 @@ def load(upstream, seconds, look):
     return sum(commits.get(timeout=1) for _ in writers) / seconds
 
 
-def measure(upstream, follower, seconds):
+def measure(upstream: Any, follower: Any, seconds: float) -> dict[str, float]:
     with closing(ZODB.DB(Storage(upstream.masters, 'test'))) as db, db.transaction() as connection:
         connection.root().update({number: PersistentMapping() for number in range(WRITERS)})
     alone = load(upstream, seconds, lambda: None)
     follower.ask(SetClusterState(ClusterState.STARTING_BACKUP))
 
-    def last(cluster):
+    def last(cluster: Any) -> int:
         return cluster.describe().last_tid
 
-    def catch_up():
+    def catch_up() -> float:
         began = time.monotonic()
         while last(follower) != last(upstream):
             follower.check()
             time.sleep(LOOK)
         return time.monotonic() - began
 
-    def look():
+    def look() -> None:
         theirs, ours = [TimeStamp(last(it).to_bytes(8, 'big')).timeTime()
                         for it in (upstream, follower)]
         if ours >= began:
             lags.append(max(0.0, theirs - ours))
-    first, lags, began = catch_up(), [], time.time()
+    first, lags, began = catch_up(), list[float](), time.time()
     followed = load(upstream, seconds, look)
     rest = catch_up()
     return {'commits/s alone': alone, 'commits/s while followed': followed,
@@ -75,7 +77,7 @@ def measure(upstream, follower, seconds):
             'until it has all (s)': rest}
 
 
-def follower_lag(quick):
+def follower_lag(quick: bool) -> dict[str, float]:
     """{figure: value}."""
     with tempfile.TemporaryDirectory() as folder, LocalCluster(Path(folder, 'a'), 1) as upstream:
         follower = LocalCluster(Path(folder, 'b'), 1, name='second')

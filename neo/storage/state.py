@@ -57,6 +57,8 @@ class State:
         'cells': (),            # what is being filled: ((tid up to which it is complete, rows)…)
     }
 
+    format: int
+
     def __init__(self, engine, cluster, identity, log=lambda text: None):
         self._engine, self._log = engine, log
         for name, default in self.NAMES.items():
