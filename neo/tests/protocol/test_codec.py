@@ -263,8 +263,9 @@ def test_a_long_frame_of_a_site():
 def test_every_packet_could_be_a_long_one(packet):
     body = encode(packet, 1)[HEADER_SIZE:]
     long_frames.check(body)
-    with pytest.raises(ProtocolError):
-        long_frames.check(body[:1])
+    for end in 1, -1:
+        with pytest.raises(ProtocolError):
+            long_frames.check(body[:end])
 
 
 def test_a_packet_of_many_bytes_is_shown_in_few():
