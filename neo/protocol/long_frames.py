@@ -46,7 +46,7 @@ def check(body: bytes | memoryview) -> None:
         else:
             place += length
             room -= length * WIDEST if first in TEXTS else length
-    if place > len(body):
-        raise ProtocolError('not a packet: it ends too early')
     if room < 0:
         raise ProtocolError('more than %d values, or as much in memory' % limits.MAX_VALUES)
+    if place > len(body):
+        raise ProtocolError('not a packet: it ends too early')
