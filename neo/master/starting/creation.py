@@ -10,6 +10,7 @@ from ...cluster.partition_table import PartitionTable
 from ..cluster import Cluster
 from ..members import Members
 from ..status import Status
+from .obstacles import unsound
 from .start_orders import StartOrders
 
 
@@ -30,7 +31,7 @@ class Creation:
         for something, and has said so."""
         members, status = self._members, self._status
         silent = [peer for peer in members.reached().values() if peer.data.grant is None]
-        lacks = self.lacks()
+        lacks = self.lacks() or unsound(members, members.granted(), self._partitions)
         if silent and (not lacks or any(
                 peer.data.cluster_id is not None for peer in members.storages.values())):
             # Whatever comes next comes with their answers, most often at once.

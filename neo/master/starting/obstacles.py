@@ -20,12 +20,20 @@ def absent_text(members: Members, tables: Tables, ids: Set[str]) -> str:
     return 'waiting for ' + ', '.join(words)
 
 
-def waiting_for(members: Members, tables: Tables, states: dict[str, Any]) -> str | None:
-    """What keeps the cluster from starting with what these have, or None."""
+def unsound(members: Members, states: dict[str, Any], partitions: int) -> str | None:
+    """In words, if a storage speaks of rows that a table of so many does not have."""
     for id, state in states.items():
-        if not comparison.is_sound(state, tables.newest.partitions):
+        if not comparison.is_sound(state, partitions):
             return ('waiting for %s with its own database: the present one has rows that the'
                     ' partition table does not have' % members.describe(id))
+    return None
+
+
+def waiting_for(members: Members, tables: Tables, states: dict[str, Any]) -> str | None:
+    """What keeps the cluster from starting with what these have, or None."""
+    if text := unsound(members, states, tables.newest.partitions):
+        return text
+    for id, state in states.items():
         if state.history is not None and not tables.has_had(state.history):
             return 'waiting for %s with its own database: the present one has another history' \
                 % members.describe(id)

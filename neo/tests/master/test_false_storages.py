@@ -1,10 +1,10 @@
 """What a storage says that makes no sense harms nobody else."""
 from __future__ import annotations
 
-from neo.protocol.packets import ConditionChanged, DropStorage, Error, RequestTerm
-from neo.protocol.types import MAX_TERM, MOST_TERMS_AHEAD, Copies, ErrorCode, RowCopy
+from neo.protocol.packets import ConditionChanged, DropStorage, Error, RequestTerm, WriteTable
+from neo.protocol.types import MAX_TERM, MOST_TERMS_AHEAD, Copies, ErrorCode, RowCopy, Unfinished
 
-from .conversation import running
+from .conversation import Conversation, grant, running
 
 
 def test_records_are_broken_in_rows_that_there_are_not() -> None:
@@ -14,6 +14,13 @@ def test_records_are_broken_in_rows_that_there_are_not() -> None:
     admin.say(DropStorage('S2'))
     refusal, _ = admin.take(Error)
     assert 'no other readable copy' in refusal.message and storage.open
+
+
+def test_no_cluster_is_created_with_who_has_locked_something_in_other_rows() -> None:
+    talk = Conversation(partitions=4, autostart=1)
+    storage = talk.storage()
+    grant(storage, unfinished=(Unfinished(1, 5, 5, (777,)),))
+    assert not storage.hears(WriteTable) and 'has rows that' in talk.node.status.reason
 
 
 def test_terms_are_not_used_up_while_the_cluster_is_served() -> None:
