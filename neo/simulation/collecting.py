@@ -240,6 +240,8 @@ class Past:
         return self._calls.core.table
 
     def groups(self) -> Any:
+        if self._calls.core.table is None:      # it has taken the place of an interrupted one
+            self._calls.ready()
         return self._calls.core.groups()
 
     def decode(self, kind: int, expected: Any, data: bytes, oid: int, tid: int) -> bytes:
