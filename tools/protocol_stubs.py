@@ -25,12 +25,12 @@ class _Packet:
     fields: ClassVar[tuple[str, ...]]
     types: ClassVar[list[Type]]
     is_answer: ClassVar[bool]
-    is_new: ClassVar[bool]
+    introduced: ClassVar[int]
     largest: ClassVar[float]
     longest: ClassVar[int]
     plain: ClassVar[int]
-    former_values: ClassVar[Any]
-    from_former: ClassVar[Any]
+    older_values: ClassVar[Any]
+    from_older: ClassVar[Any]
     def values(self) -> tuple[Any, ...]: ...
     def frame(self, request_id: int) -> tuple[Any, ...]: ...
     @staticmethod
@@ -86,9 +86,9 @@ def class_stub(cls: Any) -> str:
             *attributes(cls.FIELDS.items()),
             *['@property\ndef %s(self) -> Any: ...' % name for name, value in vars(cls).items()
               if isinstance(value, property)],
-            *['@staticmethod\ndef %s(value: Any) -> %s: ...' % (name, cls.__name__)
-              for name in ('of', 'of_former')],
-            '@staticmethod\ndef as_former(value: %s) -> Any: ...' % cls.__name__])
+            '@staticmethod\ndef of(value: Any) -> %s: ...' % cls.__name__,
+            '@staticmethod\ndef of_version(version: int, value: Any) -> %s: ...' % cls.__name__,
+            '@staticmethod\ndef as_version(version: int, value: %s) -> Any: ...' % cls.__name__])
     if issubclass(cls, IntEnum):
         return block('class %s(IntEnum):' % cls.__name__,
                      ['%s = %d' % (member.name, member) for member in cls])

@@ -1,31 +1,50 @@
-"""What a node keeps on its disk has the format of the former release, as long as that release would
-miss nothing in it (docs/design/databases.md, "Going back")."""
-from collections.abc import Sequence
+"""A node writes its disk in the format of the oldest release that would miss nothing in it
+(docs/design/databases.md, "Going back").
+
+Releases are named by their protocol versions.  *Obstacles* map the description of each feature in
+use to the first release that knows it.
+"""
+from collections.abc import Mapping
 from typing import Any
 
 from ..protocol.types import Table
+from ..protocol.versions import OLDER, OLDEST, PRESENT
 from .partition_table import newer_features
 
 
+def oldest_reader(obstacles: Mapping[str, int]) -> int:
+    """Return the oldest release that knows all of these features."""
+    return max(obstacles.values(), default=OLDEST)
+
+
 def stored(table: Table | None) -> Any:
-    """The table as it is written to a disk."""
-    return table if table is None or newer_features(table) else Table.as_former(table)
+    """Return the table as it is written to a disk."""
+    return None if table is None else Table.as_version(oldest_reader(newer_features(table)), table)
 
 
 def of_stored(value: Any) -> Table | None:
-    """The way back."""
+    """Return the table that any release has written; its number of fields tells which one."""
     if value is None:
         return None
-    return Table.of(value) if len(value) == len(Table._fields) else Table.of_former(value)
+    for version in OLDER:
+        try:
+            return Table.of_version(version, value)
+        except ValueError:
+            continue
+    return Table.of(value)
 
 
-def obstacles_in(*tables: Table | None) -> list[str]:
-    """Why the former release must not start with these, in words."""
-    return sorted({it for table in tables if table is not None for it in newer_features(table)})
+def obstacles_in(*tables: Table | None) -> dict[str, int]:
+    """Return the features of these tables that older releases must not ignore."""
+    return {text: since for table in tables if table is not None
+            for text, since in newer_features(table).items()}
 
 
-def going_back_text(what: str, obstacles: Sequence[str]) -> str:
-    """For the log; `what` is the kind of file."""
-    if obstacles:
-        return "the former release can't open this %s: %s" % (what, '; '.join(obstacles))
-    return 'the former release can open this %s' % what
+def going_back_text(what: str, obstacles: Mapping[str, int]) -> str:
+    """Say for the log whether a downgrade by one release is possible; `what` is the kind of file.
+    """
+    reasons = sorted(text for text, since in obstacles.items() if since == PRESENT)
+    if reasons:
+        return "the former release can't open this %s: %s" % (what, '; '.join(reasons))
+    text = 'the former release can open this %s' % what
+    return '%s; NEO 2.0 cannot: %s' % (text, '; '.join(sorted(obstacles))) if obstacles else text

@@ -77,7 +77,7 @@ class Peer:
 
     def knows(self, packet):
         """Does it know this packet, or class of packets?  Who asks it something new looks first."""
-        return not packet.is_new or self.version == PRESENT
+        return packet.introduced <= self.version
 
     def __repr__(self):
         if self.id is None and self.address is not None:
@@ -300,13 +300,13 @@ class Node:
     # -- effects --------------------------------------------------------------------------
     def send(self, peer, packet, request_id=0):
         """Nothing is sent to who does not know this packet."""
-        if packet.is_new and not peer.knows(packet):
+        if packet.introduced > peer.version:
             return
         self.batch.effects.append(events.Send(peer.connection, packet, request_id))
 
     def ask(self, peer, packet, context=None):
         """Send a request; `context` learns how it ends (see Context)."""
-        assert not packet.is_new or peer.knows(packet), '%s does not know %s' % (peer, packet)
+        assert packet.introduced <= peer.version, '%s does not know %s' % (peer, packet)
         if peer.connection not in self.peers:
             if isinstance(context, Context):
                 self._orphans.append((context, peer))

@@ -4,7 +4,7 @@ A table is a value: every change makes another one, with the next ptid.
 """
 from ..protocol.limits import MAX_CUTS
 from ..protocol.types import NO_PACK, Cell, CellState, Pack, Table, TableKey
-from ..protocol.versions import PRESENT
+from ..protocol.versions import NEO_2_1
 from .ids import node_order
 
 READABLE = frozenset([CellState.UP_TO_DATE, CellState.FEEDING])
@@ -17,7 +17,7 @@ def of_first_version(packed):
     """The `Table` of one that was kept before packs said up to where nothing refers to what was
     collected."""
     *others, pack = packed
-    return Table.of_former((*others, (*pack, 0)))
+    return Table.of_version(1, (*others, (*pack, 0)))
 
 
 FORGETS = 'this node runs the former release, and the cluster uses newer features: upgrade it'
@@ -25,21 +25,25 @@ DISPUTED = 'copies differ, or are being compared with one that was named as righ
 
 
 def newer_features(table):
-    """What this Table, or PartitionTable, says that the former release does not know, in words."""
-    return [text for text, is_used in (
-        ('pack-gc is false', not table.collects),
-        ('a storage is drained or being dropped', table.leaving),
-        ('the cluster was truncated by this release', any(cut.term for cut in table.cuts)),
-        ('the cluster follows another one, or has done so', table.upstream),
-        (DISPUTED, table.disputes)) if is_used]
+    """Return the features that this Table, or PartitionTable, uses and NEO 2.0 lacks.
+
+    Each description maps to the protocol version of the first release that knows the feature.
+    """
+    return {text: since for since, text, is_used in (
+        (NEO_2_1, 'pack-gc is false', not table.collects),
+        (NEO_2_1, 'a storage is drained or being dropped', table.leaving),
+        (NEO_2_1, 'the cluster was truncated', any(cut.term for cut in table.cuts)),
+        (NEO_2_1, 'the cluster follows another one, or has done so', table.upstream),
+        (NEO_2_1, DISPUTED, table.disputes),
+    ) if is_used}
 
 
 def would_forget(peer, table):
-    """Is `peer` a node of the former release, which does not know all of what this Table, or
+    """Is `peer` a node of an older release, which does not know all of what this Table, or
     PartitionTable, says?  None says nothing.  It may forget disputes: they end by themselves, and
     do not keep an upgrade waiting."""
-    return peer.version != PRESENT and table is not None and any(
-        feature != DISPUTED for feature in newer_features(table))
+    return table is not None and any(since > peer.version and feature != DISPUTED
+                                     for feature, since in newer_features(table).items())
 
 
 def read_only_text(table):

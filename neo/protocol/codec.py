@@ -13,7 +13,7 @@ import msgpack
 from . import limits, long_frames, packets      # noqa: F401 (declares the packets)
 from .declare import BY_CODE, announced
 from .errors import ProtocolError, TooLarge
-from .versions import MAGIC, PREAMBLE_SIZE, PRESENT, VERSIONS, agree, foreign
+from .versions import MAGIC, OLDEST, PREAMBLE_SIZE, PRESENT, VERSIONS, agree, foreign
 
 _length = Struct('>I')
 HEADER_SIZE = _length.size
@@ -29,10 +29,11 @@ _packers = []
 def encode(packet, request_id=0, version=PRESENT):
     """One frame with its header, for who speaks that version (None: that is not known yet); raises
     TooLarge."""
-    if version == PRESENT or packet.former_values is None:
+    shorten = None if version == PRESENT else packet.older_values.get(version or OLDEST)
+    if shorten is None:
         frame = packet.frame(request_id)
     else:
-        frame = packet.code, request_id, *packet.former_values()
+        frame = packet.code, request_id, *shorten(packet)
     try:
         pack = _packers.pop()
     except IndexError:
@@ -72,9 +73,9 @@ def decode(body, known=True, version=PRESENT):
             body, use_list=False, max_array_len=cls.longest, max_map_len=0, max_ext_len=0)
     except Exception as e:      # msgpack raises several kinds: all of them mean bad bytes
         raise ProtocolError('not a packet: %s' % _brief(e))
-    if version != PRESENT and cls.from_former is not None:
+    if version != PRESENT and version in cls.from_older:
         try:
-            frame = cls.from_former(frame)
+            frame = cls.from_older[version](frame)
         except (TypeError, ValueError):
             raise ProtocolError('%s with wrong fields' % cls.__name__)
     request_id = frame[1]

@@ -9,7 +9,8 @@ from inspect import get_annotations
 from math import inf
 
 from . import limits
-from .types import HEADER, INTEGER, completed, differ, scope_of, shortened, type_of
+from .types import HEADER, INTEGER, completed, differing, scope_of, shortened, type_of
+from .versions import OLDEST
 
 BY_CODE = {}                    # code -> packet class
 ANSWER = 0x80                   # the code of an answer is that of its request, with this bit
@@ -17,21 +18,21 @@ POINTER = 8                     # bytes of memory for one item of an array
 DEPTH = 1024                    # levels of arrays that msgpack follows
 
 
-def packet(code, route, new=False, writes=False):
+def packet(code, route, since=OLDEST, writes=False):
     """Declare a packet that expects no answer.  `route` says who may send it to whom: for
-    example `'client -> storage, storage -> storage'`; `any` stands for each kind.  One that the
-    former version of the protocol does not have is `new`; what `writes` is not taken from clients
+    example `'client -> storage, storage -> storage'`; `any` stands for each kind.  It exists
+    `since` that version of the protocol; what `writes` is not taken from clients
     that may only read."""
-    return lambda cls: _declare(cls, code, _parse(route), new, writes)
+    return lambda cls: _declare(cls, code, _parse(route), since, writes)
 
 
-def request(code, route, new=False, writes=False):
+def request(code, route, since=OLDEST, writes=False):
     """Declare a packet that expects an answer, which is its inner class `Answer`, or an `Error`."""
     def declare(cls):
         routes = _parse(route)
-        answer = _declare(cls.Answer, code | ANSWER, {(b, a) for a, b in routes}, new)
+        answer = _declare(cls.Answer, code | ANSWER, {(b, a) for a, b in routes}, since)
         answer.__qualname__ = answer.__name__ = cls.__name__ + '.Answer'
-        declared = _declare(cls, code, routes, new, writes)
+        declared = _declare(cls, code, routes, since, writes)
         declared.Answer = answer
         return declared
     return declare
@@ -47,7 +48,7 @@ def _parse(route):
     return routes
 
 
-def _declare(cls, code, routes, new, writes=False):
+def _declare(cls, code, routes, since, writes=False):
     annotations = get_annotations(cls)
     fields = tuple(annotations)
     types = [type_of(declared) for declared in annotations.values()]
@@ -55,8 +56,8 @@ def _declare(cls, code, routes, new, writes=False):
         '__slots__': fields, '__doc__': cls.__doc__, '__module__': cls.__module__,
         '__qualname__': cls.__qualname__, '__repr__': _repr, '__eq__': _eq, '__hash__': None,
         'code': code, 'routes': frozenset(routes), 'fields': fields, 'types': types,
-        'is_answer': bool(code & ANSWER), 'is_new': new, 'writes': writes,
-        **_sizes(types), **_former(types),
+        'is_answer': bool(code & ANSWER), 'introduced': since, 'writes': writes,
+        **_sizes(types), **_older(types),
         '__init__': _compile('__init__(self, %s)' % ', '.join(
             field + ('=%r' % (t.default,) if t.is_new else '') for field, t in zip(fields, types)),
                              ['self.%s = %s' % (field, field) for field in fields] or ['pass']),
@@ -72,20 +73,24 @@ def _declare(cls, code, routes, new, writes=False):
     return declared
 
 
-def _former(types):
-    """`former_values` are those of the former version of the protocol, `from_former` completes a
-    frame of it, which is not checked yet; None if the packet is the same there."""
-    if not differ(types):
-        return {'former_values': None, 'from_former': None}
+def _older(types):
+    """Compile converters for each protocol version in which the packet has other fields.
+
+    `older_values` return the fields of that version.  `from_older` complete one of its frames,
+    which is not checked yet.
+    """
     names = ['v%d' % i for i in range(len(types))]
-    there = ''.join(', ' + name for name, t in zip(names, types) if not t.is_new)
-    return {
-        'former_values': _compile('former_values(self)', [
+    older_values, from_older = {}, {}
+    for version in differing(types):
+        there = ''.join(', ' + name for name, t in zip(names, types) if t.since <= version)
+        older_values[version] = _compile('older_values(self)', [
             '%s = self.values()' % ''.join(name + ', ' for name in names),
-            'return (%s,)' % ', '.join(shortened(types, names))], scope_of(())),
-        'from_former': staticmethod(_compile('from_former(frame)', [
+            'return (%s)' % ''.join(it + ', ' for it in shortened(types, names, version))],
+            scope_of(()))
+        from_older[version] = _compile('from_older(frame)', [
             '_code, _id%s = frame' % there,
-            'return (_code, _id, %s)' % ', '.join(completed(types, names))], scope_of(())))}
+            'return (_code, _id, %s)' % ', '.join(completed(types, names, version))], scope_of(()))
+    return {'older_values': older_values, 'from_older': from_older}
 
 
 def _sizes(types):

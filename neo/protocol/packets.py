@@ -88,7 +88,7 @@ class ClusterStateChanged:
     reason: Text
 
 
-@packet(code=7, new=True,
+@packet(code=7, since=2,
         route='master -> storage, master -> admin, master -> client')
 class MastersKnown:
     """Where the masters of the cluster are, where there are several.  Who connects is told so
@@ -109,7 +109,7 @@ class ConditionChanged:
     protection: New(ProtectionType, 0)
 
 
-@packet(code=103, new=True, route='admin -> master, master -> master')
+@packet(code=103, since=2, route='admin -> master, master -> master')
 class ProtectionTold:
     """Who may connect to the sender, and what is wrong with its certificate, if anything is."""
     protection: ProtectionType
@@ -227,14 +227,14 @@ class Filled:
     upto: Tid
 
 
-@packet(code=49, new=True, route='storage -> master')
+@packet(code=49, since=2, route='storage -> master')
 class CopiedFrom:
     """All that the sender has copied in the rows of `origins`, and where from, since they were last
     `FoundEqual`: a copy that is as wrong as its source is no witness for it."""
     origins: List(Origin)
 
 
-@packet(code=51, new=True, route='master -> storage')
+@packet(code=51, since=2, route='master -> storage')
 class FoundEqual:
     """All of these rows was compared, and the copies do not differ."""
     rows: Rows
@@ -350,7 +350,7 @@ class Finish:
         spent: New(Optional(Spent), None)
 
 
-@packet(code=101, route='client -> master, client -> storage', new=True, writes=True)
+@packet(code=101, route='client -> master, client -> storage', since=2, writes=True)
 class MayBeAhead:
     """What the sender imports may have tids far ahead of the clock, and oids far above all others:
     its user says so.  Only who gives orders is believed."""
@@ -371,7 +371,7 @@ class Lock:
         spent: New(Optional(Spent), None)
 
 
-@request(code=102, route='master -> storage', new=True)
+@request(code=102, route='master -> storage', since=2)
 class DropLocked:
     """Another storage has not voted for this transaction, as its client said: take it out of the
     history again.  Durable before the answer."""
@@ -435,13 +435,13 @@ class TableTaken:
     key: TableKey
 
 
-@packet(code=36, route='client -> master', new=True)
+@packet(code=36, route='client -> master', since=2)
 class UndosTaken:
     """As `TableTaken`, of those transactions only that undo: a pack waits for no others."""
     key: TableKey
 
 
-@request(code=38, route='master -> client', new=True)
+@request(code=38, route='master -> client', since=2)
 class EndIdle:
     """Others wait for these transactions of the receiver, if they have written: those routed by a
     table older than `key`, those that undo and are routed by one older than `undos`, and those that
@@ -458,7 +458,7 @@ class EndIdle:
         age: Count                  # seconds since it has begun to write
 
 
-@packet(code=39, route='storage -> master', new=True)
+@packet(code=39, route='storage -> master', since=2)
 class TransactionBlocks:
     """This transaction has locks here that others wait for, and waits for nothing itself, or for
     suspiciously long; for so many seconds nothing was said about it."""
@@ -492,7 +492,7 @@ class Load:
         spent: New(Optional(Spent), None)
 
 
-@request(code=52, route='client -> storage', new=True)
+@request(code=52, route='client -> storage', since=2)
 class LoadSome:
     """The last revisions below `before` of these objects, in any order.  Left out is what is large,
     broken or deleted, what can't be read here, and what would have to wait.  The answer is about
@@ -667,7 +667,7 @@ class ForceStart:
         message: Text
 
 
-@request(code=111, route='ctl -> admin, admin -> master', new=True)
+@request(code=111, route='ctl -> admin, admin -> master', since=2)
 class PlanForcedStart:
     """What would be lost by a ForceStart?  Nothing is changed."""
     class Answer:
@@ -688,7 +688,7 @@ class DescribeIds:
         lag: New(Optional(Lag), None)
 
 
-@request(code=104, route='master -> client, master -> storage', new=True)
+@request(code=104, route='master -> client, master -> storage', since=2)
 class TellActivity:
     """What has the receiver done since it was asked last?"""
     class Answer:
@@ -704,7 +704,7 @@ class TellActivity:
         slow: List(SlowOperation, SLOW_OF_CLIENT)
 
 
-@request(code=105, route='admin -> master', new=True)
+@request(code=105, route='admin -> master', since=2)
 class DescribeActivity:
     """What has been done, all added up.  A number that is lower than it was has begun anew."""
     class Answer:
@@ -716,13 +716,13 @@ class DescribeActivity:
         slow: List(SlowOperation, SLOW_OF_ALL)      # the last one is the last
 
 
-@packet(code=53, route='client -> master', new=True, writes=True)
+@packet(code=53, route='client -> master', since=2, writes=True)
 class ConflictsMet:
     """Those that the sender has not told before, by object and by class."""
     conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)
 
 
-@request(code=54, route='ctl -> admin, admin -> master', new=True)
+@request(code=54, route='ctl -> admin, admin -> master', since=2)
 class DescribeConflicts:
     """The objects and the classes that have conflicted most since then, over all clients."""
     since: Time
@@ -732,14 +732,14 @@ class DescribeConflicts:
         conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)      # those that were met most come first
 
 
-@request(code=57, route='master -> storage, master -> master, master -> admin', new=True)
+@request(code=57, route='master -> storage, master -> master, master -> admin', since=2)
 class TellVitals:
     """How is the process of the receiver?"""
     class Answer:
         vitals: Optional(Vitals)    # None: it is not measured
 
 
-@request(code=58, route='admin -> master', new=True)
+@request(code=58, route='admin -> master', since=2)
 class DescribeVitals:
     """What all daemons that are there have said last of their processes."""
     class Answer:
@@ -776,7 +776,7 @@ class DropStorage:
         message: Text
 
 
-@request(code=90, route='ctl -> admin, admin -> master', new=True)
+@request(code=90, route='ctl -> admin, admin -> master', since=2)
 class Retire:
     """These storages leave the cluster once others have what they have, or are only `drained`: they
     stay without rows.  With `cancel` they can have rows again."""
@@ -789,7 +789,7 @@ class Retire:
         leaving: List(NodeId, MAX_NODES)    # all that have not left yet, and all that are drained
 
 
-@request(code=110, route='ctl -> admin, admin -> master', new=True)
+@request(code=110, route='ctl -> admin, admin -> master', since=2)
 class SetPrimary:
     """This master is to lead, or to lead no more.  If that is not so already, the primary hands
     over, and answers once its successor asks for a term."""
@@ -827,7 +827,7 @@ class Truncate:
         message: Text
 
 
-@request(code=100, route='master -> storage', new=True)
+@request(code=100, route='master -> storage', since=2)
 class FindLast:
     """Which transaction is the last one up to this tid?"""
     upto: Tid
@@ -871,7 +871,7 @@ class ConfirmTerm:
         confirmed: Bool
 
 
-@request(code=8, route='master -> client', new=True)
+@request(code=8, route='master -> client', since=2)
 class HoldFinish:
     """Another master is to lead soon.  Who has answered sends no more
     *finish*, and begins its open transactions again under the next primary."""
@@ -879,7 +879,7 @@ class HoldFinish:
         pass
 
 
-@request(code=9, route='master -> master', new=True)
+@request(code=9, route='master -> master', since=2)
 class TakeOver:
     """Ask for a term now: the sender is the primary, and hands over.  Refused by a master that
     could not be elected."""
@@ -888,7 +888,7 @@ class TakeOver:
 
 
 # -- backups (docs/design/backups.md) ---------------------------------------------------------
-@request(code=77, route='client -> master', new=True)
+@request(code=77, route='client -> master', since=2)
 class ReportBackup:
     """A backup has all up to `tid`, which was the last transaction `age` seconds ago.  Who may only
     read can say so.  Answered when storages keep it."""
@@ -899,7 +899,7 @@ class ReportBackup:
         pass
 
 
-@request(code=78, route='master -> storage', new=True)
+@request(code=78, route='master -> storage', since=2)
 class KeepBackup:
     """This is the last backup; durable before the answer."""
     backup: Backup
@@ -908,14 +908,14 @@ class KeepBackup:
         pass
 
 
-@packet(code=79, route='storage -> master', new=True)
+@packet(code=79, route='storage -> master', since=2)
 class BackupKept:
     """What the sender was told last by `KeepBackup`, if anything: before it grants a term."""
     backup: Backup
 
 
 # -- a cluster that follows another one (docs/design/following.md) ----------------------------
-@request(code=92, route='client -> storage', new=True)
+@request(code=92, route='client -> storage', since=2)
 class CopyHistory:
     """As `ListRecords`, with the chunks of blobs, or as `ListTransactions` for `metadata`."""
     metadata: Bool
@@ -928,7 +928,7 @@ class CopyHistory:
         parts: List(Data)           # together: the frame of the answer to that, compressed by zlib
 
 
-@request(code=93, route='client -> master', new=True, writes=True)
+@request(code=93, route='client -> master', since=2, writes=True)
 class Follow:
     """The sender can copy from the upstream cluster, and has come so far.  One client at a time is
     appointed to do so, until it is lost, or has trouble while another one asks."""
@@ -939,7 +939,7 @@ class Follow:
         last_tid: Tid               # shown or not; nothing is in finish
 
 
-@request(code=94, route='client -> master', new=True, writes=True)
+@request(code=94, route='client -> master', since=2, writes=True)
 class SetUpstream:
     """Of who is appointed, and knows that `last_tid` is the last transaction.  One table has this
     `upstream`, removes what is above `keep`, and begins this `pack` unless it is none.  `message`
@@ -984,7 +984,7 @@ class Check:
         message: Text
 
 
-@packet(code=91, route='storage -> master', new=True)
+@packet(code=91, route='storage -> master', since=2)
 class DiskFull:
     """The sender has no space for what clients store: where others have what it has, it is to be
     left behind."""
@@ -1034,7 +1034,7 @@ class Shrink:
         message: Text
 
 
-@request(code=89, route='ctl -> admin, admin -> master, client -> master', new=True, writes=True)
+@request(code=89, route='ctl -> admin, admin -> master, client -> master', since=2, writes=True)
 class SetPackGc:
     """Whether packs remove objects that nothing refers to, where who orders one does not say."""
     collects: Bool

@@ -14,12 +14,12 @@ class _Packet:
     fields: ClassVar[tuple[str, ...]]
     types: ClassVar[list[Type]]
     is_answer: ClassVar[bool]
-    is_new: ClassVar[bool]
+    introduced: ClassVar[int]
     largest: ClassVar[float]
     longest: ClassVar[int]
     plain: ClassVar[int]
-    former_values: ClassVar[Any]
-    from_former: ClassVar[Any]
+    older_values: ClassVar[Any]
+    from_older: ClassVar[Any]
     def values(self) -> tuple[Any, ...]: ...
     def frame(self, request_id: int) -> tuple[Any, ...]: ...
     @staticmethod

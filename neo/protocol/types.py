@@ -10,6 +10,7 @@ from enum import IntEnum
 from math import inf
 
 from . import limits
+from .versions import OLDER, OLDEST
 
 # Bytes on the wire, at most: what comes before a text, bytes or an array; an integer or a float; a
 # character.
@@ -47,12 +48,12 @@ class Type:
     `largest` is how many bytes it takes at most on the wire, and `most` how many items its
     longest array has; infinite if nothing but the frame bounds them.
 
-    Where the former version of the protocol has less, `to_former` is the expression for a value as
-    that has it, and `from_former` the way back, of a value that is not checked yet (None: both have
-    the same).  A field that it lacks is `New`, and has a `default`."""
+    `to_older` maps each protocol version in which the type has fewer fields to the expression that
+    converts a value to that version.  `from_older` has the way back, for a value that is not
+    checked yet.  A field that exists only `since` some version is `New`, and has a `default`."""
 
     def __init__(self, name, expression, kind=None, detail=None, conversion=None, classes=(),
-                 largest=INTEGER, most=0, to_former=None, from_former=None):
+                 largest=INTEGER, most=0, to_older=None, from_older=None):
         self.name = name
         self.expression = expression
         self.kind = kind
@@ -61,8 +62,8 @@ class Type:
         self.classes = frozenset(classes)
         self.largest = largest
         self.most = most
-        self.to_former, self.from_former = to_former, from_former
-        self.is_new, self.default = False, None
+        self.to_older, self.from_older = to_older or {}, from_older or {}
+        self.since, self.is_new, self.default = OLDEST, False, None
 
     def reader(self, name):
         """Lines that check the value called `name`, and give that name to what it is converted to.
@@ -112,29 +113,30 @@ def type_of(declared):
     return getattr(declared, 'TYPE', declared)
 
 
-def New(declared, default):
-    """The type of a field that the former version of the protocol does not have: one of the last in
-    its packet or Struct.  `default`, a plain value, is what it is where that version is spoken."""
+def New(declared, default, since=2):
+    """Declare a field that exists only `since` a protocol version: one of the last in its packet or
+    Struct.  `default`, a plain value, stands in for it where an older version is spoken."""
     new = copy(type_of(declared))
-    new.is_new, new.default, new.declared = True, default, type_of(declared)
+    new.since, new.is_new, new.default, new.declared = since, True, default, type_of(declared)
     return new
 
 
-def shortened(types, names):
-    """Expressions for fields called `names`, as the former version of the protocol has them."""
-    return [(t.to_former or '{0}').replace('{0}', name)
-            for t, name in zip(types, names) if not t.is_new]
+def shortened(types, names, version):
+    """Return expressions for the fields called `names`, as an older protocol version has them."""
+    return [t.to_older.get(version, '{0}').replace('{0}', name)
+            for t, name in zip(types, names) if t.since <= version]
 
 
-def completed(types, names):
-    """The way back: expressions for all fields, from those that the former version has."""
-    return [repr(t.default) if t.is_new else (t.from_former or '{0}').replace('{0}', name)
-            for t, name in zip(types, names)]
+def completed(types, names, version):
+    """Return expressions for all fields, from those that an older protocol version has."""
+    return [repr(t.default) if t.since > version else
+            t.from_older.get(version, '{0}').replace('{0}', name) for t, name in zip(types, names)]
 
 
-def differ(types):
-    """Has the former version of the protocol other fields?"""
-    return any(t.is_new or t.to_former for t in types)
+def differing(types):
+    """Return the older protocol versions that have other fields."""
+    return [version for version in OLDER
+            if any(t.since > version or version in t.to_older for t in types)]
 
 
 def _integer(name, maximum):
@@ -203,8 +205,13 @@ def Optional(inner):
     inner = type_of(inner)
     return Type('Optional(%s)' % inner, '({0} is None or %s)' % inner.expression,
                 'Optional', inner, _unless_none(inner.conversion), inner.classes, inner.largest,
-                inner.most, to_former=_unless_none(inner.to_former),
-                from_former=_unless_none(inner.from_former))
+                inner.most, *_wrapped(inner, _unless_none))
+
+
+def _wrapped(inner, wrap):
+    """Return `to_older` and `from_older` for a container of `inner`."""
+    return [{version: wrap(expression) for version, expression in expressions.items()}
+            for expressions in (inner.to_older, inner.from_older)]
 
 
 def _unless_none(expression):
@@ -225,7 +232,7 @@ def List(inner, limit=None):
     return Type('List(%s)' % inner, '(type({0}) is tuple%s)' % bound,
                 'List', inner, _for_each(inner.conversion), inner.classes,
                 HEADER + most * inner.largest, max(most, inner.most),
-                to_former=_for_each(inner.to_former), from_former=_for_each(inner.from_former))
+                *_wrapped(inner, _for_each))
 
 
 def scope_of(classes):
@@ -235,8 +242,8 @@ def scope_of(classes):
 
 def Struct(name, doc='', /, **fields):
     """A class of named tuples, which cross the border as arrays with a type for each place.  `of`
-    makes one of nested tuples that were one before, `of_former` of those that the former version of
-    the protocol had, and `as_former` gives these."""
+    makes one of nested tuples that were one before, `of_version(version, value)` of those that a
+    protocol version had, and `as_version(version, value)` gives these."""
     types = [type_of(field) for field in fields.values()]
     cls = namedtuple(name, fields, defaults=[t.default for t in types if t.is_new])
     cls.__doc__ = doc
@@ -247,24 +254,30 @@ def Struct(name, doc='', /, **fields):
         converted = ', '.join((t.conversion or '{0}').replace('{0}', n)
                               for t, n in zip(types, names))
         conversion = '[_new(%s, (%s,)) for %s in ({0},)][0]' % (name, converted, ', '.join(names))
-    to_former = from_former = None
-    if differ(types):
+    to_older, from_older = {}, {}
+    for version in differing(types):
         rewrite = '[(%%s,) for %s, in ({0},)][0]'
-        to_former = rewrite % ', '.join(names) % ', '.join(shortened(types, names))
-        from_former = rewrite % ', '.join(n for t, n in zip(types, names) if not t.is_new) % (
-            ', '.join(completed(types, names)))
+        there = ', '.join(n for t, n in zip(types, names) if t.since <= version)
+        to_older[version] = rewrite % ', '.join(names) % ', '.join(shortened(types, names, version))
+        from_older[version] = rewrite % there % ', '.join(completed(types, names, version))
     cls.TYPE = Type(name, expression, 'Struct', cls, conversion,
                     {cls}.union(*(t.classes for t in types)),
                     HEADER + sum(t.largest for t in types),
-                    max(len(types), *(t.most for t in types)), to_former, from_former)
+                    max(len(types), *(t.most for t in types)), to_older, from_older)
     cls.FIELDS = dict(zip(fields, types))
     scope = scope_of(cls.TYPE.classes)
     cls.of = staticmethod(eval('lambda value: ' + cls.TYPE.convert('value'), scope))
-    cls.of_former = staticmethod(eval('lambda value: _class.of(%s)' % (
-        from_former or '{0}').format('value'), {'_class': cls, **scope}))
-    cls.as_former = staticmethod(eval('lambda value: ' + (to_former or '{0}').format('value'),
-                                      scope))
+    complete, shorten = _by_version(from_older, scope), _by_version(to_older, scope)
+    cls.of_version = staticmethod(lambda version, value: cls.of(complete(version, value)))
+    cls.as_version = staticmethod(shorten)
     return cls
+
+
+def _by_version(expressions, scope):
+    """Return `convert(version, value)`; versions without an expression leave the value as it is."""
+    functions = {version: eval('lambda value: ' + expression.format('value'), scope)
+                 for version, expression in expressions.items()}
+    return lambda version, value: functions[version](value) if version in functions else value
 
 
 def Enum(cls):

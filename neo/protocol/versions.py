@@ -5,9 +5,10 @@ from .errors import ProtocolError, VersionMismatch
 
 MAGIC = b'NEO\x8a'                              # not text, and not the start of a TLS record
 HELLO = b'NEO\x8b'                              # of who has a secret: neo/runtime/secret.py
-# Lowest and highest this code speaks.  What the lower one lacks is marked as new where it is
-# declared.
-VERSIONS = FORMER, PRESENT = 1, 2
+# The protocol version of each release.  Packets and fields say `since` which one they exist.
+NEO_2_0, NEO_2_1, NEO_2_2 = 1, 2, 3
+VERSIONS = OLDEST, PRESENT = NEO_2_0, NEO_2_2   # the lowest and the highest that this code speaks
+OLDER = range(OLDEST, PRESENT)
 
 
 _preamble = Struct('>4sHH')

@@ -2,7 +2,7 @@
 from ..cluster import events
 from ..cluster.turn import answered_at_once, take_turn
 from ..protocol import codec
-from ..protocol.versions import PRESENT, preamble
+from ..protocol.versions import OLDEST, PRESENT, preamble
 from .disk import DiskFailure
 from .network import FIN, OPENED
 from .witness import watch
@@ -211,12 +211,12 @@ class Process:
         if self.world.on_send is not None:
             self.world.on_send(self, packet)
         version = end.decoder.version
-        if packet.is_new and version != PRESENT and not end.other.process.lies:
+        if packet.introduced > (version or OLDEST) and not end.other.process.lies:
             self.world.violation('%s sends %s to who does not know it' % (self.label, packet))
         data = codec.encode(packet, effect.request_id, version)
         trace = self.world.trace
         if trace.show is not None:      # what may not be said shows where it is said
-            codec.decode(data[codec.HEADER_SIZE:], version=version)
+            codec.decode(data[codec.HEADER_SIZE:], version=version or OLDEST)
         trace.bytes(data)
         trace.note('%s -> %s #%d' % (self.label, end.other.process.label, effect.request_id),
                    packet)

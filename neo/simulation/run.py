@@ -25,7 +25,7 @@ from ..client.exception import NoObject
 from ..cluster.balance import settled
 from ..protocol.limits import (CONNECT_TIMEOUT, PING_INTERVAL, RECONNECT_DELAY_MAX, RETIREMENT,
                                SHUTDOWN_GRACE, STOP_GRACE)
-from ..protocol.versions import FORMER
+from ..protocol.versions import NEO_2_0, NEO_2_1
 from ..storage.moved_rows import WAIT
 from . import oracles
 from .ambush import Ambush
@@ -220,9 +220,10 @@ class Run:
         everybody knows one master only."""
         self.upgraded = rnd.random() < .2
         if self.upgraded:
+            older = NEO_2_1 if self.seed % 3 else NEO_2_0
             for machine in self.sim.world.machines.values():
                 if rnd.random() < .7:
-                    machine.versions = FORMER, FORMER
+                    machine.versions = NEO_2_0, older
         else:
             self.sim.introduced = rnd.random() < .7
 

@@ -26,7 +26,7 @@ from ..protocol.packets import (Abort, AddStorages, Check, Conflict, DropStorage
                                 TakeOids, TakeTtids, Truncate, Tweak, Unlock, Vote, WhatBecameOf)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
                               Encoding, Metadata, NodeKind, Record)
-from ..protocol.versions import FORMER, PRESENT, VERSIONS, preamble
+from ..protocol.versions import NEO_2_0, VERSIONS, preamble
 from .mutations import Mutations, Seen
 from .network import FIN, OPENED, End
 from .world import Machine
@@ -179,7 +179,7 @@ class Liar:
         self.strangers = strangers
         self.sim, self.rnd = strangers.sim, strangers.rnd
         self.label = name
-        self.versions = VERSIONS if self.rnd.random() < .8 else (FORMER, FORMER)
+        self.versions = VERSIONS if self.rnd.random() < .8 else (NEO_2_0, NEO_2_0)
         self.machine = Machine(name, None, None, permanent=False)
         self.machine.process = self
         self.lines: dict[int, Line] = {}
@@ -478,7 +478,7 @@ class Liar:
             packet.oids = self._given(packet.oids)
             packet.imposed = tuple(it._replace(tid=self._near(it.tid), oids=self._given(it.oids))
                                    for it in packet.imposed)
-        elif kind is WhatBecameOf and line.end.decoder.version != PRESENT:
+        elif kind is WhatBecameOf and line.end.decoder.version in (None, NEO_2_0):
             # Clients of the former release may ask that by another name.
             if packet.ttid not in self.strangers.ttids:
                 return None

@@ -1,19 +1,21 @@
 """What a storage remembers for life, as named values of its engine (docs/architecture.md, "Who may
 serve")."""
-from ..cluster.going_back import going_back_text, obstacles_in, of_stored, stored
+from ..cluster.going_back import going_back_text, obstacles_in, of_stored, oldest_reader, stored
 from ..cluster.partition_table import of_first_version
 from ..protocol.types import NO_PACK, Member, TableKey
+from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
 from .engine.interface import EngineError
 
-FORMAT = 3                      # of the named values; a higher one was written by a later version
-FORMER_FORMAT = 2               # is written as long as the former release would miss nothing
+# The format of the named values, by the oldest release that would miss nothing in them.
+FORMATS = {NEO_2_0: 2, NEO_2_1: 3, NEO_2_2: 4}
+FORMAT = max(FORMATS.values())  # a higher one was written by a later version
 TABLES = 'table', 'in_force'
-# Values that the former release does not read, and must not ignore.  It may ignore the other two,
-# `origins` and `passed`.
+# Values that older releases do not read and must not ignore, with the first release that knows
+# each.  They may ignore `origins` and `passed`.
 OBSTACLES = {
-    'broken': 'records are broken',
-    'unnamed': 'records are broken',
-    'doubted': 'a copy that was found wrong is being made anew',
+    'broken': ('records are broken', NEO_2_1),
+    'unnamed': ('records are broken', NEO_2_1),
+    'doubted': ('a copy that was found wrong is being made anew', NEO_2_1),
 }
 
 
@@ -23,12 +25,12 @@ class State:
     Nothing is written before a master has a claim to this database, so that one which was started
     with a wrong cluster name by mistake stays new.
 
-    `obstacles` say why the former release can't open the database; `log(text)` is called when they
+    `obstacles` say why older releases cannot open the database; `log(text)` is called when they
     change.
     """
 
     NAMES = {
-        'format': FORMER_FORMAT,
+        'format': FORMATS[NEO_2_0],
         'cluster': None,        # name of the cluster
         'cluster_id': None,     # random, from the creation of the cluster
         'history': None,        # likewise, till it is truncated: a new one then
@@ -78,7 +80,7 @@ class State:
         self.obstacles = self._obstacles()
         if self.is_new:
             self.cluster, self.identity = cluster, identity
-        elif self.format != FORMER_FORMAT:
+        elif self.format != FORMATS[NEO_2_0]:
             self._convert()
 
     def _convert(self):
@@ -108,11 +110,11 @@ class State:
             setattr(self, name, value)
 
     def _obstacles(self):
-        return obstacles_in(self.table, self.in_force) + sorted(
-            {text for name, text in OBSTACLES.items() if getattr(self, name)})
+        return obstacles_in(self.table, self.in_force) | dict(
+            obstacle for name, obstacle in OBSTACLES.items() if getattr(self, name))
 
     def _format(self):
-        return FORMAT if self.obstacles else FORMER_FORMAT
+        return FORMATS[oldest_reader(self.obstacles)]
 
     @property
     def going_back(self):

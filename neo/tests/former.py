@@ -1,4 +1,4 @@
-"""The former release, as the history of this repository has it: its processes beside today's."""
+"""Older releases, as the history of this repository has them: their processes beside today's."""
 import os
 import subprocess
 import tarfile
@@ -8,27 +8,29 @@ from io import BytesIO
 from pathlib import Path
 
 from ..local.process import ROOT, Child
+from ..protocol.versions import NEO_2_0, NEO_2_1
 from .forkserver import Fork
 
-COMMIT = '8d9bf03'              # database 6, protocol 1, state files of masters 3
+COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9'}      # by their protocol versions
 
 
 def is_there() -> bool:
     """An archive, or a clone without its history, lacks it."""
-    found = subprocess.run(['git', 'cat-file', '-e', COMMIT + '^{commit}'], cwd=ROOT,
+    found = subprocess.run(['git', 'cat-file', '-e', COMMITS[NEO_2_0] + '^{commit}'], cwd=ROOT,
                            capture_output=True)
     return found.returncode == 0
 
 
 class Releases:
     """Starts processes of a cluster: those whose names are in `upgraded` are of this release, all
-    others of the former one.  As a context manager it removes what it has unpacked."""
+    others of an older one.  As a context manager it removes what it has unpacked."""
 
-    def __init__(self) -> None:
+    def __init__(self, version: int = NEO_2_1) -> None:
+        self.version = version
         self.upgraded: set[str] = set()
         self._folder = tempfile.TemporaryDirectory(prefix='neo-former-')
-        packed = subprocess.run(['git', 'archive', COMMIT, 'neo'], cwd=ROOT, check=True,
-                                capture_output=True).stdout
+        packed = subprocess.run(['git', 'archive', COMMITS[version], 'neo'], cwd=ROOT,
+                                check=True, capture_output=True).stdout
         with tarfile.open(fileobj=BytesIO(packed)) as archive:
             archive.extractall(self._folder.name, filter='data')
         self._former = type('Former', (Child,), {'root': Path(self._folder.name)})

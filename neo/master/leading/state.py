@@ -2,13 +2,15 @@
 (docs/design/masters.md)."""
 from typing import Any
 
-from ...cluster.going_back import going_back_text, obstacles_in, of_stored, stored
+from ...cluster.going_back import going_back_text, obstacles_in, of_stored, oldest_reader, stored
 from ...cluster.partition_table import of_first_version
 from ...protocol.packets import WriteTable
 from ...protocol.types import Member, TableKey
+from ...protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
 
-FORMAT = 4                      # a higher one was written by a later version
-FORMER_FORMAT = 3               # is written as long as the former release would miss nothing
+# The format of the state, by the oldest release that would miss nothing in it.
+FORMATS = {NEO_2_0: 3, NEO_2_1: 4, NEO_2_2: 5}
+FORMAT = max(FORMATS.values())  # a higher one was written by a later version
 OLDEST = 2                      # that can be read
 
 
@@ -21,7 +23,7 @@ class State:
     which has `load()`, a dictionary or None, and `save(dictionary)`.  Without a store nothing is
     durable, and this master has no vote.
 
-    `obstacles` say why the former release can't open the store; `log(text)` is called when they
+    `obstacles` say why older releases cannot open the store; `log(text)` is called when they
     change.
 
     Raises StateError.
@@ -113,7 +115,7 @@ class State:
 
     @property
     def format(self):
-        return FORMAT if self.obstacles else FORMER_FORMAT
+        return FORMATS[oldest_reader(self.obstacles)]
 
     @property
     def going_back(self):

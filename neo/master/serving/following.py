@@ -9,7 +9,7 @@ from ...cluster.roles import gives_orders
 from ...protocol.limits import FOLLOWER_WAIT
 from ...protocol.packets import Follow, SetClusterState, SetUpstream
 from ...protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, NodeKind, as_reason
-from ...protocol.versions import PRESENT
+from ...protocol.versions import NEO_2_1
 from ..announcements import ordered
 from ..members import Members
 from ..tables import Tables
@@ -99,7 +99,7 @@ class Following:
 
     def _check_releases(self) -> None:
         there = {**self._members.joined, **self._members.reached()}
-        former = sorted([id for id, peer in there.items() if peer.version != PRESENT],
+        former = sorted([id for id, peer in there.items() if peer.version < NEO_2_1],
                         key=node_order)
         if former:
             raise refused('%s: an older release can not follow another cluster. Upgrade all nodes'

@@ -6,7 +6,7 @@ from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.roles import READER
 from ...protocol.packets import Error, WhatBecameOf
 from ...protocol.types import ErrorCode, NodeKind
-from ...protocol.versions import PRESENT
+from ...protocol.versions import NEO_2_1
 from ..round import Poll
 from ..status import SERVING
 from ..tables import Tables
@@ -67,7 +67,7 @@ def what_became_of(master: Any, peer: Peer, packet: WhatBecameOf, request_id: in
         if ttid in client.data.ttids:
             # One of the former release has another identity then, and is where it was.
             if client.data.identity != peer.data.identity and (
-                    peer.version == PRESENT or peer.role == READER or client.host != peer.host):
+                    peer.version >= NEO_2_1 or peer.role == READER or client.host != peer.host):
                 raise Refused(ErrorCode.REFUSED, 'transaction %#x is of another client' % ttid)
             del client.data.ttids[ttid]
     outcomes.ask_storages(ttid, peer, request_id)

@@ -16,7 +16,7 @@ from ...protocol import limits
 from ...protocol.packets import OrderPack, PackAdvanced, PackProgress, SetPackGc
 from ...protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind
 from ...protocol.types import Packing as Progress
-from ...protocol.versions import PRESENT
+from ...protocol.versions import NEO_2_1
 from ..announcements import ordered
 from ..past_cells import BEFORE_ALL
 
@@ -176,7 +176,7 @@ def order_pack(master, peer, packet, request_id):
     last_told = master.serving.transactions.last_told
     if master.tables.newest.follows:
         raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
-    if peer.version != PRESENT and not master.tables.newest.collects:
+    if peer.version < NEO_2_1 and not master.tables.newest.collects:
         # It orders this before it deletes what it has found.
         raise refused('packs keep garbage here (neoctl set pack-gc false), and this client is of an'
                       ' older release, which collects it: upgrade it, or use neoctl pack')
@@ -185,7 +185,7 @@ def order_pack(master, peer, packet, request_id):
             tid_text(packet.tid), tid_text(last_told)))
     # What has come back has the tids of what was removed.  Clients of the present release order
     # nothing by what they have found before; of an older one, nobody knows what it speaks of.
-    cuts = binding(master.tables.cuts) if peer.version == PRESENT else master.tables.cuts
+    cuts = binding(master.tables.cuts) if peer.version >= NEO_2_1 else master.tables.cuts
     if packet.collected > last_told or is_removed(cuts, packet.collected):
         raise Refused(ErrorCode.REFUSED, 'the cluster was brought back since the pack has begun')
     if master.truncations:
@@ -205,7 +205,7 @@ def set_pack_gc(master, peer, packet, request_id):
         return
     there = {**master.members.joined, **master.members.reached()}
     former = sorted([] if collects else [
-        id for id, other in there.items() if other.version != PRESENT], key=node_order)
+        id for id, other in there.items() if other.version < NEO_2_1], key=node_order)
     if former:
         raise refused('%s %s of an older release, which would go on to collect garbage: upgrade all'
                       ' nodes and clients first', ', '.join(former),

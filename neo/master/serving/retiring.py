@@ -18,7 +18,7 @@ from ...cluster.node import Node, Peer, handles, refused
 from ...cluster.partition_table import PartitionTable
 from ...protocol.packets import Retire
 from ...protocol.types import ClusterState, NodeKind
-from ...protocol.versions import PRESENT
+from ...protocol.versions import NEO_2_1
 from ..announcements import ordered
 from ..members import Members
 from ..storages import Storages
@@ -78,7 +78,7 @@ class Retiring:
 
     def _check_versions(self, drains: bool) -> None:
         """A node of the former release would forget who leaves."""
-        former = [peer.id for peer in self._members.obedient() if peer.version != PRESENT]
+        former = [peer.id for peer in self._members.obedient() if peer.version < NEO_2_1]
         if former:
             order, or_else = ('drained', '') if drains else (
                 'dropped', ', and neoctl drop --now NODE drops it')

@@ -5,7 +5,7 @@ from ...client.core.pack_orders import KEEP, KeepGarbage
 from ...client.exception import ClusterUnavailable, RequestRefused
 from ...protocol.packets import SetPackGc
 from ...protocol.types import ErrorCode
-from ...protocol.versions import FORMER, PRESENT
+from ...protocol.versions import NEO_2_0, PRESENT
 from .conversation import Conversation
 
 
@@ -33,7 +33,7 @@ def test_nodes_of_an_older_release(old: bool) -> None:
     c.up()
     if old:
         assert c.client.primary is not None
-        c.client.primary.version = FORMER
+        c.client.primary.version = NEO_2_0
     told = c.do('attempt', KeepGarbage(True))
     if not old:
         c.master.refuses(SetPackGc, ErrorCode.REFUSED, 'S1 is of an older release')

@@ -4,7 +4,7 @@ from typing import Any
 from neo.cluster.activity import INTERVAL, NONE
 from neo.protocol.packets import DescribeActivity, TellActivity
 from neo.protocol.types import MAX_ID, Durations, SlowOperation
-from neo.protocol.versions import FORMER
+from neo.protocol.versions import NEO_2_0
 
 from .conversation import begin, finish, lock, running
 
@@ -21,7 +21,7 @@ def describe(talk: Any, admin: Any) -> DescribeActivity.Answer:
 
 def test_everybody_is_asked_when_somebody_wants_to_know() -> None:
     talk, (storage,) = running()
-    client, former, admin = talk.client(), talk.client(version=FORMER), talk.admin()
+    client, former, admin = talk.client(), talk.client(version=NEO_2_0), talk.admin()
     ttid = begin(client)
     finish(client, ttid, [storage])
     talk.now += .04

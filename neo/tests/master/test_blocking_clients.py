@@ -10,7 +10,7 @@ from neo.protocol.packets import (DescribeIds, EndIdle, Fill, Filled, Finish, No
                                   OrderPack, Ping, TableTaken, TransactionBlocks, UndosTaken,
                                   WriteTable)
 from neo.protocol.types import CellState
-from neo.protocol.versions import FORMER
+from neo.protocol.versions import NEO_2_0
 
 from .conversation import begin, finish, grown, lock, running, write_all
 
@@ -73,7 +73,7 @@ def test_who_denies_what_storages_say_is_named() -> None:
 def test_who_does_not_end_what_blocks_others_is_closed(former: bool, patience: float) -> None:
     talk, storage, client, admin = blocked(timeout=40)
     if former:
-        talk.step(events.Speaks(client.connection, FORMER))
+        talk.step(events.Speaks(client.connection, NEO_2_0))
     storage.say(TransactionBlocks(client.id, begin(client), int(patience) - 1))
     pass_time(talk, LOOK)
     assert client.open and client.hears(EndIdle) != former

@@ -9,7 +9,7 @@ from neo.protocol.packets import (ClientIsSilent, DropLocked, Error, Finish, Inv
                                   TakeOids, TakeTtids)
 from neo.protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD,
                                 ClusterState, ErrorCode)
-from neo.protocol.versions import FORMER, PRESENT
+from neo.protocol.versions import NEO_2_0, PRESENT
 
 from .conversation import (Conversation, begin, finish, grant, lock, never_voted, refusal, running,
                            write)
@@ -293,7 +293,7 @@ def test_a_storage_that_is_lost_meanwhile_is_out_of_date_first():
 
 
 def test_a_vote_that_was_not_is_undone_by_recovery_with_storages_of_the_former_version():
-    talk, first, second, client = claimed(FORMER)
+    talk, first, second, client = claimed(NEO_2_0)
     assert first.open and second.open and not client.hears(Finish.Answer)
     assert talk.node.phase == ClusterState.RECOVERING
     assert first.hears(RequestTerm) and second.hears(RequestTerm)

@@ -6,7 +6,7 @@ from neo.protocol.limits import CANDIDATE_TIME, CANVASS_DELAY_MAX
 from neo.protocol.packets import (Canvass, CompareMasters, Error, Identify, Ping, RequestTerm,
                                   TableInForce, WriteTable)
 from neo.protocol.types import Address, ErrorCode, Member, NodeKind, TableKey
-from neo.protocol.versions import FORMER
+from neo.protocol.versions import NEO_2_0
 
 from .conversation import Conversation, Party, grant, table, write
 
@@ -127,7 +127,7 @@ def test_no_vote_for_who_would_forget_what_the_table_says():
     """It is of the former release, and has come before that was in the table."""
     talk = Masters(Store())
     second, third = talk.caller(SECOND), talk.caller(THIRD)
-    talk.step(events.Speaks(third.connection, FORMER))
+    talk.step(events.Speaks(third.connection, NEO_2_0))
     assert talk.asks_for_term(third, 4) and talk.asks_for_term(second, 5)
     second.say(WriteTable(b'c' * 16, b'h' * 16, 2, table('S1', 'S2', term=5)._replace(
         collects=False), MEMBERS))
@@ -138,7 +138,7 @@ def test_no_vote_for_who_would_forget_what_the_table_says():
     talk.wait(1)
     talk.connecting.remove(THIRD)
     party = talk.parties[99] = Party(talk, 99, MASTER, IDENTITIES[THIRD])
-    talk.step(events.Connected(99, THIRD), events.Speaks(99, FORMER))
+    talk.step(events.Connected(99, THIRD), events.Speaks(99, NEO_2_0))
     party.reply(Identify, 'M3', 'M1', None, None, 0, 0, 0, 0)
     assert not party.open and not party.hears(CompareMasters)
     assert talk.asks_for_term(second, 7)
@@ -155,7 +155,7 @@ def test_the_former_release_is_taken_again_once_the_table_says_nothing_new():
         second.say(TableInForce(TableKey(5, ptid)))
         if not collects:
             talk.node.tables.learn()    # as when it starts
-        assert talk.storage(version=FORMER).hears(Error) != collects
+        assert talk.storage(version=NEO_2_0).hears(Error) != collects
 
 
 def test_a_promise_is_kept_by_who_starts_again():

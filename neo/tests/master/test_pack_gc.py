@@ -3,7 +3,7 @@ import pytest
 
 from neo.protocol.packets import Error, OrderPack, Ping, SetPackGc, TableChanged
 from neo.protocol.types import ErrorCode
-from neo.protocol.versions import FORMER
+from neo.protocol.versions import NEO_2_0
 
 from .conversation import Desk, write_all
 
@@ -51,7 +51,7 @@ def test_a_node_that_would_forget_it(kind: str) -> None:
     desk = Desk()
     party = desk.storages[1] if kind == 'storage' else desk.talk.client()
     old = desk.talk.node.peers[party.connection]
-    old.version = FORMER
+    old.version = NEO_2_0
     assert desk.refusal(SetPackGc(False)) == (
         '%s is of an older release, which would go on to collect garbage: upgrade all nodes and'
         ' clients first' % old.id)
@@ -63,7 +63,7 @@ def test_an_old_client_that_comes_later_does_not_pack() -> None:
     desk = Desk()
     desk.order(SetPackGc(False))
     client = desk.talk.client()
-    desk.talk.node.peers[client.connection].version = FORMER
+    desk.talk.node.peers[client.connection].version = NEO_2_0
     client.say(OrderPack(0, 0))
     error = client.take(Error)[0]
     assert error.error == ErrorCode.REFUSED and 'packs keep garbage here' in error.message
@@ -72,9 +72,9 @@ def test_an_old_client_that_comes_later_does_not_pack() -> None:
 def test_an_old_storage_that_comes_later_is_refused() -> None:
     """It would bring back a table without that."""
     desk = Desk()
-    early = desk.talk.storage(version=FORMER)
+    early = desk.talk.storage(version=NEO_2_0)
     assert not early.hears(Error)
     early.leave()
     desk.order(SetPackGc(False))
-    old = desk.talk.storage(version=FORMER)
+    old = desk.talk.storage(version=NEO_2_0)
     assert old.take(Error)[0].error == ErrorCode.VERSION

@@ -8,7 +8,7 @@ import pytest
 from neo.cluster.events import Speaks
 from neo.protocol.packets import (AddStorages, DropStorage, Error, Fill, Filled, KillNode, Leave,
                                   Retire, SetReplicas, Tweak)
-from neo.protocol.versions import FORMER
+from neo.protocol.versions import NEO_2_0
 
 from .conversation import Desk, back, write_all
 
@@ -264,6 +264,6 @@ def test_who_is_not_there(packet: Any, why: str) -> None:
 
 def test_not_while_a_node_would_forget_it() -> None:
     desk = Spare()
-    desk.talk.step(Speaks(desk.storages[1].connection, FORMER))
+    desk.talk.step(Speaks(desk.storages[1].connection, NEO_2_0))
     assert desk.refusal(DROP).startswith('S2 is of an older release')
     assert 'drop' not in desk.refusal(DRAIN)

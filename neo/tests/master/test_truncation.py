@@ -7,7 +7,7 @@ from neo.protocol.packets import (Check, Digest, Error, FindLast, FindTransactio
                                   Settle, TableInForce, TableTaken, Truncate, Unlock, WriteTable)
 from neo.protocol.types import (MAX_TID, NO_PACK, CheckedRow, ClusterState, Cut, ErrorCode,
                                 Imported, NodeKind, RowTid, Span, Table, Unfinished)
-from neo.protocol.versions import FORMER, PRESENT
+from neo.protocol.versions import NEO_2_0, PRESENT
 
 from .conversation import (CLUSTER, Conversation, Party, begin, finish, grant, lock, running, table,
                            write)
@@ -111,7 +111,7 @@ def test_what_was_found_in_the_former_history_is_not_packed():
     for storage in storages:
         lock(storage)
     assert talk.node.serving.transactions.last_told > tids[1]
-    talk.step(events.Speaks(client.connection, FORMER))
+    talk.step(events.Speaks(client.connection, NEO_2_0))
     client.say(OrderPack(tids[0], tids[1]))
     assert 'was brought back' in client.take(Error)[0].message
 
@@ -125,13 +125,13 @@ def test_a_cut_beside_the_former_release_is_the_same_on_each_disk():
         client.say(TableTaken(talk.node.tables.in_force.key))
     for storage in storages:
         storage.say(PackProgress(talk.node.tables.in_force.last_pack, 1000, 0))
-        talk.step(events.Speaks(storage.connection, FORMER))
+        talk.step(events.Speaks(storage.connection, NEO_2_0))
     admin.say(Truncate(tids[1]))
     for storage in storages:
         storage.reply(FindTransactions, (0,))
     written = write(storages[0]).table
     assert written.cuts and written.last_pack.tid == tids[0]
-    assert Table.of_former(Table.as_former(written)) == written
+    assert Table.of_version(1, Table.as_version(1, written)) == written
 
 
 def test_no_tid_is_given_once_it_is_ordered():
@@ -317,7 +317,7 @@ def removed(former=()):
     operator, and the tids."""
     talk, storages, client, admin, tids = committing(3)
     for peer in former:
-        talk.node.peers[storages[peer].connection].version = FORMER
+        talk.node.peers[storages[peer].connection].version = NEO_2_0
     history = talk.node.cluster.history
     admin.say(Truncate(tids[0]))
     for number, storage in enumerate(storages):
@@ -433,7 +433,7 @@ def test_nodes_of_the_former_release_do_not_come_back_to_it(kind):
     connection = 1000
     party = talk.parties[connection] = Party(talk, connection, kind, b'o' * 16)
     talk.step(events.Accepted(connection))
-    talk.step(events.Speaks(connection, FORMER))
+    talk.step(events.Speaks(connection, NEO_2_0))
     party.say(Identify(kind, 'S3' if kind == NodeKind.STORAGE else None, party.identity, CLUSTER,
                        talk.node.cluster.id, None, 1, '', ('10.0.0.9', 1), talk.now, '', ''))
     error = party.take(Error)[0]

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import ZODB
 
-from ...protocol.versions import FORMER, PREAMBLE_SIZE, PRESENT, preamble
+from ...protocol.versions import NEO_2_0, NEO_2_1, OLDER, PREAMBLE_SIZE, PRESENT
 from ..daemons import Cluster, wait_for
 from ..former import Releases
 from .clients import Bank
@@ -16,8 +16,8 @@ from .test_hand_over import committing, get_on
 
 
 @pytest.fixture
-def releases() -> Iterator[Releases]:
-    with Releases() as releases:
+def releases(request: pytest.FixtureRequest) -> Iterator[Releases]:
+    with Releases(getattr(request, 'param', NEO_2_1)) as releases:
         yield releases
 
 
@@ -26,12 +26,11 @@ def speaks(daemon: Any) -> int:
     host, port = daemon.address.rsplit(':', 1)
     with socket.create_connection((host, int(port))) as connection:
         said = connection.recv(PREAMBLE_SIZE, socket.MSG_WAITALL)
-    return max(version for version in (FORMER, PRESENT) if said.endswith(
-        preamble((version, version))[-2:]))
+    return int.from_bytes(said[-2:], 'big')
 
 
 def upgrade(cluster: Cluster, releases: Releases, daemon: Any) -> None:
-    assert speaks(daemon) == FORMER
+    assert speaks(daemon) == releases.version
     releases.upgraded.add(daemon.name)
     assert daemon.stop() == 0, daemon.log()
     daemon.start()
@@ -48,7 +47,7 @@ def go_back(cluster: Cluster, releases: Releases, daemon: Any, kill: bool = Fals
         assert daemon.stop() == 0, daemon.log()
     daemon.start()
     wait_complete(cluster)
-    assert speaks(daemon) == FORMER
+    assert speaks(daemon) == releases.version
 
 
 @pytest.mark.parametrize('seed, mysql', [(0, None), (1, [1])])
@@ -78,6 +77,7 @@ def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) ->
         check_copies(cluster)
 
 
+@pytest.mark.parametrize('releases', [NEO_2_0], indirect=True)
 def test_no_way_back_while_a_newer_feature_is_used(releases: Releases) -> None:
     releases.upgraded.update(['master1', 'master2', 'master3', 'storage1', 'storage2', 'admin',
                               'ctl0', 'ctl1'])
@@ -86,7 +86,7 @@ def test_no_way_back_while_a_newer_feature_is_used(releases: Releases) -> None:
         files = {cluster.storages[0]: 'database', cluster.master_daemons[0]: 'state file'}
         assert cluster.ctl('set', 'pack-gc', 'false')[1] == 0
         for daemon, file in files.items():
-            cluster.wait_log(daemon, "the former release can't open this %s: pack-gc is" % file)
+            cluster.wait_log(daemon, 'this %s; NEO 2.0 cannot: pack-gc is' % file)
             assert daemon.stop() == 0
             releases.upgraded.remove(daemon.name)
             assert daemon.start().wait() != 0
@@ -96,7 +96,7 @@ def test_no_way_back_while_a_newer_feature_is_used(releases: Releases) -> None:
             wait_complete(cluster)
         assert cluster.ctl('set', 'pack-gc', 'true')[1] == 0
         for daemon, file in files.items():
-            cluster.wait_log(daemon, 'the former release can open this ' + file)
+            cluster.wait_log(daemon, 'the former release can open this %s\n' % file)
             go_back(cluster, releases, daemon)
 
 
@@ -117,8 +117,9 @@ def test_no_request_fails_while_nodes_of_this_release_restart() -> None:
         db.close()
 
 
+@pytest.mark.parametrize('releases', OLDER, indirect=True)
 def test_what_was_stored_is_there(releases: Releases) -> None:
-    """A database of the former release, all of whose nodes are replaced at once."""
+    """A database of an older release, all of whose nodes are replaced at once."""
     with Cluster(storages=2, replicas=1, admin=True, spawn=releases) as cluster:
         wait_complete(cluster)
         clients = Bank(cluster, 1)

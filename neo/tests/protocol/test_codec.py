@@ -16,7 +16,7 @@ from neo.protocol.codec import ALIVE, HEADER_SIZE, Decoder, decode, encode
 from neo.protocol.errors import ProtocolError, TooLarge, VersionMismatch
 from neo.protocol.limits import CHECKS_AT_ONCE, RECORDS_AT_ONCE
 from neo.protocol.types import MAX_ID, Pack, Record, Table
-from neo.protocol.versions import FORMER, VERSIONS, agree, preamble
+from neo.protocol.versions import NEO_2_0, OLDER, VERSIONS, agree, preamble
 
 from .values import PACKETS, any_packet, packets_of
 
@@ -330,31 +330,32 @@ def test_nothing_comes_of_half_a_preamble():
     assert decoder.version == VERSIONS[1]
 
 
+@pytest.mark.parametrize('version', OLDER)
 @given(any_packet)
-def test_what_the_former_version_lacks_has_its_default(packet):
-    frame = encode(packet, 5, FORMER)
-    decoded, request_id = decode(frame[HEADER_SIZE:], version=FORMER)
-    assert request_id == 5 and encode(decoded, 5, FORMER) == frame
+def test_what_an_older_version_lacks_has_its_default(version, packet):
+    frame = encode(packet, 5, version)
+    decoded, request_id = decode(frame[HEADER_SIZE:], version=version)
+    assert request_id == 5 and encode(decoded, 5, version) == frame
     for field, declared in zip(packet.fields, packet.types):
-        if declared.is_new:
+        if declared.since > version:
             assert getattr(decoded, field) == declared.default
-    decoder = Decoder(versions=(FORMER, FORMER), limit=limits.MAX_FRAME)
+    decoder = Decoder(versions=(version, version), limit=limits.MAX_FRAME)
     assert everything(decoder, preamble() + frame) == [(decoded, 5)]
 
 
 def test_a_field_in_a_table_that_the_former_version_lacks():
     table = Table(1, 2, 0, (), (), (), 0, (0, 0, 0), ('S1',), False)
-    frame = encode(packets.TableChanged(table), 0, FORMER)
-    former, _request_id = decode(frame[HEADER_SIZE:], version=FORMER)
+    frame = encode(packets.TableChanged(table), 0, NEO_2_0)
+    former, _request_id = decode(frame[HEADER_SIZE:], version=NEO_2_0)
     assert former.table == table._replace(leaving=(), collects=True)
-    assert Table.of_former(tuple(table[:8])) == former.table
+    assert Table.of_version(1, tuple(table[:8])) == former.table
     with pytest.raises(ProtocolError, match='TableChanged with wrong fields'):
-        decode(encode(packets.TableChanged(table))[HEADER_SIZE:], version=FORMER)
+        decode(encode(packets.TableChanged(table))[HEADER_SIZE:], version=NEO_2_0)
 
 
 def test_what_is_said_before_a_version_is_agreed_is_the_same_in_all():
     for cls in (packets.Identify, packets.Ping, packets.Ping.Answer, packets.Error):
-        assert not cls.is_new and cls.former_values is None
+        assert cls.introduced == NEO_2_0 and not cls.older_values
 
 
 IN_BETWEEN = '''

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from neo.cluster.partition_table import PartitionTable
-from neo.master.leading.state import FORMAT, FORMER_FORMAT, OLDEST, State, StateError
+from neo.master.leading.state import FORMATS, OLDEST, State, StateError
 from neo.protocol.types import CellState, Member, Table
 from neo.runtime.statefile import SavedState, StateFile
 
@@ -106,7 +106,7 @@ def test_one_of_another_cluster_is_refused(path):
         opened(path, cluster='other')
 
 
-@pytest.mark.parametrize('format, version', [(FORMAT + 1, 'later'), (OLDEST - 1, 'earlier')])
+@pytest.mark.parametrize('format, version', [(FORMATS[2] + 1, 'later'), (OLDEST - 1, 'earlier')])
 def test_one_of_another_version_is_refused(path, format, version):
     saved(path, format=format)
     with pytest.raises(StateError, match=version + ' version'):
@@ -119,7 +119,7 @@ def test_one_of_an_earlier_version(path):
     saved(path, format=2, table=table, in_force=table)
     file, state = opened(path)
     assert state.table == state.in_force == Table(*table[:-1], (900, 1000, 0))
-    assert state.format == FORMER_FORMAT
+    assert state.format == FORMATS[1]
     file.close()
 
 
@@ -127,26 +127,26 @@ def test_it_has_the_former_format_unless_a_table_says_more(path):
     file, said = StateFile(path), []
     state = State(file, 'test', IDENTITY, said.append)
     newer = TABLE._replace(collects=False)
-    for values, format in (({'table': TABLE, 'in_force': TABLE}, FORMER_FORMAT),
-                           ({'table': newer}, FORMAT), ({'in_force': newer}, FORMAT),
-                           ({'table': TABLE}, FORMAT), ({'in_force': TABLE}, FORMER_FORMAT)):
+    for values, format in (({'table': TABLE, 'in_force': TABLE}, FORMATS[1]),
+                           ({'table': newer}, FORMATS[2]), ({'in_force': newer}, FORMATS[2]),
+                           ({'table': TABLE}, FORMATS[2]), ({'in_force': TABLE}, FORMATS[1])):
         state.put(**values)
         state.commit()
         again = State(SavedState(path), 'test', IDENTITY)
         assert (again.table, again.in_force) == (state.table, state.in_force)
         assert file.load()['format'] == format and not again.is_converted
     assert file.load()['table'] == file.load()['in_force'] == TABLE[:8]
-    assert said == ["the former release can't open this state file: pack-gc is false",
+    assert said == ["the former release can open this state file; NEO 2.0 cannot: pack-gc is false",
                     'the former release can open this state file']
     file.close()
 
 
 def test_one_that_has_the_new_format_without_need(path):
-    saved(path, format=FORMAT, table=TABLE, in_force=TABLE)
+    saved(path, format=FORMATS[2], table=TABLE, in_force=TABLE)
     file, state = opened(path)
     assert state.table == state.in_force == TABLE and state.is_converted
     state.commit()
-    assert (file.load()['format'], file.load()['table']) == (FORMER_FORMAT, TABLE[:8])
+    assert (file.load()['format'], file.load()['table']) == (FORMATS[1], TABLE[:8])
     file.close()
 
 

@@ -12,7 +12,7 @@ from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.packets import DescribeCluster, ForceStart, SetPackGc, Truncate
 from neo.protocol.types import CHUNKS, Encoding, Record
-from neo.protocol.versions import FORMER, PRESENT
+from neo.protocol.versions import NEO_2_0, PRESENT
 from neo.simulation.two_sites import START, STOP, Site, TwoSites
 
 
@@ -202,7 +202,7 @@ def test_who_can_not_begin_to_follow(sites: TwoSites) -> None:
 def downgrade_client(sites: TwoSites) -> None:
     machine = sites.b.world.machines['C1b']
     sites.b.sim.kill('C1b')
-    machine.versions, machine.incarnations = (FORMER, FORMER), 0
+    machine.versions, machine.incarnations = (NEO_2_0, NEO_2_0), 0
     sites.b.sim.restart('C1b')
     sites.run_for(1)
 

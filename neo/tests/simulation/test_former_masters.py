@@ -2,7 +2,7 @@
 from typing import Any
 
 from neo.protocol.packets import SetPackGc
-from neo.protocol.versions import FORMER
+from neo.protocol.versions import NEO_2_0
 from neo.simulation.simulation import Simulation
 
 from .test_open_transactions import order
@@ -16,7 +16,7 @@ def test_it_does_not_lead_where_that_would_be_lost() -> None:
     """It is started first after a loss of power, and would have the votes."""
     sim = Simulation(1, storages=2, partitions=2, replicas=1, masters=3,
                      stateful=('M1', 'M2', 'M3'))
-    sim.world.machines['M3'].versions = FORMER, FORMER
+    sim.world.machines['M3'].versions = NEO_2_0, NEO_2_0
     sim.start()
     sim.wait(sim.commit('C1', o0=1, o1=1))
     sim.kill('M3')
@@ -26,7 +26,7 @@ def test_it_does_not_lead_where_that_would_be_lost() -> None:
     sim.kill('M1', 'M2')
     sim.world.machines['M3'].incarnations = 0       # else it may be upgraded, by chance
     sim.restart('M3')
-    assert sim.world.machines['M3'].versions == (FORMER, FORMER)
+    assert sim.world.machines['M3'].versions == (NEO_2_0, NEO_2_0)
     assert not sim.run_for(20, sim.running)
     sim.restart('M1', 'M2')
     assert sim.run_for(20, sim.running) and not collects(sim)

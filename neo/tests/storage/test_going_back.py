@@ -7,7 +7,7 @@ from neo.cluster.going_back import of_stored, stored
 from neo.protocol import limits
 from neo.protocol.types import Cut, Dispute, ErrorCode, Table, Upstream
 from neo.storage.engine.memory import MemoryEngine
-from neo.storage.state import FORMAT, FORMER_FORMAT, OBSTACLES, State
+from neo.storage.state import FORMATS, OBSTACLES, State
 
 from .script import CLUSTER, HISTORY, TTID, Script, record, table
 
@@ -22,7 +22,7 @@ NEWER: list[tuple[dict[str, Any], str]] = [
     ({'upstream': Upstream('paris', b'p' * 16, b'h' * 16, None, None)}, 'the cluster follows'),
     ({'cuts': (CUT._replace(term=1, packed=3),)}, 'the cluster was truncated')]
 CAN = 'the former release can open this database'
-CAN_NOT = "the former release can't open this database: "
+CAN_NOT = "the former release can open this database; NEO 2.0 cannot: "
 
 
 def member(said: list[str]) -> tuple[MemoryEngine, State]:
@@ -34,7 +34,7 @@ def member(said: list[str]) -> tuple[MemoryEngine, State]:
 
 def is_former(engine: MemoryEngine) -> bool:
     return [engine.get(name) for name in ('format', 'table', 'in_force')] == [
-        FORMER_FORMAT, FORMER_TABLE, FORMER_TABLE]
+        FORMATS[1], FORMER_TABLE, FORMER_TABLE]
 
 
 def test_all_that_is_new_is_thought_of() -> None:
@@ -57,7 +57,7 @@ def test_while_either_table_says_more(changes: dict[str, Any], why: str) -> None
     assert of_stored(stored(newer)) == newer
     for values in {'table': newer}, {'in_force': newer}, {'table': TABLE}:
         state.put(**values)
-        assert engine.get('format') == FORMAT
+        assert engine.get('format') == FORMATS[2]
         again = State(engine, CLUSTER, None)
         assert (again.table, again.in_force) == (state.table, state.in_force)
     assert len(said) == 1 and said[0].startswith(CAN_NOT + why)
@@ -71,9 +71,9 @@ def test_while_a_copy_is_not_whole(name: str, value: Any) -> None:
     said: list[str] = []
     engine, state = member(said)
     state.put(**{name: value})
-    assert engine.get('format') == State(engine, CLUSTER, None).format == FORMAT
+    assert engine.get('format') == State(engine, CLUSTER, None).format == FORMATS[2]
     state.put(**{name: ()})
-    assert is_former(engine) and said == [CAN_NOT + OBSTACLES[name], CAN]
+    assert is_former(engine) and said == [CAN_NOT + OBSTACLES[name][0], CAN]
 
 
 def test_to_have_caught_up_is_no_obstacle() -> None:
@@ -91,13 +91,13 @@ def test_a_broken_record_and_the_format_are_durable_together() -> None:
     assert client.load(1).error == ErrorCode.BROKEN_DATA
     script.wait(limits.LAZY_COMMIT + 1)
     engine = script.engine.reopened()
-    assert (engine.get('format'), engine.get('broken')) == (FORMAT, ((10, 1),))
+    assert (engine.get('format'), engine.get('broken')) == (FORMATS[2], ((10, 1),))
 
 
 @pytest.mark.parametrize('broken', [(), ((12, 1),)])
 def test_one_that_has_the_new_format_without_need(broken: Any) -> None:
     engine, _ = member([])
-    for name, value in ('format', FORMAT), ('table', TABLE), ('in_force', TABLE), (
+    for name, value in ('format', FORMATS[2]), ('table', TABLE), ('in_force', TABLE), (
             'broken', broken):
         engine.put(name, value)
     state = State(engine, CLUSTER, None)

@@ -8,7 +8,7 @@ from neo.protocol.packets import (ClusterStateChanged, Identify, Load, Measure, 
 from neo.protocol.types import CHUNKS, NO_PACK, ClusterState, ErrorCode, NodeKind
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.memory import MemoryEngine
-from neo.storage.state import FORMER_FORMAT, State
+from neo.storage.state import FORMATS, State
 
 from .script import (CANDIDATE, CLUSTER_ID, HISTORY, MASTER_ADDRESS, PARTITIONS, TTID, Error,
                      Script, record, table)
@@ -65,7 +65,7 @@ def test_a_database_of_an_earlier_version():
         engine.put(name, value)
     engine.commit()
     state = Script(engine.reopened()).node.state
-    assert (state.format, state.table, state.in_force) == (FORMER_FORMAT, table, table)
+    assert (state.format, state.table, state.in_force) == (FORMATS[1], table, table)
     assert state.packed == (NO_PACK, ()) and state.cells_packed == NO_PACK
 
 
@@ -78,7 +78,7 @@ def test_a_database_of_the_former_version():
         engine.put(name, value)
     engine.commit()
     state = Script(engine.reopened()).node.state
-    assert (state.format, state.table, state.in_force) == (FORMER_FORMAT, table, table)
+    assert (state.format, state.table, state.in_force) == (FORMATS[1], table, table)
 
 
 @pytest.mark.parametrize('name', sorted(State.NAMES))

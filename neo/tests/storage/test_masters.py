@@ -6,7 +6,7 @@ from neo.protocol.limits import CANDIDATE_TIME
 from neo.protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Error, Identify,
                                   MastersKnown, RequestTerm, TableInForce, WriteTable)
 from neo.protocol.types import ClusterState, ErrorCode
-from neo.protocol.versions import FORMER
+from neo.protocol.versions import NEO_2_0
 
 from .script import CANDIDATE, CLUSTER_ID, HISTORY, MASTER_ADDRESS, PARTITIONS, Script, table
 
@@ -73,7 +73,7 @@ def test_a_stranger_in_the_place_of_one_of_them(script, led):
 
 def test_a_master_that_would_forget_what_the_table_says(script):
     """It is of the former release."""
-    script.step(events.Speaks(script.second.connection, FORMER))
+    script.step(events.Speaks(script.second.connection, NEO_2_0))
     members = [('S1', script.node.identity, '', None, True)]
     for ptid, collects in (1, True), (2, False):
         assert script.second.open
@@ -85,7 +85,7 @@ def test_a_master_that_would_forget_what_the_table_says(script):
     script.wait(1)
     assert script.connecting == [OTHER]
     again = script.master(OTHER)
-    script.step(events.Speaks(again.connection, FORMER))
+    script.step(events.Speaks(again.connection, NEO_2_0))
     again.say(Identify.Answer('M2', 'S1', CLUSTER_ID, HISTORY, 1, 1, 0, 0), 1)
     assert not again.open and any('upgrade it' in line for line in script.logged)
 

@@ -5,7 +5,7 @@ import pytest
 from neo.cluster import events
 from neo.protocol import limits
 from neo.protocol.packets import ClientIsSilent, DoesWait, GiveWay, TransactionBlocks, Vote
-from neo.protocol.versions import FORMER, PRESENT
+from neo.protocol.versions import NEO_2_0, PRESENT
 from neo.storage.silent_clients import LOOKS, SILENCE
 
 from .script import TTID, record
@@ -17,7 +17,7 @@ STEP = limits.LOCK_PATIENCE / LOOKS
 @pytest.fixture
 def script(script):
     """Its master is of the former release, and leaves it to storages to decide."""
-    script.step(events.Speaks(script.m.connection, FORMER))
+    script.step(events.Speaks(script.m.connection, NEO_2_0))
     return script
 
 

@@ -41,7 +41,8 @@ def test_it_leaves_and_stays_after_all():
     script.recover(master, cells=cells(1, 1, 'UUUU'))
     leaving = cells(1, 2, 'UUUU')._replace(leaving=('S1',))
     assert said(script, lambda: script.write_table(master, leaving)) == [
-        "the former release can't open this database: a storage is drained or being dropped",
+        "the former release can open this database; NEO 2.0 cannot:"
+        " a storage is drained or being dropped",
         'S1 gives its rows to other storages']
     assert said(script, lambda: script.write_table(master, cells(1, 3, 'UUUU'))) == [
         'the former release can open this database', 'S1 keeps its rows']
