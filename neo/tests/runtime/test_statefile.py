@@ -106,7 +106,8 @@ def test_one_of_another_cluster_is_refused(path):
         opened(path, cluster='other')
 
 
-@pytest.mark.parametrize('format, version', [(FORMATS[2] + 1, 'later'), (OLDEST - 1, 'earlier')])
+@pytest.mark.parametrize('format, version', [(max(FORMATS.values()) + 1, 'later'),
+                                             (OLDEST - 1, 'earlier')])
 def test_one_of_another_version_is_refused(path, format, version):
     saved(path, format=format)
     with pytest.raises(StateError, match=version + ' version'):
