@@ -3,6 +3,7 @@
 The organizational unit of a certificate names its role.  It has to fit to what kind of node the
 holder is connected to as, or says it is, and to what it sends.
 """
+from collections.abc import Iterable
 from typing import Any
 
 from ..protocol.types import NodeKind
@@ -18,6 +19,11 @@ MAY_BE = {
     CLIENT: frozenset([NodeKind.CLIENT]),
     READER: frozenset([NodeKind.CLIENT]),
 }
+
+
+def role_among(units: Iterable[str]) -> str:
+    """Return the first organizational unit that names a role, or ''.  Many CAs add their own."""
+    return next((unit for unit in units if unit in MAY_BE), '')
 
 
 def with_article(role: str) -> str:

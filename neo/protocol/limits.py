@@ -102,6 +102,10 @@ ACCEPT_PAUSE = 0.5              # when there are no file descriptors left
 MAX_PAGE_REQUEST = 16 * KiB
 PAGE_TIMEOUT = 10.0             # a connection lasts so long, at most …
 MAX_PAGES = 100                 # … and so many are open: else the oldest is closed
+# A node warns this many seconds before a certificate or revocation list expires, but only in the
+# last share of its lifetime: tools that renew short-lived ones do so after about two thirds.
+EXPIRY_NOTICE = 30 * 24 * 3600
+EXPIRY_NOTICE_SHARE = .25
 
 # -- client to storage ----------------------------------------------------------------------
 # Records of a transaction are sent in batches: large enough that the cost of a message does

@@ -7,17 +7,16 @@ when something can be sent, remain the business of the connection.
 import logging
 import os
 import ssl
-import time
 from collections import deque
 from collections.abc import Callable
 from itertools import chain
 from typing import Any
 
 from ..cluster.events import Certified
-from ..cluster.roles import why_not_be
+from ..cluster.roles import role_among, why_not_be
 from ..protocol import limits
 from ..protocol.versions import HELLO, MAGIC
-from . import clock
+from . import clock, validity
 from .connection import Connection
 
 RECORD = 16 * 1024              # bytes of a record, at most
@@ -25,7 +24,6 @@ PIECE = 16 * RECORD             # sealed at a time: a MemoryBIO keeps as much me
 ALERT = bytes([21, 3, 3, 0, 2, 2, 70])          # shows who speaks without TLS that this is TLS
 REFUSED = 'TLS: the certificate of the other side is refused: '
 EVERYWHERE = '0.0.0.0', '::'
-TOLD_BEFORE = 30 * 24 * 3600    # seconds, and a certificate ends
 SERVER, CLIENT = ssl.PROTOCOL_TLS_SERVER, ssl.PROTOCOL_TLS_CLIENT
 # How a cluster that runs gets TLS, node by node: first all accept it, then all connect with it, and
 # then nothing else is taken.
@@ -67,6 +65,7 @@ class Certificates:
         context = ssl.SSLContext(protocol)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.verify_mode = ssl.CERT_REQUIRED
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN       # `ca` need not be a root
         context.hostname_checks_common_name = False     # it is the name of a node or client
         if protocol == SERVER:
             context.num_tickets = 0     # sessions are not resumed
@@ -121,12 +120,12 @@ class Certificates:
         while sent and client.fault is None:
             sent = client.open(server.open(sent)[1])[1]
         fault = client.fault or server.fault or why_not_be(client.role, kind)
+        ca, cert, _ = self._files
+        found = validity.warnings(ca, cert, clock.now())
         if fault is not None:
-            return 'others will refuse %s: %s' % (
-                self._files[1], fault.removeprefix(REFUSED).rstrip('.'))
-        end = client.until()
-        return None if end - clock.now() > TOLD_BEFORE else '%s ends on %s: renew it' % (
-            self._files[1], time.strftime('%Y-%m-%d', time.gmtime(end)))
+            found.insert(0, 'others will refuse %s: %s' % (
+                cert, fault.removeprefix(REFUSED).rstrip('.')))
+        return '; '.join(found) or None
 
 
 class Session:
@@ -195,10 +194,6 @@ class Session:
                 break                   # mostly: to be told so by an exception would take longer
         return b''.join(parts), self._outgoing.read() if self._outgoing.pending else b''
 
-    def until(self) -> float:
-        """When the certificate of the other side ends."""
-        return ssl.cert_time_to_seconds(str((self._tls.getpeercert() or {})['notAfter']))
-
     def _shake_hands(self) -> None:
         try:
             self._tls.do_handshake()
@@ -228,9 +223,8 @@ class Session:
 
 
 def role_of(certificate: Any) -> str:
-    """Its organizational unit, or ''."""
-    return next((str(value) for part in certificate.get('subject', ()) for name, value in part
-                 if name == 'organizationalUnitName'), '')
+    return role_among(str(value) for part in certificate.get('subject', ()) for name, value in part
+                      if name == 'organizationalUnitName')
 
 
 def reason(error: ssl.SSLError) -> str:

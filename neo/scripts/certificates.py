@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.serialization import (Encoding, NoEncryption
                                                           load_pem_private_key)
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from ..cluster.roles import (ADMIN, CLIENT, MASTER, MAY_BE, NODE, NODES, READER, STORAGE,
+from ..cluster.roles import (ADMIN, CLIENT, MASTER, NODE, NODES, READER, STORAGE, role_among,
                              with_article)
 from ..ctl.commands import CERTIFICATES
 from ..ctl.show import aligned, count, without_end
@@ -260,8 +260,7 @@ def role_of(certificate: x509.Certificate) -> str:
     if is_authority(certificate):
         return AUTHORITY
     units = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
-    role = str(units[0].value) if units else ''
-    return role if role in MAY_BE else ''
+    return role_among(str(unit.value) for unit in units)
 
 
 def common_name(certificate: x509.Certificate) -> str:

@@ -5,6 +5,7 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from neo.client.Storage import Storage
 from neo.ctl import show
 from neo.local.cluster import LocalCluster
 from neo.scripts import neoctl
+from neo.scripts.certificates import issue
 
 from ..daemons import Cluster, wait_for
 from .copies import wait_complete
@@ -158,7 +160,7 @@ def test_a_cluster_that_runs_gets_tls(folder: Path) -> None:
 
 def test_certificates_that_end_soon_are_told(folder: Path, tmp_path: Path) -> None:
     """… by who asks how the cluster is; and SIGHUP tells of new files that are of no use."""
-    assert neoctl.main(['cert', 'node', 'short', '--days', '20', '--dir', str(folder)]) == 0
+    issue(folder, 'short', 'node', [], 365, False, datetime.now(timezone.utc) - timedelta(345))
     ours = {key: str(shutil.copy(file, tmp_path)) for key, file in files(folder, 'short').items()}
     with LocalCluster(tmp_path / 'cluster', storages=1, tls=ours) as cluster:
         said = ours['cert'] + ' ends on '

@@ -18,8 +18,8 @@ from ..storage.script import Script
 
 def test_what_was_solved_is_told(tmp_path: Path) -> None:
     now = datetime.now(timezone.utc)
-    init(tmp_path, 365, False, now)
-    issue(tmp_path, 'db1', STORAGE, ['db1.example'], 20, False, now)
+    init(tmp_path, 3650, False, now - timedelta(345))
+    issue(tmp_path, 'db1', STORAGE, ['db1.example'], 365, False, now - timedelta(345))
     files = [str(tmp_path / name) for name in ('ca.crt', 'db1.crt', 'db1.key')]
     script = Script()
     master = script.serve()
@@ -39,8 +39,8 @@ def test_what_was_solved_is_told(tmp_path: Path) -> None:
 @pytest.mark.parametrize('name', ['M1', 'M2', 'A1'])
 def test_people_hear_of_masters_and_admins_too(tmp_path: Path, name: str) -> None:
     now = datetime.now(timezone.utc)
-    init(tmp_path, 365, False, now)
-    issue(tmp_path, 'db1', NODE, ['db1.example'], 20, False, now)
+    init(tmp_path, 3650, False, now - timedelta(345))
+    issue(tmp_path, 'db1', NODE, ['db1.example'], 365, False, now - timedelta(345))
     files = [str(tmp_path / name) for name in ('ca.crt', 'db1.crt', 'db1.key')]
     sim = Simulation(masters=2, clients=0).start()
     neoctl, alerts = Neoctl(sim), Alerts()
