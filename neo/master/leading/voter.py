@@ -142,6 +142,9 @@ def table_in_force(master, peer, packet, request_id):
     if table is not None:
         master.voter.written = {key: later for key, later in written.items() if key > packet.key}
         master.state.put(in_force=table)
+        # As after a restart: a storage of another cluster can no longer displace this one.
+        master.cluster.follow(master.state)
+        master.cluster.certain = True
         master.durable()
         master.hand_over.is_followed()
 
