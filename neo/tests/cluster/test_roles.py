@@ -2,7 +2,7 @@
 import pytest
 
 from neo.cluster.roles import (ADMIN, CLIENT, MASTER, MAY_BE, NODE, OPERATOR, READER, STORAGE,
-                               may_send, why_not_be)
+                               gives_orders, may_send, why_not_be)
 from neo.protocol.declare import BY_CODE
 from neo.protocol.types import NodeKind
 
@@ -43,3 +43,13 @@ def test_who_is_refused_hears_what_to_do() -> None:
         'neoctl needs the certificate or secret of an operator, and this is that of a read-only'
         ' client')
     assert str(why_not_be('', NodeKind.CLIENT)).endswith(', '.join(MAY_BE))
+
+
+def test_a_certificate_that_cannot_be_a_client_is_told_which_one_can() -> None:
+    for role in STORAGE, MASTER:
+        assert 'needs the certificate or secret of a client' in str(
+            why_not_be(role, NodeKind.CLIENT))
+
+
+def test_applications_give_no_orders() -> None:
+    assert {role for role in (None, *MAY_BE) if not gives_orders(role)} == {CLIENT, READER}
