@@ -1,5 +1,6 @@
 """tools/mutate: its list is kept, and it tells what is noticed from what is not."""
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -8,9 +9,9 @@ MUTATE = Path(__file__).resolve().parents[3] / 'tools' / 'mutate'
 BUG = 'balance-feeding-goes-early'
 
 
-def mutate(*arguments):
+def mutate(*arguments, tool=MUTATE):
     """`(exit code, all that was printed)`"""
-    done = subprocess.run([sys.executable, MUTATE, *arguments], stdout=subprocess.PIPE,
+    done = subprocess.run([sys.executable, tool, *arguments], stdout=subprocess.PIPE,
                           stderr=subprocess.STDOUT, text=True, timeout=100)
     return done.returncode, done.stdout
 
@@ -32,3 +33,70 @@ def test_one_is_noticed_by_some_tests_and_not_by_others(tmp_path):
         kept = json.loads(results.read_text())[BUG]
         assert (kept['noticed'] or '').startswith('neo/tests/' + units) == noticed
         assert (BUG in printed) and ('NOT NOTICED' in printed) != noticed
+
+
+# -- --conditions ---------------------------------------------------------------------------------
+MODULE = '''
+import os
+
+def expired(age, pinned):
+    if age > 7 and not pinned:
+        return True
+    return False
+
+def count(n):
+    while True:
+        n -= 1
+        if n < 0:
+            return n
+
+def careful(safe):
+    if not safe:
+        os._exit(0)
+'''
+TESTS = '''
+from rules import careful, count, expired
+
+def test_rules():
+    assert expired(8, False) and not expired(1, False)
+    assert count(3) == -1
+    careful(True)
+'''
+
+
+def project(root, tests=TESTS):
+    """A checkout with one module.  Returns a function that runs its copy of the tool."""
+    (root / 'tools').mkdir()
+    for name in 'mutate', 'mutate_conditions.py':
+        shutil.copy(MUTATE.with_name(name), root / 'tools')
+    (root / 'tools' / 'mutants.toml').write_text('mutant = []')
+    (root / 'tools' / 'conditions.toml').write_text(
+        "[[module]]\nfile = 'rules.py'\ntests = ['test_rules.py']\n"
+        "harmless = {'careful: not safe -> False' = 'it is always safe'}")
+    (root / 'rules.py').write_text(MODULE)
+    (root / 'test_rules.py').write_text(tests)
+    return lambda: mutate('--resume', root / 'known', '--conditions', tool=root / 'tools/mutate')
+
+
+def test_the_listed_modules_and_their_tests_exist():
+    code, printed = mutate('--list', '--conditions')
+    assert code == 0, printed
+
+
+def test_a_condition_survives_until_it_has_a_test(tmp_path):
+    """Mutants that loop forever or end the process count as noticed."""
+    run = project(tmp_path)
+    code, printed = run()
+    assert code == 1 and 'rules.py:5: expired: not pinned -> True  (NOT REACHED)' in printed
+    assert 'rules.py: 7 mutants: 5 noticed, 1 harmless, 1 survived' in printed
+    # Only the survivor is run again: this test would notice none of the others.
+    (tmp_path / 'test_rules.py').write_text(
+        'from rules import expired\ndef test_rules(): assert not expired(8, True)')
+    code, printed = run()
+    assert code == 0 and '7 mutants: 6 noticed, 1 harmless, 0 survived' in printed
+    assert (tmp_path / 'rules.py').read_text() == MODULE
+
+
+def test_no_mutant_is_judged_by_tests_that_fail_anyway(tmp_path):
+    code, printed = project(tmp_path, TESTS + '    assert False')()
+    assert code == 2 and 'test_rules fails without a mutant' in printed
