@@ -22,7 +22,7 @@ CLONE_NEWNET = 0x40000000
 ROOT = Path(__file__).parents[2]        # the checkout; it may not be installed
 WARM = ('neo.scripts.neomaster', 'neo.scripts.neostorage', 'neo.scripts.neoadmin',
         'neo.scripts.neoctl', 'neo.client.Storage', 'neo.storage.engine.sqlite', 'ZODB',
-        'encodings.idna')
+        'encodings.idna', 'neo.scripts.neobackup', 'neo.scripts.neomigrate')
 
 
 def enter(namespace):

@@ -1,0 +1,41 @@
+"""Machines whose wall clock is wrong.
+
+A process runs unchanged code; only Python's `time.time` differs, from its start on.
+"""
+import importlib
+import sys
+import time
+from typing import Any
+
+from ...runtime import clock
+from ..forkserver import Fork
+
+DAY = 86400
+
+
+class Clock:
+    """A clock that is `offset` seconds ahead of the `true` one, or of that of this machine."""
+
+    def __init__(self, true: 'Clock | None' = None) -> None:
+        self._true = true
+        self.offset = 0.0
+
+    @property
+    def ahead(self) -> float:
+        return self.offset + (self._true.ahead if self._true else 0)
+
+    def now(self) -> float:
+        return time.time() + self.ahead
+
+    def spawn(self, module: str, arguments: list[str], directory: str, output: str) -> Fork:
+        """Start a process that reads this clock, as it is set now."""
+        return Fork(__name__, [str(self.ahead), module, *arguments], directory, output)
+
+
+def main() -> Any:
+    _, ahead, module, *arguments = sys.argv
+    real = time.time
+    time.time = lambda: real() + float(ahead)
+    importlib.reload(clock)             # it reads the wall clock when a process starts
+    sys.argv = [module.rpartition('.')[2], *arguments]
+    return importlib.import_module(module).main()

@@ -1,0 +1,248 @@
+"""Two sites, a second database and their backups go through random operations.
+
+After each step, the oracle checks that:
+
+- a cluster that serves has exactly the state that the model expects;
+- a standby, a backup or a request offers only a state that once existed;
+- no reachable reference dangles, or leads to another object;
+- no request has taken effect twice, and no daemon has crashed.
+
+To add an operation, write a function with `@operation` in one of the modules of `operations`.  The
+seed decides the steps, but the daemons are real: a race may need several runs.
+"""
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+from transaction.interfaces import TransientError
+from ZODB.FileStorage import FileStorage
+from ZODB.utils import u64
+
+from ...local.process import Process
+from .clocks import Clock
+from .model import EMPTY, Model, Version, Violation, dangling
+from .requests import Request
+from .sites import DEADLINE, Site
+
+if TYPE_CHECKING:
+    from .operations.backups import Backup
+
+STEPS = 40
+ATTEMPTS = 10
+
+
+@dataclass
+class Operation:
+    run: Callable[['Life'], None]
+    weight: float
+    when: Callable[['Life'], object]
+    then: list[str]
+
+
+OPERATIONS: dict[str, Operation] = {}
+
+
+def operation(weight: float, when: Callable[['Life'], object] = bool, then: str = '') -> Callable[
+        [Callable[['Life'], None]], Callable[['Life'], None]]:
+    """Register a step that is possible `when` that is true.  `then` names the operations that are
+    most likely to expose its mistakes: one of them often follows."""
+    def register(run: Callable[['Life'], None]) -> Callable[['Life'], None]:
+        OPERATIONS[run.__name__] = Operation(run, weight, when, then.split())
+        return run
+    return register
+
+
+class Life:
+    """`live` is the site that applications use; `other` is its standby, or idle."""
+
+    def __init__(self, seed: int, directory: Path, say: Callable[[str], None],
+                 names: Collection[str] = ()) -> None:
+        self.seed, self.directory, self._say = seed, directory, say
+        self.names = sorted(names or OPERATIONS)
+        self.rnd = rnd = Random(seed)
+        self.clock = Clock()                    # the true time
+        self.backup_clock = Clock(self.clock)
+        self.wrong_clocks: set[str] = set()     # 'backup' and 'cluster', if they ever were
+        self.model = Model(self.clock.now)
+        self.backups: dict[tuple[str, int], Backup] = {}
+        self.requests: list[Request] = []       # those that are open
+        self.counted: set[str] = set()          # acknowledged requests that wrote to the catalog
+        self.damaged = False                    # a copy of the live site lacks a record
+        self._numbers: Counter[str] = Counter()
+        self._step = self._depth = 0
+        with ExitStack() as stack:
+            self.live, self.other, self.catalog = [
+                stack.enter_context(closing(Site(name, directory, self.clock, **shape)))
+                for name, shape in [
+                    *[(name, dict(storages=2, replicas=1, masters=rnd.choice([1, 3]),
+                                  partitions=rnd.choice([1, 3, 5]))) for name in ('paris', 'lyon')],
+                    ('catalog', dict(partitions=1))]]
+            self.close = stack.pop_all().close
+
+    @property
+    def sites(self) -> tuple[Site, Site]:
+        return self.live, self.other
+
+    def say(self, text: str) -> None:
+        self._say('%3d %s%s' % (self._step, '  ' * self._depth, ' '.join(text.split())))
+
+    def unique(self, prefix: str) -> str:
+        self._numbers[prefix] += 1
+        return '%s%d' % (prefix, self._numbers[prefix])
+
+    # -- steps --------------------------------------------------------------------------------
+    def run(self, steps: int = STEPS) -> None:
+        self._begin()
+        suggested: list[str] = []
+        for self._step in range(1, steps + 1):
+            # A race in one step does not shift the random numbers of later ones.
+            self.rnd = Random('%d %d' % (self.seed, self._step))
+            name = self.rnd.random() < .6 and self.one_of(suggested) or self.one_of(
+                self.names, weighted=True)
+            suggested = OPERATIONS[name].then if name else []
+            self.check()
+        self._step += 1
+        while self.requests:
+            self.do('finish_request')
+        for name in 'catch_up', 'verify_backups':
+            if OPERATIONS[name].when(self):
+                self.do(name)
+        self.check()
+
+    def _begin(self) -> None:
+        for site in *self.sites, self.catalog:
+            site.cluster.start()
+        for site in *self.sites, self.catalog:
+            site.wait()
+        self.live.prepare_copier(self.other)
+        self.other.prepare_copier(self.live)
+        self.live.head = self.model.add(EMPTY, u64(self.live.db.lastTransaction()), 'root', {0: {}})
+        self.serve(Request.create_folders)
+        self.serve(Request.upload)
+
+    def one_of(self, names: Iterable[str], weighted: bool = False) -> str | None:
+        """Run one of these operations, if any is enabled and possible now; return its name."""
+        possible = [name for name in names if name in self.names and OPERATIONS[name].when(self)]
+        if not possible:
+            return None
+        name, = self.rnd.choices(
+            possible, [OPERATIONS[name].weight if weighted else 1 for name in possible])
+        self.do(name)
+        return name
+
+    def do(self, name: str) -> None:
+        self.say(name)
+        self._depth += 1
+        OPERATIONS[name].run(self)
+        self._depth -= 1
+
+    # -- applications -------------------------------------------------------------------------
+    def attempt(self, work: Callable[[Request], object], site: Site, name: str,
+                rnd: Random) -> Request:
+        """Commit a request, and retry after errors that ask for it, as Zope does."""
+        for _ in range(ATTEMPTS):
+            with closing(Request(site, name, rnd)) as request:
+                try:
+                    work(request)
+                    request.commit()
+                    return request
+                except TransientError as error:
+                    self.say('%s is retried: %r' % (name, error))
+        raise Violation('no progress', '%s has failed %d times' % (name, ATTEMPTS))
+
+    def serve(self, work: Callable[[Request], object], site: Site | None = None) -> Request:
+        request = self.attempt(work, site or self.live, self.unique('request'), self.rnd)
+        self.check_reads(request)
+        self.record(request)
+        return request
+
+    def record(self, request: Request) -> None:
+        """Add a committed request to the model."""
+        site = request.site
+        site.head = self.model.add(site.head, request.tid, request.name, request.written,
+                                   request.mounted)
+        self.say('%s commits %s' % (site, site.head))
+
+    # -- commands -----------------------------------------------------------------------------
+    def command(self, name: str, *arguments: object, clock: Clock | None = None) -> tuple[str, int]:
+        """Run a program to its end; return its output and exit status."""
+        process = Process(self.unique(name), 'neo.scripts.' + name, arguments, self.directory,
+                          (clock or self.clock).spawn).start()
+        try:
+            status = process.wait(2 * DEADLINE)
+        finally:
+            process.kill()
+        said = process.log().strip()
+        self.say(('%s %s -> %d%s' % (name, ' '.join(map(str, arguments)), status,
+                                     ' ' + said if status else '')
+                  ).replace('%s/' % self.directory, ''))
+        if status not in (0, 1) or 'Traceback' in said:
+            raise Violation('crash', '%s: %s' % (name, said))
+        return said, status
+
+    def must(self, name: str, *arguments: object, clock: Clock | None = None) -> str:
+        said, status = self.command(name, *arguments, clock=clock)
+        if status:
+            raise Violation('refused', '%s: %s' % (name, said))
+        return said
+
+    # -- the oracle ---------------------------------------------------------------------------
+    def check(self) -> None:
+        for site in *self.sites, self.catalog:
+            site.cluster.check()
+            if site.copier and site.connected and not site.copier.runs:
+                raise Violation('crash', site.copier.tail(20))
+        for site in self.sites:
+            found = self.offered_by(site)
+            if not site.upstream and found is not site.head:
+                raise Violation('wrong state', '%s serves %s, not %s' % (site, found, site.head))
+        if self.counted:
+            with self.catalog.db.transaction() as connection:
+                counts = dict(connection.root())
+            for name in sorted({*counts, *self.counted}):
+                if counts.get(name) != 1:
+                    raise Violation('not exactly once', 'the catalog has counted %s %d times' % (
+                        name, counts.get(name, 0)))
+
+    def offered_by(self, site: Site) -> Version:
+        """Return the version that a new client finds."""
+        for _ in range(ATTEMPTS):
+            with closing(site.client(read_only=True)) as storage:
+                tid = u64(storage.lastTransaction())
+                try:
+                    return self._intact(self.model.identify(storage, tid, site.name), site.name)
+                except TransientError:
+                    pass
+                except Violation:
+                    # A standby may have been truncated or packed while it was read.
+                    if not site.upstream or site.last_tid() == tid:
+                        raise
+        raise Violation('no progress', '%s cannot be read' % site)
+
+    def offered_in(self, path: Path, who: str) -> Version:
+        """Return the version in a FileStorage."""
+        with closing(self.file_storage(path, read_only=True)) as storage:
+            return self._intact(
+                self.model.identify(storage, u64(storage.lastTransaction()), who), who)
+
+    @staticmethod
+    def file_storage(path: Path, **options: Any) -> Any:
+        return FileStorage(str(path), blob_dir='%s.blobs' % path, **options)
+
+    @staticmethod
+    def _intact(version: Version, who: str) -> Version:
+        if missing := dangling(version.state):
+            raise Violation('dangling reference', '%s lacks %s at %s' % (who, missing, version))
+        return version
+
+    def check_reads(self, request: Request) -> None:
+        """All that a request has read must be of one version: the last one when it began."""
+        versions = [request.snapshot] if request.snapshot else self.model.versions
+        if not any(all(version.objects.get(oid) == value for oid, value in request.seen.items())
+                   for version in versions):
+            raise Violation('mixed reads', '%s, which began at %s, has read %.600r' % (
+                request.name, request.snapshot, request.seen))

@@ -1,0 +1,191 @@
+"""Backups, their expiry, and every kind of restore."""
+import shutil
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from ZODB.utils import p64, u64
+
+from ....backup.folder import Folder
+from ..clocks import DAY
+from ..life import Life, operation
+from ..model import (EMPTY, Version, Violation, dangling, difference, load, misdirected, read,
+                     references)
+from ..sites import Site
+from .history import empty, recent
+
+KEEP = 30                       # days
+
+
+@dataclass
+class Backup:
+    """`heads` are the versions that its cluster had at each run."""
+
+    path: Path
+    heads: list[Version] = field(default_factory=list)
+    oids: set[int] = field(default_factory=set)
+
+    def spans(self) -> list[tuple[int, int, int]]:
+        """List what it offers, as `--list` does: branch, first tid, last tid."""
+        with Folder(str(self.path)).reading() as folder:
+            return [(branch.number, *span) for branch in folder.branches for span in branch.spans()]
+
+    def points(self) -> list[tuple[int, Version]]:
+        """List the transactions that it offers, each with a branch."""
+        versions = dict.fromkeys([it for head in self.heads for it in list(head.history())[:-1]])
+        return [(branch, version) for branch, first, last in self.spans() for version in versions
+                if first <= version.tid <= last]
+
+    def check_point(self, found: Version, tid: int) -> None:
+        """A restore of that point in time must give what the cluster had then."""
+        if not any(head.at(tid).state == found.state for head in self.heads):
+            raise Violation('wrong point in time', '%#018x is restored as %s' % (tid, found))
+
+
+def _of(life: Life, site: Site) -> Backup | None:
+    return life.backups.get((site.name, site.generation))
+
+
+def _restored(life: Life, backup: Backup, *options: object, may_fail: bool = False) -> Version:
+    """Restore into a FileStorage, and return its version; EMPTY after a refusal."""
+    path = life.directory / life.unique('restored')
+    arguments = '--restore', backup.path, '--to-filestorage', path, '-b', '%s.blobs' % path
+    if not may_fail:
+        life.must('neobackup', *arguments, *options)
+    elif life.command('neobackup', *arguments, *options)[1]:
+        return EMPTY
+    return life.offered_in(path, 'the backup ' + backup.path.name)
+
+
+def _back_up(life: Life, site: Site, *options: str) -> None:
+    key = site.name, site.generation
+    backup = life.backups.get(key) or Backup(life.directory / ('%s-%d.backup' % key))
+    before = life.offered_by(site) if site.upstream else site.head
+    if before is EMPTY:
+        return
+    said, status = life.command('neobackup', backup.path, *site.address, '--background-share', 100,
+                                *options, clock=life.backup_clock)
+    if status:
+        # A lost record is a reason to fail; so is a standby that was emptied meanwhile.
+        if life.damaged or site.upstream and life.offered_by(site) is not before:
+            backup.heads.append(before)
+            return
+        raise Violation('refused', said)
+    life.backups[key] = backup
+    backup.oids |= site.oids
+    found = _restored(life, backup)
+    backup.heads += [before, found]
+    if not site.upstream and found.state != before.state:
+        raise Violation('wrong state', 'the backup ends with %s, not %s' % (found, before))
+
+
+@operation(5, then='restore restore commit restore_point copy_backup')
+def back_up(life: Life) -> None:
+    _back_up(life, life.live)
+
+
+@operation(1.5, then='expire days_pass restore')
+def full_backup(life: Life) -> None:
+    _back_up(life, life.live, '--full')
+
+
+@operation(1.5, when=lambda life: life.other.upstream, then='restore_point')
+def back_up_standby(life: Life) -> None:
+    _back_up(life, life.other)
+
+
+@operation(2, when=lambda life: _of(life, life.live), then='verify_backups')
+def expire(life: Life) -> None:
+    """Back up with `--keep`.  One wrong clock must not cost any recent point in time."""
+    backup = _of(life, life.live)
+    assert backup
+    before = {version for _, version in backup.points()}
+    _back_up(life, life.live, '--keep', '%dd' % KEEP)
+    lost = [version for version in before - {version for _, version in backup.points()}
+            if version.time > life.clock.now() - KEEP * DAY]
+    if lost and len(life.wrong_clocks) < 2:
+        raise Violation('expired too early', ', '.join(map(str, lost)))
+
+
+@operation(1, when=lambda life: life.backups)
+def verify_backups(life: Life) -> None:
+    """Check each backup, and restore some of the points in time that it offers."""
+    for backup in life.backups.values():
+        life.must('neobackup', '--check', backup.path)
+        points = [(branch, version.tid) for branch, version in backup.points()]
+        points += [(branch, tid) for branch, *ends in backup.spans() for tid in ends]
+        for branch, tid in life.rnd.sample(points, min(3, len(points))):
+            backup.check_point(_restored(life, backup, '--at', hex(tid), '--branch', branch), tid)
+
+
+@operation(2, when=lambda life: life.backups)
+def restore_point(life: Life) -> None:
+    """Ask for a recent transaction, which the backup may not have yet."""
+    backup = life.rnd.choice(list(life.backups.values()))
+    wanted = recent(life, life.live.head, 2)
+    found = _restored(life, backup, '--at', hex(wanted.tid), may_fail=True)
+    if found is not EMPTY and found.state != wanted.state:
+        # The backup may be of another history, but not of an earlier part of this one.
+        if not any(head.at(wanted.tid).state == found.state for head in backup.heads
+                   if not wanted.descends_from(head)):
+            raise Violation('wrong point in time', '%s is restored as %s' % (wanted, found))
+
+
+@operation(1, when=lambda life: life.backups)
+def copy_backup(life: Life) -> None:
+    """Copy a backup in the order of its names, and stop early."""
+    backup = life.rnd.choice(list(life.backups.values()))
+    copy, paths = Backup(life.directory / life.unique('copy')), sorted(backup.path.iterdir())
+    copy.path.mkdir()
+    for path in paths[:life.rnd.randint(1, len(paths))]:
+        shutil.copy2(path, copy.path)
+    if not life.command('neobackup', '--check', copy.path)[1] and copy.spans() != backup.spans():
+        raise Violation('incomplete copy passes', 'it offers %s of %s' % (
+            copy.spans(), backup.spans()))
+
+
+@operation(3, when=lambda life: life.backups, then='undo undo truncate pack pack finish_request')
+def restore(life: Life) -> None:
+    """Replace the live database by the last state of a backup, or by an earlier one."""
+    site, backup = life.live, _of(life, life.live) or life.rnd.choice(list(life.backups.values()))
+    points = backup.points()
+    if not points:
+        return
+    branch, version = life.rnd.choice(points)
+    at = () if life.rnd.random() < .6 else ('--at', hex(version.tid), '--branch', branch)
+    expected = _restored(life, backup, *at)
+    if len(list(expected.history())) < 2:
+        return                          # the application has not created its folders yet
+    empty(life, site)
+    life.must('neobackup', '--restore', backup.path, *site.address, *at)
+    site.head = expected
+    site.oids |= backup.oids
+
+
+@operation(2, when=lambda life: _of(life, life.live), then='undo pack')
+def restore_object(life: Life) -> None:
+    """Bring back one folder as it was, with the documents that no longer exist."""
+    site, backup = life.live, _of(life, life.live)
+    assert backup
+    if not backup.points():
+        return
+    branch, version = life.rnd.choice(backup.points())
+    at = '--at', hex(version.tid), '--branch', branch
+    then = _restored(life, backup, *at).objects
+    oid = life.rnd.choice(sorted(references(site.head.objects[0]).values()))
+    if life.command('neobackup', '--restore', backup.path, *site.address, '--object', hex(oid),
+                    *at)[1]:
+        return
+    with closing(site.client(read_only=True)) as storage:
+        for found in storage.iterator(p64(site.head.tid + 1)):
+            # The model does not know which garbage is left, so it accepts any subset.
+            tid = u64(found.tid)
+            written = {u64(it.oid): load(storage, tid, u64(it.oid)) for it in found}
+            if wrong := difference(written, {key: then.get(key) for key in written}):
+                raise Violation('wrong object', wrong)
+            site.head = life.model.add(site.head, tid, 'restore of %#x' % oid, written)
+        state = read(storage, site.head.tid, site.head.roots)
+    if dangling(state):
+        raise Violation('dangling reference', '%s after --object' % dangling(state))
+    if state[oid] != then[oid] or misdirected(state):
+        raise Violation('wrong object', '%r %s' % (state[oid], misdirected(state)))

@@ -1,0 +1,112 @@
+"""Operations on the past of a cluster: undo, pack, truncation, and migration."""
+from contextlib import closing
+from itertools import islice
+
+import transaction
+from transaction.interfaces import TransientError
+from ZODB.POSException import UndoError
+from ZODB.serialize import referencesf
+from ZODB.utils import p64, u64
+
+from ....client.undo import id_of
+from ....cluster.ids import time_of
+from ..life import Life, operation
+from ..model import EMPTY, Version, Violation, dangling, reachable
+from ..sites import Site
+
+
+def recent(life: Life, head: Version, count: int) -> Version:
+    """Choose one of the last versions, of those that have the folders."""
+    return life.rnd.choice(list(islice(head.history(), count))[:len(list(head.history())) - 1])
+
+
+@operation(4, then='undo pack catch_up')
+def undo(life: Life) -> None:
+    """Undo a transaction that the cluster offers, most often a deletion."""
+    site = life.live
+    offered = {entry['id'] for entry in site.db.undoLog(0, 20)}
+    candidates = []
+    for version in list(site.head.history())[:-2]:
+        assert version.parent
+        before = {oid: version.parent.objects.get(oid) for oid in version.written}
+        objects = {**site.head.objects, **before}
+        # Any storage lets an undo remove an object that a later transaction refers to.
+        if id_of(version.tid) in offered and before and not dangling(
+                reachable(objects.get, site.head.roots)):
+            revived = len(reachable(objects.get, site.head.roots).keys() - site.head.state.keys())
+            candidates.append((version, before, 10 if revived else 1))
+    if not candidates:
+        return
+    (version, before, _), = life.rnd.choices(candidates, [it[2] for it in candidates])
+    manager = transaction.TransactionManager()
+    try:
+        site.db.undo(id_of(version.tid), manager.get())
+        manager.commit()
+    except (UndoError, TransientError) as error:
+        manager.abort()
+        life.say('%s is not undone: %r' % (version, error))
+    else:
+        site.head = life.model.add(site.head, site.last_tid(), 'undo of ' + version.what, before)
+        life.say('%s commits %s' % (site, site.head))
+
+
+def pack_site(life: Life, site: Site) -> None:
+    version = site.head if life.rnd.random() < .6 else recent(life, site.head, 5)
+    life.say('%s up to %s' % (site, version))
+    for request in life.requests:
+        request.outlived |= not request.snapshot or request.snapshot.tid <= version.tid
+    with closing(site.client()) as storage:
+        storage.pack(time_of(version.tid) + 1e-5, referencesf)
+        # The transactions that delete garbage change nothing that is reachable.
+        for found in storage.iterator(p64(site.head.tid + 1)):
+            site.head = life.model.add(site.head, u64(found.tid), 'pack', {})
+
+
+@operation(4, then='undo truncate back_up migrate lose_record catch_up')
+def pack(life: Life) -> None:
+    pack_site(life, life.live)
+
+
+@operation(3, then='finish_request finish_request catch_up back_up commit')
+def truncate(life: Life) -> None:
+    site = life.live
+    version = recent(life, site.head, 5)
+    said, status = site.ctl('truncate', '-y', '%#x' % version.tid)
+    life.say('%s to %s: %s' % (site, version, said))
+    if not status:
+        site.head = version
+    elif 'pack' not in said:
+        raise Violation('refused', said)
+    site.wait()
+
+
+def empty(life: Life, site: Site) -> None:
+    """Truncate everything while applications run, or replace the cluster by a new one."""
+    if life.rnd.random() < .5:
+        life.say('%s is emptied' % site)
+        site.must('truncate', '-y', '0x0')
+        site.head = EMPTY
+        site.wait()
+    else:
+        life.say('%s is replaced' % site)
+        for request in [request for request in life.requests if request.site is site]:
+            life.requests.remove(request)
+            request.close()
+        site.replace()
+        life.other.orphaned = True
+
+
+@operation(2, then='undo undo truncate pack finish_request back_up')
+def migrate(life: Life) -> None:
+    """Move the database into a FileStorage, and back."""
+    site, path = life.live, life.directory / life.unique('migrated')
+    head, blobs = site.head, ('--blob-dir', '%s.blobs' % path)
+    life.must('neomigrate', '-s', site.cluster.masters, '-c', site.name, '-d', path, *blobs)
+    if (found := life.offered_in(path, 'the migrated file')) is not head:
+        raise Violation('wrong state', 'neomigrate has copied %s, not %s' % (found, head))
+    empty(life, site)
+    life.must('neomigrate', '-s', path, '-d', site.cluster.masters, '-c', site.name, *blobs)
+    site.head = head
+    site.oids.update(head.state)
+    if head.mounted:                    # a FileStorage cannot hold this setting
+        site.must('set', 'pack-gc', 'false')

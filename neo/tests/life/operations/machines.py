@@ -1,0 +1,110 @@
+"""What happens to machines: restarts, wrong clocks, lost disks and lost records."""
+import sqlite3
+from contextlib import closing
+
+from ....local.process import poll
+from ..clocks import DAY
+from ..life import Life, operation
+from ..model import Violation
+from ..sites import DEADLINE
+from .backups import KEEP
+
+
+@operation(1, then='finish_request')
+def restart(life: Life) -> None:
+    """Kill all daemons of a site, and start them again."""
+    life.rnd.choice(life.sites).restart()
+
+
+@operation(1, when=lambda life: len(life.live.cluster.master_daemons) > 1, then='finish_request')
+def hand_over(life: Life) -> None:
+    site = life.live
+    life.say(site.must('set', 'primary', site.node_id(
+        life.rnd.choice(site.cluster.master_daemons))))
+    site.wait()
+
+
+@operation(1, then='expire expire full_backup')
+def days_pass(life: Life) -> None:
+    life.clock.offset += life.rnd.choice([1, KEEP + 1]) * DAY
+    for site in life.sites:
+        site.restart()
+    life.serve(lambda request: request.add())
+
+
+@operation(1.5, then='back_up expire expire')
+def skew_backup_clock(life: Life) -> None:
+    """Set the clock of the backup machine wrong, or right again."""
+    clock = life.backup_clock
+    clock.offset = 0 if clock.offset else life.rnd.choice([-365 * DAY, -3600, 3600, 365 * DAY])
+    life.wrong_clocks.add('backup')
+    life.say('%+d s' % clock.offset)
+
+
+@operation(1, then='commit expire switch')
+def skew_cluster_clock(life: Life) -> None:
+    """Set the clocks of a site wrong, or right again."""
+    site = life.rnd.choice([life.live, *life.sites])
+    site.clock.offset = 0 if site.clock.offset else life.rnd.choice([-3600, 3600, 2 * KEEP * DAY])
+    life.wrong_clocks.add('cluster')
+    life.say('%s: %+d s' % (site, site.clock.offset))
+    site.restart()
+
+
+@operation(1.5, then='finish_request finish_request back_up catch_up')
+def forced_start(life: Life) -> None:
+    """Lose the only storage that has the last commits, and start with the other one."""
+    site, cluster = life.live, life.live.cluster
+    site.wait()
+    stale, lost = life.rnd.sample(cluster.storages, 2)
+    lost_id, safe = site.node_id(lost), site.head
+    stale.kill()
+    for names in ['commit', 'blob', 'delete'], ['begin_request', 'back_up', 'catch_up', 'commit']:
+        life.one_of(names)
+    cluster.kill()
+    cluster.start([daemon for daemon in cluster.daemons if daemon is not lost])
+    site.node_id(stale)
+    if not poll(lambda: not site.ctl('start', '--force', '-y')[1], DEADLINE, .1):
+        site.must('start', '--force', '-y')
+    cluster.wait_running()
+    found = life.offered_by(site)
+    life.say('%s goes back to %s' % (site, found))
+    if not (site.head.descends_from(found) and found.descends_from(safe)):
+        raise Violation('wrong state', '%s is not between %s and %s' % (found, safe, site.head))
+    site.head = found
+
+    place, name = cluster.storages.index(lost), life.unique('spare')
+    cluster.databases[place] = cluster.directory / (name + '.sqlite')
+    cluster.storages[place] = cluster.daemon(
+        'neostorage', name, '--bind', '127.0.0.1', '--database', cluster.databases[place]).start()
+    site.must('add', site.node_id(cluster.storages[place]))
+    site.must('drop', lost_id)
+    site.must('tweak')
+    site.wait()
+
+
+@operation(1.5, then='verify_backups catch_up expire')
+def lose_record(life: Life) -> None:
+    """Remove the current record of an object from one disk.  Until the operator has repaired it,
+    backups and standbys may fail, but must not take it for deleted."""
+    site, cluster = life.live, life.live.cluster
+    site.wait()
+    place, oid = life.rnd.randrange(2), life.rnd.choice(sorted(site.head.state))
+    cluster.terminate()
+    with closing(sqlite3.connect(cluster.databases[place])) as database, database:
+        database.execute('DELETE FROM obj WHERE oid = ?1 AND tid ='
+                         ' (SELECT MAX(tid) FROM obj WHERE oid = ?1)', (oid,))
+    life.say('%s lacks %#x' % (cluster.storages[place].name, oid))
+    site.start()
+    life.damaged = True
+    life.one_of(['full_backup', 'full_backup', 'back_up'])
+    if life.one_of(['follow']):
+        poll(lambda: life.other.last_tid() == site.head.tid, 2, .05)
+        life.offered_by(life.other)
+    life.damaged = False
+
+    primary = site.primary()
+    ended = primary.log().count('has ended')
+    site.must('check', ':' + site.node_id(cluster.storages[1 - place]))
+    cluster.wait_log(primary, 'has ended', ended + 1)
+    site.wait()

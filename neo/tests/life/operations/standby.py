@@ -1,0 +1,105 @@
+"""A second site: following, a cut line, a takeover, a trial, and the way back."""
+import re
+
+from ....local.process import poll
+from ..life import Life, operation
+from ..model import EMPTY, Violation
+from ..requests import Request
+from ..sites import DEADLINE, Site
+from .history import pack_site
+
+
+def _follows(life: Life) -> bool:
+    return bool(life.other.upstream) and not life.other.orphaned
+
+
+def _take_over(life: Life, site: Site) -> None:
+    assert site.upstream
+    life.say(site.must('set', 'cluster', 'STOPPING_BACKUP'))
+    site.wait()
+    site.disconnect()
+    if not site.orphaned and site.head is not EMPTY:
+        site.oids |= site.upstream.oids
+    site.upstream = None
+    site.head = life.offered_by(site)
+
+
+def _start_following(site: Site) -> tuple[str, int]:
+    def answer() -> tuple[str, int] | None:
+        said, status = site.ctl('set', 'cluster', 'STARTING_BACKUP')
+        return None if status and 'no admin node' in said else (said, status)
+    site.connect()
+    site.wait()
+    found: tuple[str, int] = poll(answer, DEADLINE, .05) or ('no admin node copies', 1)
+    return found
+
+
+@operation(8, when=lambda life: not _follows(life), then='catch_up catch_up commit delete')
+def follow(life: Life) -> None:
+    """Make the other site a standby; after a refusal, do what the manual says."""
+    site = life.other
+    if site.upstream:
+        _take_over(life, site)
+    said, status = _start_following(site)
+    named = re.search(r'neoctl truncate (0x[0-9a-f]+)', said)
+    for tid in *([named[1]] if named else []), '0x0':
+        if status:
+            life.say('%s: %s' % (site, said))
+            if not site.ctl('truncate', '-y', tid)[1]:
+                said, status = _start_following(site)
+    life.say('%s: %s' % (site, said))
+    if status:
+        raise Violation('refused', said)
+    site.upstream, site.orphaned, site.head = life.live, False, EMPTY
+    site.wait()
+
+
+@operation(3, when=_follows, then='switch trial_switch cut_line delete')
+def catch_up(life: Life) -> None:
+    """Wait until the standby has everything."""
+    site, head = life.other, life.live.head
+    site.connect()
+    if not poll(lambda: site.last_tid() == head.tid and life.offered_by(site) is head,
+                DEADLINE / 2, .05):
+        raise Violation('standby is stuck', '%s has %s, not %s: %s' % (
+            site, life.offered_by(site), head, site.ctl('print', 'summary')[0]))
+    site.head = head
+
+
+@operation(2, when=lambda life: _follows(life) and life.other.connected,
+           then='commit delete use_many_oids pack truncate')
+def cut_line(life: Life) -> None:
+    life.other.disconnect()
+
+
+def _can_take_over(life: Life) -> bool:
+    return _follows(life) and life.other.head is not EMPTY
+
+
+def _has_folders(site: Site) -> bool:
+    return len(list(site.head.history())) > 1
+
+
+@operation(3, when=_can_take_over, then='commit follow follow finish_request undo pack')
+def switch(life: Life) -> None:
+    """Let the standby take over with what it has.  The next switch is the way back."""
+    if life.rnd.random() < .4:
+        life.do('catch_up')
+    _take_over(life, life.other)
+    if _has_folders(life.other):
+        life.live, life.other = life.other, life.live
+        life.say('%s serves %s' % (life.live, life.live.head))
+
+
+@operation(2, when=_can_take_over, then='undo undo catch_up')
+def trial_switch(life: Life) -> None:
+    """Let the standby serve for a while, and follow again."""
+    site = life.other
+    _take_over(life, site)
+    if _has_folders(site):
+        if life.rnd.random() < .5:
+            life.serve(life.rnd.choice([Request.add, Request.delete]), site)
+        if life.rnd.random() < .6:
+            pack_site(life, site)
+        life.check()
+    life.do('follow')

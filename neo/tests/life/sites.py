@@ -1,0 +1,142 @@
+"""A cluster of real daemons, with its application, and what the model expects of it."""
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any
+
+import ZODB
+from ZODB.utils import u64
+
+from ...client.Storage import Storage
+from ...local.process import Process, poll
+from ...protocol.types import NodeKind
+from ...runtime.ask import NoAnswer
+from ..daemons import Cluster
+from ..process.copies import wait_complete
+from .clocks import Clock
+from .model import EMPTY, Violation
+
+DEADLINE = 60.0
+
+
+class Site:
+    """`head` is the version that it serves, unless it is the standby of `upstream`.  `oids` were
+    handed out by it, or by the clusters whose history it continues."""
+
+    def __init__(self, name: str, directory: Path, true: Clock, **shape: Any) -> None:
+        self.name, self.clock = name, Clock(true)
+        self.cluster = Cluster(name=name, directory=directory / name, admin=True, start=False,
+                               spawn=self.clock.spawn, mysql=(), **shape)
+        self.head = EMPTY
+        self.oids: set[int] = set()
+        self.generation = 0             # how often the cluster was replaced by a new one
+        self.upstream: Site | None = None
+        self.orphaned = False           # its upstream was replaced
+        self.copier: Process | None = None
+        self._db: Any = None
+
+    def __repr__(self) -> str:
+        return self.name
+
+    @property
+    def address(self) -> tuple[str, ...]:
+        return '-m', self.cluster.masters, '-c', self.name
+
+    # -- daemons ------------------------------------------------------------------------------
+    def start(self) -> None:
+        self.cluster.start()
+        self.wait()
+
+    def wait(self) -> None:
+        wait_complete(self.cluster, DEADLINE)
+
+    def restart(self) -> None:
+        connected = self.connected
+        self.disconnect()
+        self.cluster.kill()
+        self.start()
+        if connected:
+            self.connect()
+
+    def replace(self) -> None:
+        """Lose all machines, and create an empty cluster at the same addresses."""
+        self.close_application()
+        self.cluster.kill()
+        for pattern in '*.sqlite*', '*.state*':
+            for path in self.cluster.directory.glob(pattern):
+                path.unlink()
+        self.head, self.oids = EMPTY, set()
+        self.generation += 1
+        self.start()
+
+    def close(self) -> None:
+        self.cluster.kill()
+        self.close_application()
+        self.cluster.close()
+
+    def node_id(self, daemon: Process) -> str:
+        def find() -> str:
+            with suppress(NoAnswer):
+                return next((node.id for node in self.cluster.describe().nodes
+                             if node.name == daemon.name and node.kind != NodeKind.CLIENT), '')
+            return ''
+        found: str = poll(find, DEADLINE, .02)
+        assert found, '%s does not know %s' % (self, daemon.name)
+        return found
+
+    def primary(self) -> Process:
+        self.wait()
+        primary = self.cluster.describe().primary
+        found: Process = next(daemon for daemon in self.cluster.master_daemons
+                              if self.node_id(daemon) == primary)
+        return found
+
+    def ctl(self, *words: str) -> tuple[str, int]:
+        said, status = self.cluster.ctl(*words)
+        if 'Traceback' in said:
+            raise Violation('crash', 'neoctl %s: %s' % (' '.join(words), said))
+        return said, status
+
+    def must(self, *words: str) -> str:
+        said, status = self.ctl(*words)
+        if status:
+            raise Violation('refused', '%s$ neoctl %s: %s' % (self, ' '.join(words), said))
+        return said
+
+    # -- the line to the other site: an admin node that does nothing but copy -------------------
+    def prepare_copier(self, other: 'Site') -> None:
+        self.copier = self.cluster.daemon(
+            'neoadmin', 'copier', '--bind', '127.0.0.1:0', '--upstream-cluster', other.name,
+            '--upstream-masters', other.cluster.masters, '--rescue-dir', self.cluster.directory)
+        self.cluster.others.append(self.copier)
+
+    @property
+    def connected(self) -> bool:
+        return self.copier is not None and self.copier.started
+
+    def connect(self) -> None:
+        if self.copier and not self.connected:
+            self.copier.start().wait_up()
+
+    def disconnect(self) -> None:
+        if self.copier:
+            self.copier.kill()
+
+    # -- clients ------------------------------------------------------------------------------
+    def client(self, **options: Any) -> Any:
+        return Storage(self.cluster.masters, self.name, wait_timeout=DEADLINE, **options)
+
+    def last_tid(self) -> int:
+        with closing(self.client(read_only=True)) as storage:
+            return int(u64(storage.lastTransaction()))
+
+    @property
+    def db(self) -> Any:
+        """The application, which keeps running, with its caches, whatever happens."""
+        if self._db is None:
+            self._db = ZODB.DB(self.client(server_sync=True), pool_size=20)
+        return self._db
+
+    def close_application(self) -> None:
+        if self._db is not None:
+            self._db.close()
+            self._db = None
