@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
-from ..cluster.activity import INTERVAL, all_since, quantile, since
+from ..cluster.activity import INTERVAL, NONE, all_since, quantile, since
 from ..cluster.ids import utc
 from ..protocol.packets import DescribeActivity
 from ..protocol.types import Durations, SlowOperation, StorageActivity, Vitals
@@ -16,6 +16,7 @@ RATES_OVER = 60.0               # … that are looked at for what is done per se
 QUANTILES_OVER = 300.0          # … and for how long it takes
 GAP = 4 * INTERVAL              # nothing is said of a longer time without an answer
 LOAD_OVER = 6                   # so many of the last Vitals of a node: about 10 s
+PERCENTILES = {'p50': .5, 'p99': .99}
 Data = dict[str, Any]
 
 
@@ -28,9 +29,11 @@ class Sample(NamedTuple):
     conflicts: int
     written: int
     storages: tuple[StorageActivity, ...]
+    downtime: float             # seconds for which the cluster did not serve
 
     def figures(self) -> Data:
-        return {'time': round(self.time), **rates([self]), **times([self])}
+        return {'time': round(self.time), **rates([self]), **times([self]),
+                'downtime': short(self.downtime)}
 
 
 class Activity:
@@ -42,6 +45,30 @@ class Activity:
         self._samples: deque[Sample] = deque(maxlen=int(KEPT / INTERVAL))
         self._figures: deque[Data] = deque(maxlen=self._samples.maxlen)     # of each
         self._vitals: dict[str | None, list[Vitals]] = {}       # by id, of one process, in order
+        self._down_since: float | None = None                   # None: the cluster serves
+        self._downtime = 0.0                                    # that is in no sample yet
+
+    def set_serving(self, since: float, serves: bool) -> None:
+        if not serves and self._down_since is None and self._samples:
+            self._down_since = max(since, self._samples[-1].time)
+        elif serves and self._down_since is not None:
+            self._downtime += since - self._down_since
+            self._down_since = None
+
+    def record_outage(self, now: float) -> None:
+        """Add an empty sample while there is no primary to ask, so that the charts drop to zero."""
+        if self._samples:
+            self._add(Sample(now, INTERVAL, NONE, NONE, 0, 0, (), self._take_downtime(now)))
+
+    def _take_downtime(self, now: float) -> float:
+        seconds, self._downtime = self._downtime, 0.0
+        if self._down_since is not None:
+            seconds, self._down_since = seconds + now - self._down_since, now
+        return seconds
+
+    def _add(self, sample: Sample) -> None:
+        self._samples.append(sample)
+        self._figures.append(sample.figures())
 
     def primary_lost(self) -> None:
         """The next one begins anew."""
@@ -71,14 +98,12 @@ class Activity:
         self._slow = answer.slow or self._slow
         if before is not None and 0 < seconds <= GAP:
             former = {it.storage: it for it in before.storages}
-            sample = Sample(
+            self._add(Sample(
                 now, seconds, all_since(before.commits, answer.commits),
                 all_since(before.reads, answer.reads), since(before.conflicts, answer.conflicts),
                 since(before.written, answer.written),
                 tuple([_storage_since(former[it.storage], it) for it in answer.storages
-                       if it.storage in former]))
-            self._samples.append(sample)
-            self._figures.append(sample.figures())
+                       if it.storage in former]), self._take_downtime(now)))
 
     def _last(self, seconds: float) -> list[Sample]:
         return [sample for sample in self._samples if sample.time > self._heard - seconds]
@@ -88,7 +113,8 @@ class Activity:
         if self.latest is None or not self._last(RATES_OVER):
             return None
         lately, longer = self._last(RATES_OVER), self._last(QUANTILES_OVER)
-        return {**rates(lately), **times(longer), 'storages': [
+        downtime = short(sum([sample.downtime for sample in longer]))
+        return {**rates(lately), **times(longer), 'downtime': downtime, 'storages': [
             {'id': it.storage, **_storage(it.storage, lately, longer)}
             for it in self.latest.storages]}
 
@@ -124,9 +150,10 @@ def rates(samples: list[Sample]) -> Data:
 
 
 def times(samples: list[Sample]) -> Data:
-    """Seconds within which half of all was done, and 99 %; None: there was nothing."""
-    return {**_quantiles('commit', [sample.commits for sample in samples]),
-            **_quantiles('read', [sample.reads for sample in samples])}
+    """Seconds within which half of all was done, 99 %, and all; None: there was nothing."""
+    parts = {**PERCENTILES, 'max': 1.0}         # a stall delays too few to move a percentile
+    return {**_quantiles('commit', [sample.commits for sample in samples], parts),
+            **_quantiles('read', [sample.reads for sample in samples], parts)}
 
 
 def _storage(id: str, lately: list[Sample], longer: list[Sample]) -> Data:
@@ -139,11 +166,11 @@ def _storage(id: str, lately: list[Sample], longer: list[Sample]) -> Data:
                                     if it.storage == id])}
 
 
-def _quantiles(name: str, durations: Iterable[Durations]) -> Data:
+def _quantiles(name: str, durations: Iterable[Durations],
+               parts: dict[str, float] = PERCENTILES) -> Data:
     total = Durations(tuple(map(sum, zip_longest(*[it.counts for it in durations], fillvalue=0))),
                       0)
-    return {'%s_%s' % (name, label): quantile(total, part)
-            for label, part in (('p50', .5), ('p99', .99))}
+    return {'%s_%s' % (name, label): quantile(total, part) for label, part in parts.items()}
 
 
 def short(value: float) -> float:

@@ -64,6 +64,7 @@ def state_changed(admin, peer, packet, request_id):
     told = ClusterState(packet.state), packet.reason
     if told != (admin.phase, admin.reason):
         admin.phase, admin.reason = told
+        admin.note_state()
         admin.log('%s%s', admin.phase.name, ': ' + packet.reason if packet.reason else '')
     # With a reason, others are still ending; without one, only the master is left, which leaves
     # now: then this node does, so that who sees it leave knows that all others have.

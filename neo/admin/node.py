@@ -111,6 +111,9 @@ class Admin(Node):
     def lost(self, peer, reason):
         if peer.kind != MASTER:
             return
+        if peer is self.primary:
+            timed_out = self.now - peer.heard >= limits.MASTER_TIMEOUT
+            self.activity.set_serving(peer.heard if timed_out else self.now, False)
         if self.phase == ClusterState.STOPPING and not self.reason:
             self.exit(0, 'the cluster has stopped')
             return                      # else its master has died before all had left
@@ -132,7 +135,9 @@ class Admin(Node):
             self.set_timer(LOOK, self.now + LOOK_INTERVAL)
         elif name == ACTIVITY:
             primary = self.primary
-            if primary is not None and not primary.silent and primary.knows(DescribeActivity):
+            if primary is None or primary.silent:
+                self.activity.record_outage(self.now)
+            elif primary.knows(DescribeActivity):
                 self.ask(primary, DescribeActivity(), ActivityLook())
             self.set_timer(ACTIVITY, self.now + INTERVAL)
         elif name == 'leave':
@@ -153,9 +158,18 @@ class Admin(Node):
 
     def silent(self, peer):
         if peer is self.primary:
+            self.activity.set_serving(peer.heard, False)
             for _, context in peer.requests.values():
                 if isinstance(context, serve.Question):
                     context.given_up(self)
+
+    def heard_again(self, peer):
+        if peer is self.primary:
+            self.note_state()
+
+    def note_state(self):
+        """Record for the charts whether the primary reports that the cluster serves."""
+        self.activity.set_serving(self.now, self.phase == ClusterState.RUNNING and not self.reason)
 
     def why(self):
         """What the cluster waits for and since when, in words; empty if it does not."""

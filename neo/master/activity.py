@@ -46,7 +46,14 @@ class Activity:
         for peer in [*self._members.clients.values(), *self._members.storages.values()]:
             if peer.knows(TellActivity) and peer not in self._waiting:
                 self._waiting.add(peer)
-                self._node.ask(peer, TellActivity(), Question(self, counts))
+                self._node.ask(peer, TellActivity(),
+                               Question(self, counts or self._failed_over(peer)))
+
+    def _failed_over(self, peer: Peer) -> bool:
+        """Return whether this client has just come from another primary.  Its first answer then has
+        the commits and reads that waited for the failover."""
+        return (peer.kind == NodeKind.CLIENT and peer.data.cluster_id is not None
+                and self._node.now - peer.since < 3 * INTERVAL)
 
     def answered(self, peer: Peer, answer: TellActivity.Answer, counts: bool) -> None:
         self._waiting.discard(peer)

@@ -61,7 +61,9 @@ class Announcements:
                             node.condition, '', protection=node.protection)
         fellow = self._members.masters()[id]
         state = NodeState.DOWN if fellow.peer is None else NodeState.RUNNING
-        return NodeInfo(id, NodeKind.MASTER, fellow.address, state, fellow.name, '',
+        name = self._members.known[id].name if (
+            fellow.identity is None and id in self._members.known) else fellow.name
+        return NodeInfo(id, NodeKind.MASTER, fellow.address, state, name, '',
                         '' if fellow.peer is None else fellow.condition, '',
                         protection=fellow.protection)
 

@@ -231,7 +231,23 @@ class Members:
     # -- masters ------------------------------------------------------------------------------
     def masters(self):
         """{id: Fellow}"""
-        return {self.id_of(fellow): fellow for fellow in self.fellows}
+        return {self._presumed_id(fellow) or self.id_of(fellow): fellow for fellow in self.fellows}
+
+    def _presumed_id(self, fellow):
+        """Return the id of a peer master that has been down since this process started, or None.
+
+        It is taken for the member that was last at its address or, if the addresses have changed,
+        at its place in the list.  This only names it in reports: votes go by identity.
+        """
+        if fellow.identity is not None:
+            return None
+        met = {self._state.identity, *[other.identity for other in self.fellows]}
+        absent = [member for member in self.written()
+                  if KINDS[member.id[0]] == MASTER and member.identity not in met]
+        by_place = node_id(MASTER, self.fellows.number_of(fellow.address) + 1)
+        found = [it.id for it in absent if it.address == fellow.address] or [
+            it.id for it in absent if it.id == by_place and it.address not in self.fellows.listed]
+        return found[-1] if found else None
 
     def id_of(self, fellow):
         return self._master_id(fellow.identity, self.fellows.number_of(fellow.address))

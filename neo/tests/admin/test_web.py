@@ -82,7 +82,8 @@ def test_how_busy_it_is() -> None:
     storages = found.pop('storages')
     assert found == {
         'commits': 10, 'conflicts': .2, 'reads': 40, 'bytes_written': 1000, 'bytes_read': 400,
-        'commit_p50': .004, 'commit_p99': .00498, 'read_p50': None, 'read_p99': None}
+        'commit_p50': .004, 'commit_p99': .00498, 'read_p50': None, 'read_p99': None,
+        'commit_max': .005, 'read_max': None, 'downtime': 0}
     assert storages[0] == {'id': 'S1', 'reads': 20, 'bytes_read': 200, 'commit_p50': .0025,
                            'commit_p99': .00299}
     history, _ = asked('/activity', activity=activity)

@@ -1,7 +1,9 @@
 """The status page, in a real browser, while real nodes die."""
 import json
 import re
+import threading
 from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.error import HTTPError
 from urllib.request import urlopen
@@ -67,7 +69,8 @@ def test_what_a_browser_shows_while_a_storage_dies(pages: Pages, browser: Browse
     assert re.search(r'RUNNING [\d.:]+ %s \d+ s .*MB memory' % re.escape(__version__), shown)
     victim = pages.cluster.storages[1]
     victim.kill()
-    shown = browser.shows('It serves, and needs attention', 'DOWN', 'Time of a commit')
+    shown = browser.shows('It serves, and needs attention', 'DOWN', 'Time of a commit',
+                          'Longest wait commit ≤', 'Downtime 0 ms')
     assert re.search(r'Commits [\d.]+/s', shown) and re.search(r'99 % ≤ (–|[\d.]+ m?s)', shown)
     assert re.search(r'Start \S+ \(S\d\) again', shown)
     victim.start()
@@ -120,6 +123,30 @@ def test_the_keyboard_reaches_the_slider_and_the_rows(browser: Browser) -> None:
         browser.press('Tab')
         reached.append(browser.value('document.activeElement.ariaLabel'))
     assert reached == ['Show another moment', 'Copies of the rows']
+
+
+def test_the_page_works_below_the_path_of_a_proxy(pages: Pages, browser: Browser) -> None:
+    class Proxy(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            top, _, path = self.path[1:].partition('/')
+            status, text = pages.get(path) if top == 'neo' else (404, '')
+            self.send_response(status)
+            self.send_header('Content-Type', 'text/html; charset=utf-8')
+            self.end_headers()
+            self.wfile.write(text.encode())
+
+    with ThreadingHTTPServer(('127.0.0.1', 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=[.01], daemon=True).start()
+        try:
+            for path in '/neo/', '/neo':
+                browser.open('http://127.0.0.1:%d%s' % (proxy.server_port, path))
+                wait_for(lambda path=path: browser.value(
+                    'location.pathname == %r && document.readyState == "complete"' % path), path)
+                browser.shows('Cluster test', 'Time of a commit')       # from /activity
+                assert browser.value('look().then(() => $("state").className)')     # from /status
+        finally:
+            proxy.shutdown()
+            browser.open(pages.url)
 
 
 def test_what_monitoring_asks(pages: Pages) -> None:
