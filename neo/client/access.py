@@ -164,7 +164,7 @@ class Access:
             core = self._make_core()
             core.succeed_to(parent.core, unsettled=False)
             delivery = Delivery(core, self._log)
-            delivery.db = self.delivery.db
+            delivery.db, delivery.snapshots = self.delivery.db, self.delivery.snapshots
             self.delivery, self.session = delivery, self._session(core, delivery)
         self._process = os.getpid()
 

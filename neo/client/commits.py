@@ -187,6 +187,7 @@ class Commits:
         try:
             if imposed is None:
                 pending.core = pending.session.run(_begin, pending, None)
+                self._access.delivery.notice_timeline()     # it may have changed meanwhile
             else:
                 pending.session.run(Client.check_tid, imposed, self._restoring.last_tid)
                 pending.restored = []

@@ -19,6 +19,7 @@ from ZODB.utils import p64
 from ..runtime.locks import reentrant_lock
 from .core.invalidations import Told
 from .exception import Reentered
+from .snapshots import Snapshots
 
 PAUSE = 0.001           # seconds between two looks, while a process is being forked
 HELD_UP = 5.0           # for so long at most others wait for the thread of an own transaction,
@@ -73,6 +74,7 @@ class Delivery:
         self.core = core                # may be replaced by its successor
         self._held_up = held_up
         self.db = None                  # IStorageWrapper, once there is one
+        self.snapshots = Snapshots()
         self.own = {}                   # ttid -> Own, of own transactions that are not told yet
         self._log = log
         # What is being told, or was when that was cut off: no snapshot may begin meanwhile.
@@ -81,6 +83,11 @@ class Delivery:
         self._lock = reentrant_lock()  # of the next one; a finalizer may come in between
         self._teller = threading.Lock(), None   # held by the thread that tells, and its ident
         self._pauses = {}               # ident of a thread -> nobody begins to tell before
+
+    def notice_timeline(self):
+        """Expire ZODB's snapshots if the timeline has changed and its caches are not reset yet."""
+        if self.core.outcomes.era != self.snapshots.era:
+            self.snapshots.expire(self.db)
 
     def news(self):
         """Is there something that another thread has to tell?  An own transaction is not, as long
@@ -269,7 +276,10 @@ class Delivery:
         ZODB's adapter asks for the last tid first and takes its reset later, maybe between any two
         lines here: the new tid goes to its instances between two resets, and nobody who has taken
         the first one can begin a snapshot before the second."""
+        era = self.core.outcomes.era
         if self.db is not None:
             self.db.invalidateCache()
             self.db.invalidate(p64(tid), [])
             self.db.invalidateCache()
+        self.notice_timeline()
+        self.snapshots.era = era

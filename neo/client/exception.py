@@ -4,7 +4,8 @@ Errors after which the same work may simply be tried again are `TransientError`s
 transaction package and the publishers of Zope retry on these.
 """
 from transaction.interfaces import TransientError
-from ZODB.POSException import ReadOnlyError, StorageError, StorageTransactionError
+from ZODB.POSException import (ReadConflictError, ReadOnlyError, StorageError,
+                               StorageTransactionError)
 
 from ..protocol.types import ErrorCode
 
@@ -34,6 +35,11 @@ class StoreAgain(TransactionFailed):
 class PrimaryLost(StoreAgain):
     """The primary was lost before *finish* was sent: the transaction may go on under the next
     one."""
+
+
+class TimelineChanged(TransactionFailed, ReadConflictError):
+    """The cluster was truncated, restored or force-started after the transaction began, so what
+    the transaction has read may no longer exist."""
 
 
 class ClientReplaced(TransactionFailed):

@@ -52,17 +52,30 @@ class Reads:
                         session.core.cache.hits += 1
                     else:
                         self._use(entry, encoding, data, before)
+                    if session.core.outcomes.era:
+                        self._check_snapshot(tid)
                     return (data if encoding == 0 else decompress(encoding, data), pack(found),
                             None if next_tid is None else pack(next_tid))
         try:
             data, found, next_tid = self._access.repeat(self._load, number, before)
         except NoRevision:
+            self._check_snapshot(tid)
             return None
         except NoObject:
+            self._check_snapshot(tid)
             raise POSKeyError(oid)
-        if found > self._access.session.core.last_tid:
+        core = self._access.session.core
+        if core.outcomes.era:
+            self._check_snapshot(tid)
+        if found > core.last_tid:
             self._hear_of(found)
         return data, pack(found), None if next_tid is None else pack(next_tid)
+
+    def _check_snapshot(self, start):
+        """Called after a load, since the timeline can change while that waits."""
+        delivery = self._access.delivery
+        delivery.notice_timeline()
+        delivery.snapshots.check(start)
 
     def _use(self, entry, encoding, data, before):
         core = self._access.core

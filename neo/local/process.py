@@ -8,6 +8,8 @@ import sys
 import time
 from pathlib import Path
 
+from . import pidfd
+
 ROOT = Path(__file__).resolve().parents[2]
 POLL = 0.005
 TIMEOUT = 30.0                  # seconds that a daemon may take to end
@@ -81,7 +83,7 @@ class Process:
         self._before = len(self.log())
         self._child = self._spawn(self.module, [str(a) for a in (*self.arguments, *more)],
                                   str(self.directory), str(self.output))
-        self._fd = os.pidfd_open(self.pid)
+        self._fd = pidfd.open_process(self.pid)
         return self
 
     @property
@@ -121,7 +123,7 @@ class Process:
     def signal(self, number):
         if self._fd is not None:
             try:
-                signal.pidfd_send_signal(self._fd, number)
+                pidfd.send_signal(self._fd, number)
             except ProcessLookupError:
                 pass
 

@@ -218,6 +218,7 @@ CLOCK_TOLERANCE = 300.0
 
 # -- times ----------------------------------------------------------------------------------
 CONNECT_TIMEOUT = 5.0
+SLOW_LOOKUP = 0.5               # seconds after which the last known addresses of a name are tried
 IDENTIFY_TIMEOUT = 10.0         # between a connection and the first accepted packet
 # Connections of who has not said who it is: room for all machines that come at once, while somebody
 # who only connects does not use up file descriptors and memory.

@@ -82,7 +82,8 @@ class Caller:
     """Makes the connections that a node asks for.
 
     `lookup(address, done)` calls `done(candidates, reason)`, maybe later and in another thread.  A
-    name server that does not answer keeps nobody from trying another address.
+    name server that does not answer keeps nobody from trying another address.  The last
+    answer for each name is remembered, however late it came, and stands in for a slow lookup.
     """
 
     def __init__(self, driver, lookup):
@@ -92,34 +93,39 @@ class Caller:
         self._looked_up = deque()   # (Question, candidates, reason); appended by other threads
         self._attempts = {}         # Attempt -> function that ends its present try
         self._reached = Reached()
+        self._known = {}            # address -> the candidates that a lookup gave last
 
     def call(self, address):
         """The node will be told Connected or ConnectFailed."""
         question = Question(address)
-        question.late = partial(self._not_found, question)
+        question.late = partial(self._slow, question)
         self._questions.add(question)
-        self._driver.deadlines.set(question.late, clock.now() + limits.CONNECT_TIMEOUT)
+        timeout = limits.SLOW_LOOKUP if address in self._known else limits.CONNECT_TIMEOUT
+        self._driver.deadlines.set(question.late, clock.now() + timeout)
         self._lookup(address, partial(self._found, question))
 
     def _found(self, question, candidates, reason):
         self._looked_up.append((question, candidates, reason))
         self._driver.waker.wake()
 
-    def _not_found(self, question):
-        self._questions.discard(question)
-        self._driver.later(events.ConnectFailed(
-            question.address, 'the name lookup timed out'))
+    def _slow(self, question):
+        self._connect(question, self._known.get(question.address, []), 'the name lookup timed out')
 
     def begin(self):
         """Go on with what has been looked up."""
         while self._looked_up:
             question, candidates, reason = self._looked_up.popleft()
-            if question in self._questions:     # else it was answered too late
-                self._questions.discard(question)
-                self._driver.deadlines.set(question.late, None)
-                address = question.address
-                self._try(Attempt(
-                    address, self._reached.in_order(address, candidates), reason))
+            if candidates:
+                self._known[question.address] = candidates
+            for waiting in list(self._questions):
+                if waiting is question or candidates and waiting.address == question.address:
+                    self._connect(waiting, candidates, reason)
+
+    def _connect(self, question, candidates, reason):
+        self._questions.discard(question)
+        self._driver.deadlines.set(question.late, None)
+        address = question.address
+        self._try(Attempt(address, self._reached.in_order(address, candidates), reason))
 
     def _try(self, attempt):
         driver = self._driver

@@ -19,6 +19,8 @@ from ..protocol.versions import PRESENT, preamble
 IOV_MAX = 1024                  # buffers that Linux takes in one call
 # Whoever embeds a client may have brought back the SIGPIPE that Python ignores.
 _FLAGS = socket.MSG_NOSIGNAL
+# A Python that was built against older kernel headers, as conda-forge's is, lacks the name.
+_NOTSENT_LOWAT = getattr(socket, 'TCP_NOTSENT_LOWAT', 25)
 
 
 class ConnectionLost(Exception):
@@ -28,7 +30,7 @@ class ConnectionLost(Exception):
 def tune(sock):
     """Set the options of a TCP socket that was connected or accepted."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, limits.OUTPUT_AHEAD)
+    sock.setsockopt(socket.IPPROTO_TCP, _NOTSENT_LOWAT, limits.OUTPUT_AHEAD)
 
 
 class Stream:

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import time
 
+from ...local import pidfd
 from ..daemons import Cluster
 from ..forkserver import ROOT
 
@@ -25,7 +26,7 @@ def test_daemons_end_with_who_started_them(tmp_path):
     assert told.returncode == -signal.SIGKILL, told.stderr
     for pid in map(int, told.stdout.split()):
         try:
-            fd = os.pidfd_open(pid)
+            fd = pidfd.open_process(pid)
         except ProcessLookupError:
             continue
         try:

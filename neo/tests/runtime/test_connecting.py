@@ -124,6 +124,33 @@ def test_a_name_server_that_does_not_answer_keeps_nobody_waiting(echo):
     assert time.monotonic() - started < 2 * limits.CONNECT_TIMEOUT
 
 
+@pytest.mark.parametrize('in_time', [False, True])
+def test_a_slow_name_server_does_not_prevent_connecting(echo, in_time):
+    """Only the first lookup is ever answered: in time, or after it has timed out."""
+    asked, lookup = [], names(echo.address)
+
+    class Twice(Reaching):
+        def step(self, now, event):
+            if type(event) is events.ConnectFailed:
+                lookup(event.address, asked[0])
+            super().step(now, event)
+
+        def received(self, connection, packet, request_id):
+            if len(events_of(self, events.Connected)) == 2:
+                self.exit(0)
+            else:
+                self.hang_up(connection)
+                self.connect(('name', 1))
+
+    def slow(address, done):
+        asked.append(done)
+        if in_time and len(asked) == 1:
+            lookup(address, done)
+    node = Twice()
+    assert Loop(Records(), slow).run(node) == 0
+    assert len(events_of(node, events.ConnectFailed)) == (0 if in_time else 1)
+
+
 def test_a_name_is_not_found_while_no_thread_can_be_started(monkeypatch):
     """… as a container may have no room for another one for a while."""
     def start(thread):

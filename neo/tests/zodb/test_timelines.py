@@ -1,0 +1,87 @@
+"""A transaction that is open across a truncation never mixes two timelines."""
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import transaction
+import ZODB
+from persistent.mapping import PersistentMapping
+from zc.zlibstorage import ZlibStorage
+from ZODB.blob import Blob
+
+from ...client.exception import TimelineChanged
+from ..daemons import Cluster, wait_for
+
+
+class Site:
+    """The last commit, which `truncate` removes, adds a document and rewrites a blob."""
+
+    def __init__(self, cluster: Cluster, wrapped: bool) -> None:
+        self.cluster, self.storage = cluster, cluster.client()
+        self.db = ZODB.DB(ZlibStorage(self.storage) if wrapped else self.storage)
+        with self.db.transaction() as connection:
+            connection.root().update(folder=PersistentMapping(), links=PersistentMapping(),
+                                     other=PersistentMapping(), file=Blob(b'old'))
+        self.good = self.db.lastTransaction()
+        with self.db.transaction() as connection:
+            connection.root()['folder']['document'] = PersistentMapping()
+            with connection.root()['file'].open('w') as file:
+                file.write(b'new')
+        self.db.cacheMinimize()
+
+    def begin(self) -> Any:
+        return self.db.open(transaction.TransactionManager())
+
+    def truncate(self) -> None:
+        assert self.cluster.ctl('truncate', '-y', '0x' + self.good.hex())[1] == 0
+        wait_for(lambda: self.storage.lastTransaction() == self.good, 'the client reconnects')
+        self.storage.sync()
+
+
+@pytest.fixture(params=[False, True], ids=['plain', 'wrapped'])
+def site(request: pytest.FixtureRequest) -> Iterator[Site]:
+    with Cluster(admin=True) as cluster:
+        site = Site(cluster, request.param)
+        yield site
+        site.db.close()
+
+
+def test_a_commit_fails_although_nothing_is_loaded_in_between(site: Site) -> None:
+    request = site.begin()
+    root = request.root()
+    root['links']['document'] = root['folder']['document']
+    site.truncate()
+    with site.db.transaction() as other:        # in the same thread, and it may commit
+        other.root()['other']['later'] = True
+    with pytest.raises(TimelineChanged):
+        request.transaction_manager.commit()
+    request.transaction_manager.abort()
+    assert not root['folder'] and not root['links']
+    root['links']['retried'] = True
+    request.transaction_manager.commit()
+
+
+def test_each_kind_of_load_fails_until_the_transaction_is_aborted(site: Site) -> None:
+    request = site.begin()
+    root = request.root()
+    document, blob = root['folder']['document'], root['file']
+    blob._p_activate()
+    site.truncate()
+    with site.db.transaction() as other:        # fills the cache of the storage
+        other.root()['links']._p_activate()
+        other.root()['other']['later'] = True
+    for load in document._p_activate, root['links']._p_activate, blob.open:
+        with pytest.raises(TimelineChanged):
+            load()
+    request.transaction_manager.abort()
+    with blob.open() as file:
+        assert file.read() == b'old'
+
+
+def test_a_restart_fails_no_transaction(site: Site) -> None:
+    request = site.begin()
+    root = request.root()
+    site.cluster.restart()
+    root['links']['document'] = root['folder']['document']
+    request.transaction_manager.commit()
+    assert request.root()['links']._p_serial == site.db.lastTransaction()
