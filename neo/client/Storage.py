@@ -11,7 +11,6 @@ import weakref
 from configparser import ConfigParser
 from contextlib import ExitStack
 from itertools import count
-from types import SimpleNamespace
 
 from persistent.TimeStamp import TimeStamp
 from ZODB import interfaces
@@ -30,6 +29,7 @@ from ..runtime.protection import ProtectionError, protection
 from . import compression, imports
 from .access import Access
 from .blob_dir import BlobDir
+from .blob_helper import BlobHelper
 from .blobs import Blobs
 from .cache_file import CacheFile
 from .commits import Commits
@@ -128,7 +128,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._read_only = read_only
         self._server_sync = server_sync
         self._log = Log(logfile)
-        folder = BlobDir(blob_dir, blob_cache_size, self._log)
+        folder = BlobDir(blob_dir, blob_cache_size, self._log, shared_blob_dir)
         self._access = Access(lambda: Client(
             random.Random(), name, masters, cache_size, wait_timeout,
             name='pid %d at %s' % (os.getpid(), socket.gethostname()),
@@ -144,6 +144,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
                           self._is_blob)
         self._imports = imports.Imports(self._access, self._restoring, compress)
         self._blobs = Blobs(self._access, self._commits, self._reads, folder, self._log)
+        self.fshelper = BlobHelper(folder, self._blobs.place)
         self._cache_file = CacheFile(
             self._access, var or '', client, name, self._log) if client and cache_size else None
         self._number = next(_numbers)
@@ -394,7 +395,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         """`store` with the file of a blob, which is taken away."""
         assert not version
         self._check_writable()
-        wrap = self._blobs.upload(transaction, oid, blobfilename)
+        wrap = self._blobs.upload(transaction, oid, blobfilename, oldserial)
         self._commits.store(transaction, oid, oldserial, data, wrap)
 
     def restoreBlob(self, oid, serial, data, blobfilename, prev_txn, transaction):
@@ -415,12 +416,6 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def temporaryDirectory(self):
         """Where files of blobs that are to be stored are best made."""
         return self._blobs.folder.temporary()
-
-    @property
-    def fshelper(self):
-        """Where `ZODB.blob.copyTransactionsFromTo` looks for the same, as `temp_dir`: wrappers copy
-        with it."""
-        return SimpleNamespace(temp_dir=self.temporaryDirectory())
 
     # -- imports ------------------------------------------------------------------------------
     def import_transactions(self, batches):

@@ -16,7 +16,7 @@ from . import blob_record
 from .blob_dir import discard
 from .core.client import Client
 from .exception import BrokenData, NEOStorageError
-from .ids import oid_to_read, oid_to_write, serial_to_read
+from .ids import oid_to_read, oid_to_write, serial_to_read, serial_to_write
 
 ATTEMPTS = 10           # to open a file that others remove
 
@@ -33,10 +33,14 @@ class Blobs:
         self._turns = weakref.WeakValueDictionary()     # (process, place) -> lock
 
     # -- storing --------------------------------------------------------------------------------
-    def upload(self, transaction, oid, path):
+    def upload(self, transaction, oid, path, base=None):
         """Store the file `path`, which is ours from now on, for the blob `oid`.  Returns what makes
-        the Record of the blob from that of its pickle."""
+        the Record of the blob from that of its pickle.  `base` is the serial that it replaces."""
         pending, oid = self._commits[transaction], oid_to_write(oid)
+        # ZODB passes the committed file where it does not find that of a savepoint.
+        if base and path == self.place(oid, serial_to_write(base)):
+            raise NEOStorageError('the new contents of blob %#x are lost: the file of a savepoint'
+                                  ' was removed from %s' % (oid, self.folder.path))
         try:
             file = self.folder.take(path)
             pending.at_end.append(partial(self._ended, oid, file))
@@ -65,7 +69,7 @@ class Blobs:
             discard(file)
             return
         try:
-            self.folder.put(file, self._place(oid, tid))
+            self.folder.put(file, self.place(oid, tid))
         except OSError as error:
             discard(file)
             self._log(logging.WARNING, 'can not keep a blob in %s: %s' % (self.folder.path, error))
@@ -74,7 +78,7 @@ class Blobs:
     def load(self, oid, serial):
         """The path of the file of this revision; POSKeyError if it is no blob."""
         oid, tid = oid_to_read(oid), serial_to_read(oid, serial)
-        place = self._place(oid, tid)
+        place = self.place(oid, tid)
         if not self.folder.is_known(place):
             # Several threads may want it at once, or a signal handler that has come in between.
             with self._turns.setdefault((os.getpid(), place), reentrant_lock()):
@@ -82,7 +86,8 @@ class Blobs:
                     self._fetch(oid, tid, place)
         return place
 
-    def _place(self, oid, tid):
+    def place(self, oid, tid):
+        """Return where the file of this revision belongs."""
         core = self._access.core
         if core.cluster_id is None:
             core = self._access.ready().core
@@ -93,6 +98,7 @@ class Blobs:
         if self.folder.is_whole(place, blob.size):
             return                      # another process has fetched it
         try:
+            self.folder.make_room(blob.size)
             with self.folder.new_file() as (file, path):
                 self._access.repeat(self._write, blob, tid, file)
                 file.close()

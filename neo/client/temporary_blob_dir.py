@@ -1,19 +1,24 @@
 """A temporary folder of one process, which is removed with it.
 
 A process that is killed removes nothing, and neither does a child of `multiprocessing`.  So each
-one locks its folder as long as it lives, and removes those that nobody has locked.
+one locks its folder as long as it lives, and removes those that nobody has locked.  Locks on
+directories are not seen by other machines that mount the same file system, so the name says which
+machine has made it, and the others leave it alone.
 
 Blobs are large, and `/tmp` is often in memory.  So the folder is in `/var/tmp`, as the temporary
 files of SQLite are, unless TMPDIR names another place.
 """
 import os
 import shutil
+import socket
 import tempfile
 import time
 import weakref
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from fcntl import LOCK_EX, LOCK_NB, LOCK_SH, flock
+from hashlib import blake2b
+from pathlib import Path
 from uuid import uuid4
 
 PREFIX = 'neo-blob-dir-'
@@ -32,10 +37,11 @@ class OwnFolder:
     """In the first of `folders` where that is possible.  It goes with this object, or when the
     process that has made it ends."""
 
-    def __init__(self, folders: Iterable[str] | None = None) -> None:
+    def __init__(self, folders: Iterable[str] | None = None, mode: int = 0o700) -> None:
+        self._mode = mode
         folders = list(folders or places(os.environ, tempfile.gettempdir()))
         for folder in {*folders, tempfile.gettempdir()}:
-            _remove_abandoned(folder)
+            remove_abandoned(folder)
         while True:
             try:
                 self._make(folders.pop(0))
@@ -45,16 +51,16 @@ class OwnFolder:
                     raise
 
     def _make(self, folder: str) -> None:
-        name = PREFIX + uuid4().hex
+        name = PREFIX + '-'.join([*_machine(), uuid4().hex])
         self.path, new = os.path.join(folder, name), os.path.join(folder, NEW + name)
         self._locks: list[int] = []     # descriptors
         self._arguments = self.path, self._locks, os.getpid()
         weakref.finalize(self, _remove, *self._arguments)
         try:
-            os.mkdir(new, 0o700)
+            os.mkdir(new, self._mode)
             # It gets its name once it is locked: others look at it from then on.
             self._locks.append(_lock(new, LOCK_SH))
-            os.rename(new, self.path)
+            os.replace(new, self.path)
         except BaseException:
             shutil.rmtree(new, ignore_errors=True)
             raise
@@ -85,11 +91,32 @@ def _remove(path: str, locks: list[int], owner: int) -> None:
             os.close(locks.pop())
 
 
-def _remove_abandoned(folder: str) -> None:
+def _machine() -> tuple[str, str]:
+    """Return a name for the running kernel, which containers share, and one that outlives a boot.
+    """
+    texts = []
+    for path in '/proc/sys/kernel/random/boot_id', '/etc/machine-id':
+        try:
+            texts.append(Path(path).read_bytes())
+        except OSError:
+            texts.append(b'')
+    host = texts[1] + socket.gethostname().encode(errors='replace')
+    return (blake2b(texts[0] or host, digest_size=6).hexdigest(),
+            blake2b(host, digest_size=6).hexdigest())
+
+
+def _is_local(name: str) -> bool:
+    """Tell whether this machine has made the directory; NEO 2.1 did not name the machine."""
+    made_by = name.removeprefix(PREFIX).split('-')[:-1]
+    return not made_by or any(map(str.__eq__, made_by, _machine()))
+
+
+def remove_abandoned(folder: str) -> None:
+    """Remove the directories in `folder` whose processes have exited."""
     with suppress(OSError):
         for entry in os.scandir(folder):
             with suppress(OSError):     # it is in use, or somebody else's
-                if entry.name.startswith(PREFIX):
+                if entry.name.startswith(PREFIX) and _is_local(entry.name):
                     lock = _lock(entry.path, LOCK_EX)
                     shutil.rmtree(entry.path, ignore_errors=True)
                     os.close(lock)

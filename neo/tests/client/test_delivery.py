@@ -10,6 +10,7 @@ from contextlib import contextmanager, nullcontext
 import pytest
 from ZODB.utils import p64, u64
 
+from ...client.core.finish import Outcomes
 from ...client.core.invalidations import Told
 from ...client.delivery import Delivery, Own, is_left
 from ...client.exception import Reentered
@@ -22,6 +23,7 @@ class Core:
     def __init__(self):
         self.last_tid = 0
         self.invalidations = deque()
+        self.outcomes = Outcomes()
 
     def delivered(self, tid):
         self.last_tid = tid

@@ -14,7 +14,8 @@ import ZODB
 from ZODB.blob import Blob
 from ZODB.utils import u64
 
-from neo.client.Storage import Storage
+from neo.client.exception import TimelineChanged
+from ...client.Storage import Storage
 from neo.cluster.ids import moment, tid_text
 from neo.local.cluster import LocalCluster
 from neo.local.process import poll
@@ -119,7 +120,8 @@ def test_what_is_removed_can_be_restored(tmp_path, kind):
 
 def reads(db, **expected):
     """Does a new connection see that?"""
-    with db.transaction() as connection:
+    # The client may learn of the truncation during this transaction.
+    with suppress(TimelineChanged), db.transaction() as connection:
         root = connection.root()
         return {name: root.get(name) for name in expected} == expected
 

@@ -5,7 +5,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -22,7 +21,7 @@ from ZODB.POSException import POSKeyError, ReadOnlyError
 from ZODB.utils import p64, z64
 
 from ...client import blob_dir
-from ...client.blob_dir import BlobDir, forget_left_behind
+from ...client.blob_dir import BlobDir
 from ...client.blob_imports import ForeignBlob, Upload
 from ...client.blobs import Blobs
 from ...client.exception import NEOStorageError
@@ -154,15 +153,82 @@ def test_what_is_not_committed_stays(cluster, tmp_path):
     assert [root[name].open().read() for name in ('saved', 'old')] == [LARGE] * 2
 
 
-def test_what_others_have_left(tmp_path):
-    before = time.time()
-    (tmp_path / 'file').touch()
-    (tmp_path / 'savepoint').mkdir()
-    (tmp_path / 'savepoint' / 'file').touch()
-    forget_left_behind(tmp_path, before - 60)
-    assert len(list(tmp_path.iterdir())) == 2
-    forget_left_behind(tmp_path, time.time() + 60)
-    assert not list(tmp_path.iterdir())
+def test_temporary_files_live_as_long_as_their_process(tmp_path):
+    live = BlobDir(tmp_path, None, print)
+    old = Path(live.temporary(), 'savepoint')
+    old.touch()
+    os.utime(old, (1000, 1000))
+    remote = old.parent.with_name('neo-blob-dir-another-machine-1')
+    former = tmp_path / 'tmp'                   # of a process of NEO 2.1
+    for path in remote, former:
+        path.mkdir()
+        (path / 'savepoint').touch()
+    child = os.fork()
+    if not child:
+        killed = BlobDir(tmp_path, None, print)
+        Path(killed.temporary(), 'savepoint').touch()
+        os._exit(0)
+    os.waitpid(child, 0)
+    assert len(list(tmp_path.rglob('savepoint'))) == 4
+    BlobDir(tmp_path, 0, print).close()
+    assert {path.parent for path in tmp_path.rglob('savepoint')} == {old.parent, remote, former}
+    live.close()
+    assert not old.parent.exists()
+
+
+def test_a_deleted_savepoint_file_does_not_commit_the_old_contents(cluster, tmp_path):
+    storage = cluster.client(blob_dir=tmp_path)
+    place = commit(storage, blob=b'old')['blob']
+    manager = transaction.TransactionManager()
+    with ZODB.DB(storage).open(manager).root()['blob'].open('w') as file:
+        file.write(b'new')
+    manager.savepoint()
+    saved, = tmp_path.rglob('*.spb')
+    saved.unlink()
+    with pytest.raises(NEOStorageError, match='the file of a savepoint was removed'):
+        manager.commit()
+    manager.abort()
+    assert storage.getTid(place[0]) == place[1] and read(storage, place) == b'old'
+
+
+def test_the_top_of_a_volume(cluster, tmp_path):
+    kept = [tmp_path / name / 'one.blob' for name in ('lost+found', '.snapshot')]
+    for path in kept:
+        path.parent.mkdir()
+        path.write_bytes(b'not ours')
+        os.utime(path, (1000, 1000))
+    storage = cluster.client(blob_dir=tmp_path)
+    os.utime(storage.loadBlob(*commit(storage, blob=LARGE)['blob']), (1000, 1000))
+    cluster.client(blob_dir=tmp_path, blob_cache_size=0)
+    wait_for(lambda: set(files(tmp_path)) == set(kept), 'the cached file has gone')
+
+
+@pytest.mark.parametrize('shared', [False, True])
+def test_the_cache_makes_room_on_a_full_disk(cluster, tmp_path, shared):
+    places = commit(cluster.client(), one=LARGE, two=LARGE)
+    disk = SmallDisk(tmp_path / 'blobs', len(LARGE) * 3 // 2)
+    try:
+        storage = cluster.client(blob_dir=disk.folder, shared_blob_dir=shared)
+        os.utime(storage.loadBlob(*places['one']), (1000, 1000))
+        if shared:
+            with pytest.raises(NEOStorageError, match='No space left'):
+                storage.loadBlob(*places['two'])
+        else:
+            assert read(storage, places['two']) == LARGE
+        assert len(files(disk.folder)) == 1
+        storage.close()
+    finally:
+        disk.close()
+
+
+def test_add_ons_find_files_as_with_zeo(cluster, tmp_path):
+    storage = cluster.client(blob_dir=tmp_path)
+    place, helper = commit(storage, blob=LARGE)['blob'], storage.fshelper
+    path = storage.loadBlob(*place)
+    assert helper.getBlobFilename(*place) == path
+    assert helper.base_dir + helper.layout.getBlobFilePath(*place) == path
+    assert helper.getPathForOID(place[0]) == os.path.dirname(path)
+    assert helper.temp_dir == storage.temporaryDirectory()
 
 
 def test_no_folder_of_its_own(cluster):
@@ -239,22 +305,22 @@ def test_who_is_killed_leaves_its_temporary_folder_to_the_next(tmp_path, monkeyp
 
 def test_no_thread_can_be_started(tmp_path):
     """As where a process has as many as it may, or is about to end."""
-    folder = BlobDir(tmp_path, 0, print)
+    folder, cached = BlobDir(tmp_path, 0, print), tmp_path / ('0' * 32)
 
     def put(name):
         with folder.new_file() as (file, path):
             file.write(b'data')
             file.close()
-            folder.put(path, tmp_path / name)
+            folder.put(path, cached / name)
     former = threading.stack_size(1 << 47)      # more than there is
     try:
-        put('one')
+        put('one.blob')
     finally:
         threading.stack_size(former)
-    assert (tmp_path / 'one').exists()
-    os.utime(tmp_path / 'one', (1000, 1000))
-    put('two')
-    wait_for(lambda: not (tmp_path / 'one').exists(), 'the limit is kept')
+    assert (cached / 'one.blob').exists()
+    os.utime(cached / 'one.blob', (1000, 1000))
+    put('two.blob')
+    wait_for(lambda: not (cached / 'one.blob').exists(), 'the limit is kept')
     folder.close()
 
 
@@ -265,7 +331,7 @@ def test_a_file_that_comes_when_the_limit_was_just_looked_at(tmp_path):
         with folder.new_file() as (file, path):
             file.close()
             Path(path).write_bytes(b'data')
-            folder.put(path, tmp_path / str(number) / 'one')
+            folder.put(path, folder.place(bytes(16), 1, 1))
         for thread in threading.enumerate():
             if thread.name == 'neo blob-dir':
                 thread.join(.01)
@@ -303,7 +369,7 @@ def test_a_folder_of_which_only_what_was_used_is_left(cluster, tmp_path):
     places = commit(cluster.client(), one=LARGE, two=LARGE)
     assert read(storage, places['one']) == LARGE
     (tmp_path / '.layout').unlink()
-    (tmp_path / 'tmp').rmdir()
+    shutil.rmtree(tmp_path / 'processes')
     assert read(storage, places['two']) == LARGE
     (tmp_path / '.layout').unlink()
     assert read(cluster.client(blob_dir=tmp_path), places['one']) == LARGE
@@ -328,10 +394,10 @@ def test_a_folder_that_can_not_be_written_to_any_more(cluster, tmp_path):
     place = commit(cluster.client(), blob=LARGE)['blob']
     storage = cluster.client(blob_dir=tmp_path)
     with as_everybody():
-        (tmp_path / 'tmp').chmod(0o500)
+        Path(storage.temporaryDirectory()).chmod(0o500)
         with pytest.raises(NEOStorageError, match='can not be written to .*: Permission denied'):
             storage.loadBlob(*place)
-        (tmp_path / 'tmp').chmod(0o700)
+        Path(storage.temporaryDirectory()).chmod(0o700)
         assert read(storage, place) == LARGE
 
 
@@ -486,7 +552,7 @@ def test_an_oid_that_can_be_none(cluster, tmp_path):
 def test_a_folder_that_is_lost_before_the_end(cluster, tmp_path):
     """The transaction is committed, or aborted, all the same."""
     storage, path = cluster.client(blob_dir=tmp_path / 'blobs'), tmp_path / 'file'
-    temporary = tmp_path / 'blobs' / 'tmp'
+    temporary = Path(storage.temporaryDirectory())
     for end in storage.tpc_finish, storage.tpc_abort:
         oid, txn = storage.new_oid(), TransactionMetaData()
         path.write_bytes(LARGE)
@@ -547,5 +613,5 @@ def test_an_abort_leaves_nothing(cluster, tmp_path):
     transaction.abort()
     connection.root()['blob'] = Blob(LARGE)
     transaction.abort()
-    assert not files(tmp_path) and not os.listdir(tmp_path / 'tmp')
+    assert not files(tmp_path) and not os.listdir(db.storage.temporaryDirectory())
     connection.close()

@@ -12,6 +12,7 @@ from ..rights import as_everybody
 KINDS = {'one storage': (1, 0), 'two with a replica': (2, 1)}
 REPLACED = (
     (r"(new_oid, '\0'*8", r"(new_oid, b'\0'*8"),        # a serial is bytes
+    ("os.path.join(blob_dir, 'tmp')", 'blob_storage.temporaryDirectory()'),     # one per process
     ('blob_storage.pack(', '_ = blob_storage.pack('))    # ours says what has gone
 _clusters = []                          # of the test that runs
 _kind = []
