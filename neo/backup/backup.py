@@ -5,22 +5,31 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from transaction.interfaces import TransientError
+from ZODB.POSException import POSError
 
 from ..migrate.cluster import report_backup
 from ..migrate.migration import Interrupted
 from ..migrate.progress import Progress
 from ..migrate.sides import reason
+from .branches import Branch
 from .copying import FILE_SECONDS, Copying
-from .errors import Damaged
+from .errors import BackupError, Damaged, LostObjects
 from .expiry import new_copy_pays, remove_expired
 from .folder import Folder
-from .merging import merge, remove_merged
+from .losses import check_no_loss
+from .merging import merge, remove_merged, remove_old_extents
 from .source import Source, State
 
 # Seconds, for who follows a cluster:
 ROUND = .5                      # between two looks at it
 REPORT = 10.0                   # … two reports to it
 CHORES = 60.0                   # … the end of all chores, and their next beginning
+AFTER_FAILURE = 6 * 3600.0      # … a full copy or an expiry that has failed, and the next attempt
+FULL_DISK = errno.ENOSPC, errno.EDQUOT
+
+
+class ChoreFailed(BackupError):
+    """The backup is up to date, but a new full copy or an expiry has failed."""
 
 
 class Backup:
@@ -37,6 +46,8 @@ class Backup:
         self._outdated = self._current_copy() if full else None
         self._shows_progress = True
         self._warning: str | None = None
+        self._retry_at = 0.0
+        self._replaced: Branch | None = None    # not yet compared with the full copy after it
         self.copying = Copying(folder, connect(), say, self._is_to_stop, share)
 
     def close(self) -> None:
@@ -49,7 +60,7 @@ class Backup:
 
     def run(self) -> State:
         """One backup; gives what it has.  Each loss of the cluster is waited out, unless nothing
-        was written since the last one.  Interrupted."""
+        was written since the last one.  Interrupted; BackupError also if a chore fails."""
         self._progress.start('copying', 0, None, False)
         written = None
         while True:
@@ -60,8 +71,10 @@ class Backup:
                     if self._stop():
                         raise Interrupted
                 return state
-            except TransientError as error:
-                if written == self.copying.written:
+            except (TransientError, POSError) as error:
+                if self._stop():        # the client may have been closed for that
+                    raise Interrupted
+                if written == self.copying.written or not isinstance(error, TransientError):
                     raise
                 written = self.copying.written
                 self._say('trying again: %s' % reason(error))
@@ -76,11 +89,16 @@ class Backup:
                     self.close()
                     self.copying.source, lost = self._connect(), False
                 self._follow()
-            except TransientError as error:
+            except (TransientError, POSError) as error:
+                if self._stop():
+                    break
+                if not isinstance(error, TransientError):
+                    raise
                 self._say('trying again: %s' % reason(error))
                 lost = True
             except Interrupted:
                 break
+        self._folder.record_extent()
 
     def _follow(self) -> None:
         chores: Iterator[None] | None = None
@@ -97,23 +115,45 @@ class Backup:
                 report_at = began + REPORT
             if chores is None and began >= chores_at:
                 chores = self._chores(ROUND / 2)
-            if chores is not None and not _work(chores, began + ROUND):
-                chores, chores_at = None, time.monotonic() + CHORES
+            try:
+                if chores is not None and not _work(chores, began + ROUND):
+                    chores, chores_at = None, time.monotonic() + CHORES
+            except ChoreFailed as error:
+                self._say(str(error))
+                chores, self._retry_at = None, time.monotonic() + AFTER_FAILURE
+                chores_at = time.monotonic() + CHORES
             time.sleep(max(0.0, began + ROUND - time.monotonic()))
             if self._stop():
                 return
 
     def _catch_up(self) -> State:
+        before = self._folder.current
         try:
-            return self.copying.catch_up()
+            state = self.copying.catch_up()
         except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            if error.errno not in FULL_DISK:
                 raise
-        for _ in self._remove():        # else a full disk would stay so
-            pass
-        return self.copying.catch_up()
+            self._make_room()           # else a full disk would stay so
+            state = self.copying.catch_up()
+        if before is not None and before.copy != self._current_copy():
+            self._replaced = before
+        return state
+
+    def _make_room(self) -> None:
+        self._remove_spare_copies()
+        try:
+            for _ in self._remove():
+                pass
+        except ChoreFailed as error:
+            self._say(str(error))
+
+    def _remove_spare_copies(self) -> None:
+        for branch in self.copying.spare_copies(self.copying.look()):
+            if self._folder.remove(branch.names):
+                self._say('the disk is full: removed the unfinished full backup %d' % branch.copy)
 
     def _report(self, state: State) -> None:
+        self._folder.record_extent()
         if state.last or not self._folder.branches:     # else it was emptied, and is not backed up
             warning = report_backup(self.copying.source.storage, state.last,
                                     time.time() - state.time)
@@ -128,22 +168,66 @@ class Backup:
             yield from merge(self._folder)
         except Damaged as error:
             self._say(str(error))
+        except OSError as error:
+            if error.errno not in FULL_DISK:
+                raise
+            self._say('small files are not merged: %s' % error.strerror)
+        yield from self._compare()
         yield from self._remove()
-        if self._wants_new_copy():
-            self._say('making a new full copy')
-            before = self._current_copy()
+        if time.monotonic() >= self._retry_at and self._wants_new_copy():
+            yield from self._make_full_copy(seconds)
+
+    def _make_full_copy(self, seconds: float) -> Iterator[None]:
+        self._say('making a new full copy')
+        before = self._folder.current
+        assert before is not None
+        try:
             while not self.copying.copy_all(seconds):
                 yield
-                if self._current_copy() != before:
-                    break               # the cluster was brought back, and that has made one
+                if self._current_copy() != before.copy:
+                    return              # the cluster was brought back, and that has made one
+        except OSError as error:
+            if error.errno not in FULL_DISK:
+                raise
+            self._remove_spare_copies()
+            raise ChoreFailed('%s: %s for a second full backup. Make room; incremental backups'
+                              ' continue meanwhile' % (self._folder.path, error.strerror))
+        self._replaced = [it for it in self._folder.branches if it.copy == before.copy
+                          and it.complete][-1]
+        yield from self._compare()
+        self._folder.record_extent()
+
+    def _compare(self) -> Iterator[None]:
+        """Check that a new full copy lacks no live object of the one that it has replaced.  If it
+        does, and the old one can be continued, the new one is removed."""
+        old, new = self._replaced, self._folder.current
+        if old is None or new is None or old.copy == new.copy:
+            return
+        failure = None
+        try:
+            yield from check_no_loss(self._folder, old, new, self.copying.look())
+        except Damaged as error:
+            failure = str(error)
+        except LostObjects as error:
+            names = [name for it in self._folder.branches if it.copy == new.copy
+                     for name in it.names]
+            removed = self.copying.can_continue(old) and self._folder.remove(names)
+            failure = '%s. The new full backup %s' % (
+                error, 'was removed, and the old one continues' if removed else 'is incomplete')
+        self._replaced = None
+        if failure:
+            raise ChoreFailed(failure)
 
     def _remove(self) -> Iterator[None]:
+        remove_old_extents(self._folder, time.time())
         try:
             yield from remove_merged(self._folder, time.time())
-            if self._keep is not None:
-                yield from remove_expired(self._folder, time.time(), self._keep, self._say)
+            if self._keep is not None and time.monotonic() >= self._retry_at:
+                yield from remove_expired(self._folder, self.copying.look(), self._keep, self._say)
         except Damaged as error:
             self._say('%s; no older file is removed' % error)
+        except LostObjects as error:
+            raise ChoreFailed('%s. Until then, no old backup is removed' % error)
 
     def _current_copy(self) -> int | None:
         current = self._folder.current

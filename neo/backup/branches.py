@@ -10,7 +10,7 @@ from operator import attrgetter
 
 from ..cluster.ids import tid_text
 from .errors import BackupError
-from .files import Hole, Name, Summary
+from .files import Extent, Hole, Name, Summary
 
 Span = tuple[int, int]          # moments: the first and the last one
 
@@ -20,12 +20,12 @@ class Branch:
 
     `files` are those of its own that lead to `last`, without what was merged into others.  `chain`
     is all that has to be read, each file with the last tid that counts in it.  `problem` says why
-    it does not lead as far as it did."""
+    it does not lead as far as it did, by these names or by its `extent`."""
 
-    def __init__(self, names: list[Name], whole: Mapping[Name, Summary],
+    def __init__(self, names: list[Name], extent: Extent, whole: Mapping[Name, Summary],
                  earlier: Mapping[int, 'Branch']) -> None:
         self.names = names
-        self.copy, self.number = names[0][:2]
+        self.copy, self.number = extent[:2]
         found = [whole[name] for name in names if name in whole]
         self.origin = found[0] if found else None       # any file tells where it comes from
         self.complete = any(file.complete for file in found)
@@ -37,7 +37,7 @@ class Branch:
         self.holes = sorted([hole for file, last in self.chain for hole in file.holes
                              if hole.start <= last])
         self.problem = None
-        if not self.files or self.last < max(name.last for name in names):
+        if not self.files or self.last < extent.last:
             self.problem = 'branch %d lacks %s: a file is damaged or missing' % (
                 self.number,
                 'what follows ' + tid_text(self.last) if self.last else 'its beginning')
@@ -59,10 +59,11 @@ class Branch:
             self.chain.append((file, self.last))
 
     def spans(self) -> list[Span]:
-        """The moments that can be restored."""
+        """The moments that can be restored.  No clock can tell what followed the last transaction:
+        it may be wrong, and the cluster may have lagged behind another one."""
         if not self.files:
             return []
-        start, end = self.chain[0][0].first, self.last if self.problem else self.files[-1].upto
+        start, end = self.chain[0][0].first, self.last
         found = []
         for hole in self.holes:
             found.append((start, min(hole.start - 1, end)))
@@ -82,12 +83,20 @@ class Branch:
         return [hole for hole in self.holes if hole.packed]
 
 
-def branches_of(names: Iterable[Name], whole: Mapping[Name, Summary]) -> list[Branch]:
-    """The newest one last."""
+def branches_of(names: Iterable[Name], extents: Iterable[Extent],
+                whole: Mapping[Name, Summary]) -> list[Branch]:
+    """The newest one last.  An older branch without any file was removed on purpose."""
+    recorded = {extent.branch: extent for extent in sorted(extents)}
     found: dict[int, Branch] = {}
     in_order = sorted(names, key=attrgetter('branch', 'after', 'last'))
     for number, own in groupby(in_order, attrgetter('branch')):
-        found[number] = Branch(list(own), whole, found)
+        files = list(own)
+        last = max(it.last for it in [*files, recorded.get(number, files[0])])
+        found[number] = Branch(files, Extent(files[0].copy, number, last), whole, found)
+    newest = max(found, default=0)
+    for number in sorted(recorded):
+        if number > newest:
+            found[number] = Branch([], recorded[number], whole, found)
     return list(found.values())
 
 
@@ -103,6 +112,12 @@ def choose(branches: list[Branch], wanted: Span | None, number: int | None = Non
         return _last(branches)
     branch = max(reversed(branches), key=lambda branch: branch.best(wanted))
     if not branch.best(wanted):
+        last = max(it.latest() for it in branches)
+        if 0 < last < wanted[0]:
+            raise BackupError(
+                'the backup does not have the state at %s: its last transaction is %s, and it'
+                ' cannot tell what was committed later. To restore that one, give --at %#018x'
+                % (tid_text(wanted[1]), tid_text(last), last))
         raise BackupError('the backup does not have the state at %s. %s' % (
             tid_text(wanted[1]), _nearest(branches, wanted[1])))
     return branch, branch.best(wanted)

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from ZODB.POSException import POSError
 
 from ..cluster.cuts import since
-from ..cluster.ids import tid_at, tid_text
+from ..cluster.ids import tid_text
 from ..migrate.migration import Interrupted
 from ..protocol.limits import MiB
 from .branches import Branch
@@ -92,6 +92,21 @@ class Copying:
             return self._continued(branches[-1], state)
         return None
 
+    def can_continue(self, branch: Branch) -> bool:
+        return self._continued(branch, self.look()) is not None
+
+    def spare_copies(self, state: State) -> list[Branch]:
+        """Return the unfinished full copies of histories that have an intact backup."""
+        current, branches = self._folder.current, self._folder.branches
+        if current is None:
+            return []
+        if not self.can_continue(current) and self.unfinished(state):
+            branches = branches[:-1]    # no backup can be completed without the newest one
+        intact = {branch.origin.history for branch in branches
+                  if branch.origin and branch.complete and not branch.problem}
+        return [branch for branch in branches if not branch.complete and branch.origin
+                and branch.number == branch.copy and branch.origin.history in intact]
+
     def _continued(self, branch: Branch, state: State) -> Tip | None:
         origin = branch.origin
         # Databases that were put back to older copies are of the same history, and lack its end.
@@ -102,10 +117,9 @@ class Copying:
                    max([hole.stop for hole in branch.holes], default=0), branch.complete)
 
     def _forked(self, branch: Branch, state: State) -> Tip | None:
-        cuts = since(state.cuts, branch.origin and branch.origin.history)
-        # Garbage that a pack has removed stays away, though its deletion is truncated.
-        if not cuts or any((cut.packed or not cut.term) and cut.tid < state.collected
-                           for cut in cuts):
+        history = branch.origin.history if branch.origin else b''
+        cuts = since(state.cuts, history)
+        if not cuts or state.lacks_deletions(history):
             return None
         fork = min(branch.last, *[cut.tid for cut in cuts])
         if not branch.best((fork, fork)) or not self._has(fork, state):
@@ -172,5 +186,4 @@ class Copying:
             Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
-            upto=max(last, tid_at(state.time)) if at_end and not holes.ends_in_cut else last,
-            began=state.time, time=state.time, level=0)
+            upto=last, began=state.time, time=state.time, level=0)

@@ -8,3 +8,7 @@ class BackupError(MigrationError):
 
 class Damaged(BackupError):
     """A file is not as it was written.  Others may be whole."""
+
+
+class LostObjects(BackupError):
+    """An older backup has live objects that the cluster has lost."""

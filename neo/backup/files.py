@@ -25,6 +25,7 @@ SUMMARY = (1 << 64) - 1         # its number as a frame
 PLAIN, ZLIB = b'\0', b'\1'
 UNFINISHED = '.unfinished-'     # how the name of a file begins while it is written
 NAME = re.compile(r'(\d{4,})-(\d{4,})-([0-9a-f]{16})-([0-9a-f]{16})\.neobackup')
+EXTENT = re.compile(r'0000-(\d{4,})-(\d{4,})-([0-9a-f]{16})\.extent')
 
 
 class Name(NamedTuple):
@@ -41,6 +42,22 @@ class Name(NamedTuple):
     def parse(cls, text: str) -> 'Name | None':
         found = NAME.fullmatch(text)
         return found and cls(int(found[1]), int(found[2]), int(found[3], 16), int(found[4], 16))
+
+
+class Extent(NamedTuple):
+    """The name of an empty file: this branch has reached `last`.  It sorts before all other files,
+    so a copy of the directory that was cut short has it."""
+    copy: int
+    branch: int
+    last: int
+
+    def __str__(self) -> str:
+        return '0000-%04d-%04d-%016x.extent' % self
+
+    @classmethod
+    def parse(cls, text: str) -> 'Extent | None':
+        found = EXTENT.fullmatch(text)
+        return found and cls(int(found[1]), int(found[2]), int(found[3], 16))
 
 
 class Hole(NamedTuple):
@@ -63,7 +80,7 @@ class Summary(NamedTuple):
     holes: tuple[Hole, ...]
     packed: int                 # up to where the cluster was packed
     complete: bool              # `last` was the last transaction at `time`, and can be restored
-    upto: int                   # the last moment at which the database was as after `last`
+    upto: int                   # `last`; NEO 2.1 took a later moment from its own clock
     began: float                # `time` of the first file that was merged into it
     time: float
     level: int                  # how often it was merged

@@ -7,8 +7,8 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from .branches import Branch, branches_of
 from .entries import TRANSACTION, Entry
 from .errors import BackupError, Damaged
-from .files import (UNFINISHED, Name, Summary, Writer, read_entries, read_frames, read_summary,
-                    sync_folder)
+from .files import (UNFINISHED, Extent, Name, Summary, Writer, read_entries, read_frames,
+                    read_summary, sync_folder)
 
 LOCK = 'lock'                   # a file
 
@@ -21,6 +21,7 @@ class Folder:
         self.path, self.key = path, key
         self.whole: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
+        self.extents: set[Extent] = set()
         self._stamps: dict[Name, tuple[int, int] | None] = {}   # of when each was loaded
         self._branches: list[Branch] | None = None
 
@@ -63,6 +64,10 @@ class Folder:
     # -- what it has --------------------------------------------------------------------------
     def refresh(self) -> None:
         """Notice files that have come, gone or changed."""
+        # First, because a writer adds an extent after the files that it counts.
+        extents = set(filter(None, map(Extent.parse, os.listdir(self.path))))
+        if extents != self.extents:
+            self.extents, self._branches = extents, None
         names = set(filter(None, map(Name.parse, os.listdir(self.path))))
         known = {*self.whole, *self.damaged}
         for name in known - names:
@@ -99,7 +104,7 @@ class Folder:
     def branches(self) -> list[Branch]:
         """The newest one last."""
         if self._branches is None:
-            self._branches = branches_of([*self.whole, *self.damaged], self.whole)
+            self._branches = branches_of([*self.whole, *self.damaged], self.extents, self.whole)
         return self._branches
 
     @property
@@ -112,7 +117,7 @@ class Folder:
         """It tells of which cluster all are."""
         return next(iter(self.whole.values()), None)
 
-    def stat(self, name: Name) -> os.stat_result:
+    def stat(self, name: Name | Extent) -> os.stat_result:
         return os.stat(os.path.join(self.path, str(name)))
 
     def size(self, names: Iterable[Name]) -> int:
@@ -149,11 +154,32 @@ class Folder:
             raise Damaged('%s does not keep what is written: %s' % (
                 self.path, self.damaged[summary.name]))
 
+    def record_extent(self) -> None:
+        """Record how far the current branch goes."""
+        current = self.current
+        if current is not None and not current.problem:
+            extent = Extent(current.copy, current.number, current.last)
+            if extent not in self.extents:
+                open(os.path.join(self.path, str(extent)), 'ab').close()
+                sync_folder(self.path)
+                self.extents.add(extent)
+
+    def remove_extents(self, extents: Iterable[Extent]) -> None:
+        for extent in list(extents):
+            with suppress(FileNotFoundError):
+                os.remove(os.path.join(self.path, str(extent)))
+            self.extents.discard(extent)
+            self._branches = None
+
     def remove(self, names: Iterable[Name]) -> bool:
         """False: not now, as somebody reads.  The last ones go first, so that a crash leaves the
         beginning of a branch."""
+        names = set(names)
+        gone = {branch.number for branch in self.branches
+                if branch.names and names.issuperset(branch.names)}
         with suppress(BlockingIOError), _locked(
                 self.path, os.O_RDONLY, fcntl.LOCK_EX | fcntl.LOCK_NB):
+            self.remove_extents([extent for extent in self.extents if extent.branch in gone])
             for name in sorted(names, reverse=True):
                 with suppress(FileNotFoundError):
                     os.remove(os.path.join(self.path, str(name)))

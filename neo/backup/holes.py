@@ -25,11 +25,6 @@ class Holes:
         self._first_removed = 0
         self._last_removed = 0, 0       # tid, oid
 
-    @property
-    def ends_in_cut(self) -> bool:
-        """Has a truncation removed what followed the last transaction?"""
-        return bool(self._cuts)
-
     def see(self, metadata: StoredMetadata) -> None:
         """The next transaction."""
         tid = metadata.tid

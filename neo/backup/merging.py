@@ -5,7 +5,7 @@ Like all chores, these are generators, which yield whenever something else may b
 from bisect import bisect_left
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import groupby
+from itertools import groupby, pairwise
 from operator import attrgetter
 
 from ..protocol.limits import MiB
@@ -55,6 +55,17 @@ def remove_merged(folder: Folder, now: float) -> Iterator[None]:
             for _ in folder.frames(merged):
                 yield
             folder.remove(within)
+
+
+def remove_old_extents(folder: Folder, now: float) -> None:
+    """Keep the last extent of each branch, and those that were the last one a short while ago."""
+    branches = {branch.number for branch in folder.branches}
+    old = [extent for extent in folder.extents if extent.branch not in branches]
+    for extent, following in pairwise(sorted(folder.extents)):
+        with suppress(FileNotFoundError):
+            if extent.branch == following.branch and now - folder.stat(following).st_mtime >= GRACE:
+                old.append(extent)
+    folder.remove_extents(old)
 
 
 def read_merged(folder: Folder) -> None:

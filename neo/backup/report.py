@@ -28,7 +28,7 @@ def _facts(folder: Folder, branch: Branch, now: float) -> Iterator[str]:
         yield 'goes on from branch %d at %#018x' % (branch.origin.parent, branch.origin.fork)
     else:
         yield 'full copy' if branch.number == branch.copy else 'of full copy %d' % branch.copy
-    yield '%d file%s' % (len(branch.names), 's' * (len(branch.names) > 1))
+    yield '%d file%s' % (len(branch.names), 's' * (len(branch.names) != 1))
     yield '%.1f MB' % (folder.size(branch.names) / MB)
     if branch.problem:
         yield 'DAMAGED'

@@ -1,15 +1,21 @@
 """A cluster, read as entries, in bounded memory, while it serves and packs."""
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import groupby
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 from ..client import blob_record
+from ..client.all_copies import AllCopies
 from ..client.core.client import Client
-from ..client.exception import BrokenData, NoObject
+from ..client.core.scans import RowsRead
+from ..client.exception import BrokenData, NoObject, NoRevision
 from ..client.records import unpack
+from ..cluster.cuts import since
 from ..cluster.ids import without_chunks
+from ..protocol.checksum import checksum
+from ..protocol.packets import Load, ObjectHistory
 from ..protocol.types import CHUNKS, REMOVED_BY_PACK, Cut, Encoding, StoredMetadata, StoredRecord
 from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION, Entry
 from .errors import BackupError
@@ -30,6 +36,12 @@ class State(NamedTuple):
     def whole_from(self) -> int:
         """The first moment of which packs have removed nothing."""
         return min(max(self.packed, self.collected), self.last)
+
+    def lacks_deletions(self, history: bytes) -> bool:
+        """Return whether a truncation since that history may have removed a pack's deletions.  The
+        garbage stays away then, and no transaction says so."""
+        return any((cut.packed or not cut.term) and cut.tid < self.collected
+                   for cut in since(self.cuts, history))
 
 
 class Source:
@@ -63,13 +75,15 @@ class Source:
     def transactions(self, start: int, stop: int) -> Iterator[
             tuple[StoredMetadata, Iterator[Entry]]]:
         """From `start` to below `stop`.  The entries of each are to be read before the next."""
-        described, records = self._history.stored(start, stop)
-        groups = groupby(records, attrgetter('tid'))
+        described = self._history.stored_metadata(start, stop)
+        copies = AllCopies(self._history.table(), self._history.stored_records)
+        groups = groupby(copies.records(start, stop), attrgetter('tid'))
         tid, group = next(groups, (stop, iter(())))
         for metadata in described:
             if tid < metadata.tid:
                 break
-            yield metadata, self._entries(metadata, group if tid == metadata.tid else iter(()))
+            yield metadata, self._entries(metadata, copies.completed(
+                metadata.tid, without_chunks(metadata.oids), group if tid == metadata.tid else ()))
             if tid == metadata.tid:
                 tid, group = next(groups, (stop, iter(())))
         if tid < stop:
@@ -101,8 +115,7 @@ class Source:
     def _chunks(self, oid: int, tid: int, blob: Any) -> Iterator[Entry]:
         size = 0
         try:
-            for chunk in self.storage._reads.chunks(
-                    self._access.current(), blob_record.oids_of(blob), tid):
+            for chunk in self._read_chunks(list(blob_record.oids_of(blob)), tid):
                 size += len(chunk)
                 yield CHUNK, chunk
             if size != blob.size:
@@ -112,16 +125,43 @@ class Source:
                 raise BrokenData('blob %#x of transaction %#018x: %s' % (oid, tid, error))
             yield REMOVED, oid
 
+    def _read_chunks(self, oids: list[int], tid: int) -> Iterator[bytes]:
+        """Yield the data of these chunks; one that a copy has lost comes from another copy."""
+        done = 0
+        while done < len(oids):
+            try:
+                for chunk in self.storage._reads.chunks(self._access.current(), oids[done:], tid):
+                    done += 1
+                    yield chunk
+            except BrokenData:
+                for _, _, _, _, expected, chunk, *_ in self._ask_each_copy(
+                        Load(oids[done], tid + 1)):
+                    if checksum(chunk) == expected:
+                        break
+                else:
+                    raise
+                done += 1
+                yield chunk
+
+    def _ask_each_copy(self, packet: Any) -> Iterator[Any]:
+        """Yield the answers of the copies that have the object of this request."""
+        table = self._history.table()
+        partition = packet.oid % table.partitions
+        for storage in table.readable[partition]:
+            with suppress(NoObject, NoRevision):
+                yield self._access.run(_ask, packet, partition, storage)
+
     def _is_packed(self, oid: int, tid: int) -> bool:
         """Is that revision gone, or about to go?"""
         state = self.look()
         if tid > state.packed:
             return False
-        try:
-            found = self._access.run(Client.object_history, oid, state.whole_from + 1, 1)
-        except NoObject:
-            return True
-        return not found or found[0].tid != tid
+        answers = self._ask_each_copy(ObjectHistory(oid, state.whole_from + 1, 1))
+        return tid != max([it.tid for _, revisions in answers for it in revisions], default=0)
+
+
+def _ask(core: Any, packet: Any, partition: int, storage: str) -> Any:
+    return core.attempt(RowsRead(packet, (partition,), storage))
 
 
 def _state(core: Any, now: float, last: int) -> State:

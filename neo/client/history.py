@@ -16,7 +16,7 @@ from .core.client import Client
 from .core.scans import Regroup
 from .exception import BrokenData, NoObject
 from .ids import bound, oid_to_read
-from .iteration import Iterator, Objects, Transactions, as_stored, merged
+from .iteration import Iterator, Objects, Transactions, merged, stored_records
 from .records import unpack, verify
 
 FIRST_PAGE = 20                 # transactions: what Zope shows at once
@@ -59,9 +59,14 @@ class History:
         return Iterator(self._ask, self.groups, self.decode,
                         bound(start) if start else 0, end + 1)
 
-    def stored(self, start, stop):
-        """See `as_stored`."""
-        return as_stored(self._ask, self.groups(), start, stop)
+    def stored_metadata(self, start, stop):
+        """Iterate over the StoredMetadata with start <= tid < stop."""
+        return merged(self._ask, self.groups(), Transactions(stop), start)
+
+    def stored_records(self, storage, partitions, start, stop):
+        """The `Scan` of all_copies.py."""
+        return stored_records(self._ask, [partitions] if partitions else self.groups(), start, stop,
+                              storage)
 
     def table(self):
         """The partition table in force."""

@@ -83,17 +83,18 @@ class _Records:
 
     order = itemgetter(1, 0)            # tid, oid
 
-    def __init__(self, stop):
-        self.stop = stop
+    def __init__(self, stop, storage=None):
+        self.stop, self._storage = stop, storage
 
     def __call__(self, core, rows, position):
-        return core.list_records(rows, *position, self.stop)
+        if self._storage is None:
+            return core.list_records(rows, *position, self.stop)
+        return core.list_records(rows, *position, self.stop, storage=self._storage)
 
 
-def as_stored(ask, groups, start, stop):
-    """The StoredMetadata and the StoredRecords with start <= tid < stop, as two iterators."""
-    return (merged(ask, groups, Transactions(stop), start),
-            merged(ask, groups, _Records(stop), (start, None)))
+def stored_records(ask, groups, start, stop, storage=None):
+    """Iterate over the StoredRecords with start <= tid < stop; `storage` as in RowsRead."""
+    return merged(ask, groups, _Records(stop, storage), (start, None))
 
 
 class Objects:

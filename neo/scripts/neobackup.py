@@ -4,6 +4,7 @@ import errno
 import logging
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -43,6 +44,7 @@ EXAMPLE = """\
   neobackup --restore /backup/test -m 127.0.0.1:10000 -c test --at '2026-12-19 22:00'
 
 If a backup or a restore is interrupted, run the same command again: it goes on."""
+GRACE = 2.0                     # seconds in which a backup can finish its file after a signal
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
 # The options that each job takes, beside those of all.
 TAKES = {
@@ -172,11 +174,30 @@ class Command:
             slow_after=0, wait=False, compress=options.compress or False, ca=options.ca,
             cert=options.cert, key=options.key, secret_file=options.secret_file))
 
+    @contextmanager
+    def closed_on_stop(self, backup: Backup) -> Iterator[None]:
+        """Close the client soon after a signal: the backup may be waiting for the cluster."""
+        done = threading.Event()
+
+        def watch() -> None:
+            while not done.wait(.2):
+                if self.stop() and not done.wait(GRACE):
+                    backup.close()
+
+        watcher = threading.Thread(target=watch, name='neobackup stop', daemon=True)
+        watcher.start()
+        try:
+            yield
+        finally:
+            done.set()
+            watcher.join()
+
     # -- the jobs ---------------------------------------------------------------------------------
     def back_up(self, folder: Folder) -> int:
         options = self.options
         with closing(Backup(folder, self.connect, self.progress, self.say, self.stop, options.keep,
-                            options.full, (options.background_share or SHARE) / 100)) as backup:
+                            options.full, (options.background_share or SHARE) / 100)
+                     ) as backup, self.closed_on_stop(backup):
             self.stop.listen()
             if not folder.branches:
                 self.say('a new backup begins in %s' % folder.path)

@@ -123,10 +123,10 @@ class Client(ClientNode):
         """Result: `(StoredMetadata…, next)`, or Regroup."""
         return self.attempt(scans.TransactionsChunk(ListTransactions(start, stop, rows)))
 
-    def list_records(self, rows, start, after_oid, stop, background=False):
-        """Result: `(StoredRecords, next)`, or Regroup."""
+    def list_records(self, rows, start, after_oid, stop, background=False, storage=None):
+        """Result: `(StoredRecords, next)`, or Regroup.  `storage` as in RowsRead."""
         return self.attempt(scans.RecordsChunk(
-            ListRecords(start, after_oid, stop, rows, NO_PACK, False, background)))
+            ListRecords(start, after_oid, stop, rows, NO_PACK, False, background), storage))
 
     def begin_undo(self, transaction):
         """To be called before `prepare_undo`, and now and then while that goes on: as long as

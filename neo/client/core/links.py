@@ -98,6 +98,11 @@ class Links:
                 mute = mute or link.peer
         return mute
 
+    def is_running(self, id):
+        """Return whether the primary reports this storage as running, connected or not."""
+        link = self._links.get(id)
+        return link is not None and link.running
+
     def connected_to(self, id):
         """Its Link, or None while it is not connected."""
         link = self._links.get(id)

@@ -16,19 +16,29 @@ class Regroup(NamedTuple):
 
 
 class RowsRead(Read):
-    """Of one storage that can read all of `rows`.  Result: Regroup if there is none (any more)."""
+    """Of one storage that can read all of `rows`.  Result: Regroup if there is none (any more).
 
-    __slots__ = 'rows',
+    If a `storage` is named, no other one is asked unless that one is down, no longer has these
+    partitions, or answers that its data is corrupt."""
 
-    def __init__(self, packet: Any, rows: tuple[int, ...]) -> None:
+    __slots__ = 'rows', 'storage'
+
+    def __init__(self, packet: Any, rows: tuple[int, ...], storage: str | None = None) -> None:
         super().__init__(packet, 0)
-        self.rows = rows
+        self.rows, self.storage = rows, storage
 
     def candidates(self, client: Any) -> Sequence[str]:
         readable, rows = client.table.readable, self.rows
-        return [s for s in readable[rows[0]] if all(s in readable[row] for row in rows)]
+        found = [s for s in readable[rows[0]] if all(s in readable[row] for row in rows)]
+        storage = self.storage
+        if storage and storage in found and client.links.is_running(storage) and (
+                storage not in (self.broken or ())):
+            return [storage]
+        return found
 
     def has_choice(self, client: Any) -> bool:
+        if self.peer.id == self.storage and self.candidates(client) == [self.storage]:
+            return False
         readable = client.table.readable
         return super().has_choice(client) or all(
             self.is_elsewhere(client, readable[row]) for row in self.rows)
@@ -55,8 +65,8 @@ class Chunk(RowsRead):
 
     __slots__ = ()
 
-    def __init__(self, packet: Any) -> None:
-        super().__init__(packet, packet.rows)
+    def __init__(self, packet: Any, storage: str | None = None) -> None:
+        super().__init__(packet, packet.rows, storage)
 
     def ids(self) -> tuple[int, ...]:
         return self.packet.start, self.packet.stop

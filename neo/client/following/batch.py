@@ -7,6 +7,7 @@ from ...protocol.checksum import NO_DATA
 from ...protocol.limits import STORED_AT_ONCE
 from ...protocol.packets import MayBeAhead
 from ...protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata, StoredRecord
+from ..all_copies import AllCopies
 from ..core.client import Client
 from ..core.operation import DONE, failed
 from ..core.part import size_of
@@ -21,17 +22,15 @@ class Reading:
     def __init__(self, site: Site, state: State, after: int) -> None:
         self._name, self._whole_from = site.name, state.whole_from
         self.transactions = site.transactions(after, state.last)
-        self._records = site.records(after, state.last)
+        self._copies = AllCopies(state.table, site.scan)
+        self._records = self._copies.records(after + 1, state.last + 1)
         self._next: StoredRecord | None = None
 
     def records_of(self, metadata: StoredMetadata) -> Iterator[Record]:
         """Those of the next transaction.  What a pack has removed is a deletion: either it was one,
         or a later revision follows before the state is whole."""
         tid, missing = metadata.tid, set(without_chunks(metadata.oids))
-        while (record := self._next or next(self._records, None)) is not None:
-            self._next = record if record.tid > tid else None
-            if record.tid > tid:
-                break
+        for record in self._copies.completed(tid, missing, self._up_to(tid), with_chunks=True):
             if record.tid < tid or record.data is None and record.data_tid is not None:
                 raise self.lacks('a part of transaction %#018x' % record.tid)
             missing.discard(record.oid)
@@ -42,6 +41,13 @@ class Reading:
             raise self.lacks('object %#x of transaction %#018x' % (min(missing), tid))
         for oid in sorted(missing):
             yield Record(oid, None, tid, REMOVED_BY_PACK, NO_DATA, None, None)
+
+    def _up_to(self, tid: int) -> Iterator[StoredRecord]:
+        while (record := self._next or next(self._records, None)) is not None:
+            self._next = record if record.tid > tid else None
+            if record.tid > tid:
+                break
+            yield record
 
     def lacks(self, what: str) -> BrokenData:
         return BrokenData('cluster %s lacks %s: run `neoctl check` there' % (self._name, what))

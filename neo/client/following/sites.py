@@ -127,6 +127,7 @@ class Fetch(NamedTuple):
     """What `merged` is to read."""
     metadata: bool
     stop: int
+    storage: str | None = None  # as in RowsRead
 
     @property
     def order(self) -> Any:
@@ -141,7 +142,7 @@ class Coming:
         kind = DeflatedTransactions if fetch.metadata else DeflatedRecords
         start, after_oid = (position, None) if fetch.metadata else position
         self._operation = session.call(Client.attempt, kind(
-            CopyHistory(fetch.metadata, start, after_oid, fetch.stop, rows)))
+            CopyHistory(fetch.metadata, start, after_oid, fetch.stop, rows), fetch.storage))
 
     def answer(self) -> Any:
         return self._session.run(lambda core: self._operation)
@@ -168,9 +169,15 @@ class Site:
 
     def records(self, after: int, last: int) -> Iterator[StoredRecord]:
         """As they are stored, by tid and oid, the chunks of blobs too."""
-        return self._merged(Fetch(False, last + 1), (after + 1, None))
+        return self.scan(None, None, after + 1, last + 1)
 
-    def _merged(self, fetch: Fetch, position: Any) -> Iterator[Any]:
-        found: Iterator[Any] = merged(lambda *what: Coming(self.session, *what),
-                                      self.session.call(Client.groups), fetch, position)
+    def scan(self, storage: str | None, rows: tuple[int, ...] | None, start: int,
+             stop: int) -> Iterator[StoredRecord]:
+        """The same as a `Scan` of all_copies.py."""
+        return self._merged(Fetch(False, stop, storage), (start, None), rows)
+
+    def _merged(self, fetch: Fetch, position: Any, rows: Any = None) -> Iterator[Any]:
+        groups = [rows] if rows else self.session.call(Client.groups)
+        found: Iterator[Any] = merged(lambda *what: Coming(self.session, *what), groups, fetch,
+                                      position)
         return found

@@ -1,5 +1,7 @@
 """Files that are damaged, missing, encrypted, too many or too old."""
 import os
+import shutil
+import signal
 import time
 import tracemalloc
 from pathlib import Path
@@ -13,9 +15,12 @@ from neo.backup.errors import Damaged
 from neo.backup.expiry import new_copy_pays, remove_expired
 from neo.backup.files import Name, read_entries
 from neo.backup.folder import Folder
-from neo.backup.source import Source
+from neo.backup.source import Source, State
+from neo.cluster.ids import tid_at, time_of
+from neo.migrate.migration import Interrupted
 from neo.protocol.limits import MiB
 
+from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from .sites import Site, address, fails, succeeds
 
@@ -120,6 +125,33 @@ def test_a_full_disk(site: Site) -> None:
         disk.close()
 
 
+def test_an_unfinished_full_backup_makes_room_for_increments(site: Site) -> None:
+    disk = SmallDisk(site.directory / 'disk', 3 * MiB)
+    try:
+        site.folder, rnd = Path(disk.folder, 'backup'), Random(0)
+        for oid in range(2):
+            site.commit({}, {oid: rnd.randbytes(MiB)})
+        site.back_up()
+        assert 'for a second full backup' in fails(site.folder, *address(site.cluster), '--full')
+        disk.resize(4 * MiB)
+        calls = iter([False] * 2)
+        with pytest.raises(Interrupted):
+            site.back_up_with(lambda: next(calls, True), full=True)
+        assert site.files()[-1].name.startswith('0002')
+        site.commit({}, {2: rnd.randbytes(MiB)})
+        assert 'removed the unfinished full backup 2' in site.back_up()
+        assert site.restored() == site.contents()
+        follower = site.cluster.process('backup', 'neo.scripts.neobackup', site.folder,
+                                        *address(site.cluster), '--follow', '--full')
+        site.cluster.wait_log(follower, 'for a second full backup')
+        tid = site.commit({3: b'later'})
+        wait_for(lambda: list(site.folder.glob('0001-*-%016x.neobackup' % tid)), 'the file')
+        follower.signal(signal.SIGTERM)
+        assert follower.wait() == 0, follower.log()
+    finally:
+        disk.close()
+
+
 def test_a_large_transaction_takes_little_memory(site: Site) -> None:
     site.commit({0: b'root', 3: b'deleted', 4: b'before'})
     records = {oid: b'%8d' % oid * (MiB // 16) for oid in range(68, 3, -1)}
@@ -170,9 +202,16 @@ def test_small_files_are_merged_and_removed_later(site: Site) -> None:
     site.refused('--at', hex(lost))
 
 
-def copies_after_expiry(site: Site, days: int) -> set[int]:
+def later(site: Site, days: int, tid_days: int | None = None) -> State:
+    """Return the state so many days later by the local clock, and by the tids."""
+    state = Source('test', site.storage).look()
+    return state._replace(time=state.time + days * DAY, last=tid_at(
+        time_of(state.last) + (days if tid_days is None else tid_days) * DAY))
+
+
+def copies_after_expiry(site: Site, days: int, tid_days: int | None = None) -> set[int]:
     with Folder(str(site.folder)).writing() as folder:
-        list(remove_expired(folder, time.time() + days * DAY, 90 * DAY, site.said.append))
+        list(remove_expired(folder, later(site, days, tid_days), 90 * DAY, site.said.append))
         return {branch.copy for branch in folder.branches}
 
 
@@ -191,17 +230,85 @@ def test_an_old_copy_goes_when_a_later_one_is_old_enough_and_whole(site: Site) -
     assert site.restored() == site.contents()
 
 
+def test_one_wrong_clock_expires_nothing(site: Site) -> None:
+    three_files(site)
+    site.back_up('--full')
+    assert copies_after_expiry(site, 365, 0) == copies_after_expiry(site, 0, 365) == {1, 2}
+    assert copies_after_expiry(site, 91) == {2}
+    assert [path.name[:9] for path in site.folder.glob('*.extent')] == ['0000-0002']
+
+
+def test_recent_transactions_stay_after_a_truncation_to_old_ones(site: Site) -> None:
+    old = tid_at(time.time() - 200 * DAY)
+    list(site.storage.import_transactions([[(old, ' ', b'', b'', b'', [(0, b'old', None)])]]))
+    site.commit({0: b'recent'})
+    site.back_up()
+    site.truncate(old)
+    site.back_up('--full')
+    site.commit({0: b'new'})
+    assert copies_after_expiry(site, 365, 0) == {1, 3}
+
+
+@pytest.mark.parametrize('harmed', [2, 3], ids=['the replacement', 'the current one'])
+def test_nothing_expires_before_it_was_read_back(site: Site, harmed: int) -> None:
+    """Only a read of all frames shows this damage.  Copy 3 is too young to replace any."""
+    def commit_days_ago(days: int) -> None:
+        list(site.storage.import_transactions([[
+            (tid_at(time.time() - days * DAY), ' ', b'', b'', b'', [(0, b'data', None)])]]))
+    commit_days_ago(200)
+    site.back_up()
+    site.back_up('--full')
+    commit_days_ago(1)
+    site.back_up('--full')
+    path = min(site.folder.glob('%04d-*' % harmed))
+    flip(path, 90)
+    before = site.files()
+    with pytest.raises(Damaged):
+        copies_after_expiry(site, 91, 0)
+    assert site.files() == before
+    flip(path, 90)
+    assert copies_after_expiry(site, 91, 0) == {2, 3}
+
+
+def test_a_copy_of_the_directory_that_was_cut_short(site: Site) -> None:
+    first, *_ = three_files(site)
+    site.back_up('--full')
+    paths = sorted(path for path in site.folder.iterdir() if path.name != 'lock')
+    site.folder = site.directory / 'copy'
+    site.folder.mkdir()
+    for path in paths:
+        fails('--check', site.folder)
+        site.refused()
+        shutil.copy(path, site.folder)
+    succeeds('--check', site.folder)
+    site.files()[-1].unlink()
+    assert 'branch 2 lacks its beginning' in fails('--check', site.folder)
+    assert site.restored('--at', hex(first))[0][1] == b'0'
+    assert 'new full copy' in site.back_up()
+    succeeds('--check', site.folder)
+
+
+def test_extents_do_not_pile_up_and_are_optional(site: Site) -> None:
+    last = three_files(site)[-1]
+    for path in site.folder.glob('*.extent'):
+        os.utime(path, (0, time.time() - merging.GRACE))
+    site.back_up()
+    extent, = site.folder.glob('*.extent')
+    assert '%016x' % last in extent.name
+    extent.unlink()                     # as NEO 2.1 leaves a directory
+    succeeds('--check', site.folder)
+    assert '0 transactions added' in site.back_up() and extent.exists()
+
+
 def test_a_new_copy_pays_after_a_pack(site: Site) -> None:
     three_files(site)
-    source = Source('test', site.cluster.client())
 
-    def pays(days: int) -> bool:
+    def pays(days: int, tid_days: int | None = None) -> bool:
         with Folder(str(site.folder)).reading() as folder:
-            return new_copy_pays(folder, source.look()._replace(time=time.time() + days * DAY),
-                                 90 * DAY)
+            return new_copy_pays(folder, later(site, days, tid_days), 90 * DAY)
     assert not pays(1000)
     site.pack()
-    assert pays(91) and not pays(89)
+    assert pays(91) and not pays(89) and not pays(365, 0) and not pays(0, 365)
     site.back_up_with(lambda: False, keep=0)
     site.back_up_with(lambda: False, keep=0)
     assert [path.name[:4] for path in site.files()] == ['0002']

@@ -1,5 +1,6 @@
 """Backups go on after whatever happens to the cluster, and offer only what they have."""
 import signal
+import time
 from collections.abc import Callable
 from contextlib import closing
 from itertools import count
@@ -17,8 +18,9 @@ from neo.backup.errors import BackupError
 from neo.backup.files import Hole
 from neo.backup.folder import Folder
 from neo.backup.holes import Holes
+from neo.backup.restore import BackupSide
 from neo.backup.source import State
-from neo.cluster.ids import moment, time_of
+from neo.cluster.ids import moment, tid_at, time_of
 from neo.migrate.migration import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import StoredMetadata
@@ -54,6 +56,45 @@ def test_later_runs_add_files_and_change_none(site: Site) -> None:
     assert site.cluster.describe().backup.last.tid == last
     assert 'does not have the state' in site.refused('--at', hex(first - 1))
     assert 'does not have the state' in site.refused('--at', '2100-01-01')
+
+
+def test_no_clock_says_what_followed_the_last_transaction(site: Site) -> None:
+    """The cluster lags behind its source, as a standby or the target of a migration does."""
+    def imported(seconds_ago: int) -> int:
+        tid = tid_at(time.time() - seconds_ago)
+        list(site.storage.import_transactions([[(tid, ' ', b'', b'', b'', [(0, b'data', None)])]]))
+        return tid
+    first = imported(3600)
+    site.back_up()
+    second = imported(1800)
+    for when in hex(second), moment(second + 200):
+        assert 'give --at %#018x' % first in site.refused('--at', when)
+    site.back_up()
+    assert site.restored('--at', hex(second - 1))[0][0] == first
+    assert site.restored('--at', hex(second))[0][0] == second
+
+
+def test_the_clock_of_an_older_neobackup_is_not_trusted(site: Site) -> None:
+    tid = site.commit({0: b'data'})
+    site.back_up()
+    with Folder(str(site.folder)).writing() as folder, folder.new_file() as writer:
+        first, = folder.whole.values()
+        folder.add(writer, first._replace(name=first.name._replace(after=tid), upto=tid + 1000))
+    site.refused('--at', hex(tid + 1))
+
+
+def test_a_hole_within_a_hole_counts_as_packed(site: Site) -> None:
+    tid = site.commit({0: b'data'})
+    site.back_up()
+    with Folder(str(site.folder)).writing() as folder, folder.new_file() as writer:
+        first, = folder.whole.values()
+        for number in range(1, 8):
+            writer.add((TRANSACTION, tid + number, ' ', b'', b'', b'', ()))
+        folder.add(writer, first._replace(
+            name=first.name._replace(after=tid, last=tid + 7),
+            holes=(Hole(tid + 1, tid + 6, True), Hole(tid + 2, tid + 3, True))))
+        side = BackupSide(folder, folder.branches[0], tid + 7, str(site.directory))
+        assert ''.join(past.status for past in side.transactions()) == ' pppppp '
 
 
 def test_a_pack_removes_only_what_was_not_backed_up(site: Site) -> None:
@@ -281,6 +322,19 @@ def test_following_beside_a_new_full_copy_and_through_a_truncation(site: Site) -
     site.truncate(kept)
     wait(3, site.commit({1: b'later'}))
     assert site.restored() == site.contents() and follower.runs
+
+
+def test_following_obeys_sigterm_while_the_cluster_is_away(site: Site) -> None:
+    site.commit({0: b'root'})
+    follower = site.cluster.process('backup', 'neo.scripts.neobackup', site.folder,
+                                    *address(site.cluster), '--follow')
+    wait_for(site.files, 'the file')
+    site.cluster.kill(site.cluster.master)
+    site.cluster.wait_log(follower, 'giving up in')
+    began = time.monotonic()
+    follower.signal(signal.SIGTERM)
+    assert follower.wait() == 0, follower.log()
+    assert time.monotonic() - began < 15 and 'has it up to' in follower.log()
 
 
 def test_following_while_nodes_are_killed(tmp_path: Path) -> None:

@@ -1,0 +1,79 @@
+"""Reading the history from every copy, for backups and standbys.
+
+A record that one storage has lost looks like a record that a pack has removed.  Only the other
+copies can show the difference (docs/design/backups.md, "Lost records").
+"""
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from heapq import merge
+from itertools import chain, groupby
+
+from ..cluster.partition_table import PartitionTable
+from ..protocol.checksum import checksum
+from ..protocol.types import Encoding, StoredRecord
+from .blob_record import chunks_of
+from .core.scans import PLACE
+from .exception import BrokenData
+
+# Called with (storage, partitions, start, stop).  Without a storage, any copy is read.
+Scan = Callable[[str | None, tuple[int, ...] | None, int, int], Iterator[StoredRecord]]
+
+
+class AllCopies:
+    """The records of the cluster with this `table`; `scan` reads them in the order of tids."""
+
+    def __init__(self, table: PartitionTable, scan: Scan) -> None:
+        self._readable, self._packed, self._scan = table.readable, table.packed, scan
+        self._is_replicated = any(len(storages) > 1 for storages in table.readable)
+
+    def records(self, start: int, stop: int) -> Iterator[StoredRecord]:
+        """Read the packed part of a range from all copies, and the rest from any copy."""
+        middle = min(max(start, self._packed + 1), stop)
+        if middle == start or not self._is_replicated:
+            return self._scan(None, None, start, stop)
+        return chain(self._union(range(len(self._readable)), start, middle),
+                     self._scan(None, None, middle, stop))
+
+    def completed(self, tid: int, oids: Iterable[int], records: Iterable[StoredRecord],
+                  with_chunks: bool = False) -> Iterator[StoredRecord]:
+        """Yield the `records` of a transaction, then those of its `oids` that only other copies
+        have.  `with_chunks` also looks for the chunks of its blobs."""
+        if tid <= self._packed or not self._is_replicated:
+            yield from records
+            return
+        wanted, known = set(oids), set()        # known: found, or looked for in all copies
+        while True:
+            for record in records:
+                known.add(record.oid)
+                if with_chunks:
+                    wanted.update(_new_chunks(record))
+                yield record
+            wanted -= known
+            if not wanted:
+                return
+            known |= wanted
+            records, wanted = self._find(tid, wanted), set()
+
+    def _find(self, tid: int, oids: set[int]) -> Iterator[StoredRecord]:
+        partitions = {oid % len(self._readable) for oid in oids}
+        return (record for record in self._union(partitions, tid, tid + 1) if record.oid in oids)
+
+    def _union(self, partitions: Iterable[int], start: int, stop: int) -> Iterator[StoredRecord]:
+        held: dict[str | None, list[int]] = {}
+        for partition in sorted(partitions):
+            for storage in self._readable[partition] or (None,):
+                held.setdefault(storage, []).append(partition)
+        scans = [self._scan(storage, tuple(own), start, stop) for storage, own in held.items()]
+        for _, copies in groupby(merge(*scans, key=PLACE), PLACE):
+            best, *others = copies
+            for other in others:
+                if other != best and checksum(best.data) != best.checksum:
+                    best = other
+            yield best
+
+
+def _new_chunks(record: StoredRecord) -> Iterable[int]:
+    if record.encoding == Encoding.BLOB and record.data is not None and record.data_tid is None:
+        with suppress(BrokenData):      # whoever stores or decodes the record reports that
+            return list(chunks_of(record.data))
+    return ()

@@ -1,0 +1,130 @@
+"""A record that a storage has lost without a trace is not mistaken for a pack."""
+import pickle
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from neo.backup.errors import LostObjects
+from neo.protocol.limits import BLOB_CHUNK
+from neo.protocol.types import CHUNKS
+from neo.simulation.two_sites import START
+
+from ..daemons import Cluster, wait_for
+from .sites import Site, address, contents, fails, succeeds
+from .test_folder import copies_after_expiry, flip
+
+PICKLE = pickle.dumps(None, 3) * 2      # a record without references, also for `Site.pack`
+
+
+@pytest.fixture
+def replicated(tmp_path: Path) -> Iterator[Site]:
+    with Cluster(storages=2, replicas=1, admin=True, mysql=()) as cluster:
+        cluster.wait_running()
+        yield Site(cluster, tmp_path)
+
+
+@pytest.fixture
+def single(tmp_path: Path) -> Iterator[Site]:
+    with Cluster(admin=True, mysql=()) as cluster:
+        cluster.wait_running()
+        yield Site(cluster, tmp_path)
+
+
+def lose(site: Site, *conditions: str) -> None:
+    """Delete the records that match the n-th SQL condition from the n-th storage."""
+    site.storage.close()
+    site.cluster.stop()
+    for number, condition in enumerate(conditions, 1):
+        with closing(sqlite3.connect(site.cluster.database(number))) as database, database:
+            assert database.execute('DELETE FROM obj WHERE ' + condition).rowcount
+    site.cluster.start()
+    site.storage = site.cluster.client(cache_size=0)
+
+
+def copies(site: Site) -> set[str]:
+    return {path.name[:4] for path in site.files()}
+
+
+@pytest.mark.parametrize('packed', [False, True])
+def test_backups_and_standbys_ask_the_other_copy(replicated: Site, packed: bool) -> None:
+    site = replicated
+    site.commit({0: b'old'})
+    site.commit({0: b'root 1 2 3 4', 1: b'one', 2: b'two'},
+                {3: b'3' * 3 * BLOB_CHUNK, 4: b'4' * 3 * BLOB_CHUNK})
+    if packed:
+        site.pack()
+    then = site.contents()
+    lose(site, 'oid IN (1, 3) OR oid > %d AND oid %% 2' % CHUNKS,
+         'oid IN (2, 4) OR oid > %d AND NOT oid %% 2' % CHUNKS)
+    site.back_up()
+    assert site.restored() == then
+    with Cluster(name='standby', admin=True, start=False) as standby:
+        standby.admin = standby.daemon(
+            'neoadmin', 'admin', '--bind', standby.admin_port, '--upstream-cluster', 'test',
+            '--upstream-masters', site.cluster.masters, '--rescue-dir', site.directory)
+        standby.start()
+        standby.wait_running()
+        standby.ask(START)
+        last = site.cluster.describe().last_tid
+        wait_for(lambda: standby.describe().last_tid == last, 'the standby has everything')
+        assert contents(standby.client(read_only=True), Site.OIDS) == then
+
+
+def test_a_copy_that_is_down_is_not_waited_for(replicated: Site) -> None:
+    site = replicated
+    site.commit({0: b'old'})
+    site.commit({0: b'new'})
+    site.pack()
+    site.cluster.kill(site.cluster.storages[0])
+    site.back_up()
+    assert site.restored() == site.contents()
+
+
+def test_a_blob_that_all_copies_lack_is_not_taken_for_packed(replicated: Site) -> None:
+    site = replicated
+    site.commit({0: b'root 1 2'}, {1: b'one', 2: b'two'})
+    site.pack()
+    lose(site, 'oid > 1', 'oid > 1 AND oid != 2')
+    assert 'is missing' in fails(site.folder, *address(site.cluster))
+
+
+def test_a_full_backup_that_lacks_a_live_object_is_not_kept(single: Site) -> None:
+    site = single
+    site.commit({0: b'root 1 2 3', 1: PICKLE, 2: b'deleted', 3: b'old', 4: b'garbage'})
+    site.commit({0: b'root 1 3', 2: None, 3: b'new'})
+    site.back_up()
+    site.pack()
+    then = site.contents()
+    lose(site, 'oid = 1')
+    said = fails(site.folder, *address(site.cluster), '--full')
+    assert 'has lost object 0x1,' in said and copies(site) == {'0001'}
+    assert site.restored() == then
+    succeeds('--check', site.folder)
+    advice = said[said.index('--restore'):said.index('. The new')].replace('OID', '0x1')
+    succeeds(site.folder, *address(site.cluster), *advice.split())
+    site.back_up('--full')
+    assert copies_after_expiry(site, 91) == {2} and site.restored()[1][1] == PICKLE
+
+
+def test_the_last_backup_of_a_live_object_does_not_expire(single: Site) -> None:
+    """The old backup cannot be continued here, so the new one stays."""
+    site = single
+    first = site.commit({0: b'root 1', 1: b'live'})
+    site.back_up()
+    for _ in range(2):
+        site.commit({0: b'root 1'})
+        site.back_up()
+    site.pack()
+    lose(site, 'oid = 1')
+    site.files()[1].unlink()
+    assert 'has lost object 0x1,' in fails(site.folder, *address(site.cluster))
+    site.back_up('--full')
+    assert copies(site) == {'0001', '0002', '0003'}
+    with pytest.raises(LostObjects):
+        copies_after_expiry(site, 91)
+    assert site.restored('--at', hex(first), '--branch', 1)[1][1] == b'live'
+    flip(site.files()[0], 90)           # a corrupt backup has nothing to offer
+    assert copies_after_expiry(site, 91) == {3}
