@@ -1,30 +1,35 @@
 # A small cluster: a master, two storages with a copy of everything each, and an admin node.
 x-node: &node
   image: neo
-  build:
-    context: ../..
-    dockerfile: deploy/container/Containerfile
-  restart: on-failure
+  # Only with this policy do both Docker and Podman start a container after a reboot.
+  restart: always
   stop_grace_period: 60s
 
 services:
   master:
     <<: *node
+    # The other services use the image that is built here.
+    build:
+      context: ../..
+      dockerfile: deploy/container/Containerfile
     command: neomaster -f /etc/neo/neo.conf
     volumes: ["./neo.conf:/etc/neo/neo.conf:ro", "master:/var/lib/neo"]
 
   storage1:
     <<: *node
+    pull_policy: never
     command: neostorage -f /etc/neo/neo.conf -s storage1
     volumes: ["./neo.conf:/etc/neo/neo.conf:ro", "storage1:/var/lib/neo"]
 
   storage2:
     <<: *node
+    pull_policy: never
     command: neostorage -f /etc/neo/neo.conf -s storage2
     volumes: ["./neo.conf:/etc/neo/neo.conf:ro", "storage2:/var/lib/neo"]
 
   admin:
     <<: *node
+    pull_policy: never
     command: neoadmin -f /etc/neo/neo.conf
     volumes: ["./neo.conf:/etc/neo/neo.conf:ro"]
     ports: ["127.0.0.1:9998:9998"]

@@ -348,7 +348,7 @@ def _add_print(what, add):
     sub = add(what, 'summary', _print_summary, 'the state, what can fail, and what is wrong')
     sub.add_argument('--check', action='store_true', help='print one line for monitoring, and exit'
                      ' with 0 if all is well, 1 if something needs attention, 2 if the cluster does'
-                     ' not serve, 3 if no admin node answers')
+                     ' not serve, 3 if no admin node answers or the command line is wrong')
 
 
 def _add_top(commands, add):

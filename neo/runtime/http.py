@@ -1,5 +1,6 @@
 """A page for browsers and monitoring, on the loop of a daemon: HTTP/1.1, GET only, one request for
 each connection."""
+import re
 from collections.abc import Callable, Collection
 from http import HTTPStatus
 from ipaddress import ip_address
@@ -12,8 +13,10 @@ from .connection import Stream
 
 NO_HTTP = 'not an HTTP/1.1 request\n'
 UNKNOWN_HOST = ('this host name is not known here. Use localhost, an IP address, the name of'
-                ' this machine, or one of its configuration. A proxy must send one of these as'
+                ' this machine, or add the name to http-hosts. A proxy must send one of these as'
                 ' Host\n')
+# Service names end so, or have no dot at all.  Nobody can register these in the public DNS.
+PRIVATE_DOMAINS = '.svc', '.cluster.local', '.internal', '.localhost'
 # Nothing of a page comes from elsewhere, and no other page may frame it.
 POLICY = ("default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline';"
           " connect-src 'self'; img-src data:; frame-ancestors 'none'; base-uri 'none'")
@@ -27,7 +30,8 @@ class Answer(NamedTuple):
 
 class Page(Stream):
     """`answer(path, {name: value})` gives an Answer.  `hosts` are names by which it is asked,
-    beside localhost and addresses: a page of somebody else whose name leads here gets nothing."""
+    beside service names and addresses: a page of somebody else whose name leads here gets
+    nothing."""
 
     __slots__ = '_request', '_answer', '_hosts'
     lasts = limits.PAGE_TIMEOUT
@@ -70,7 +74,9 @@ class Page(Stream):
 
     def _is_known(self, host: str) -> bool:
         name = host.rpartition(':')[0] if host.rpartition(':')[2].isdecimal() else host
-        if name.lower() in ('', 'localhost', *self._hosts):
+        name = name.lower()
+        if (name in self._hosts or re.fullmatch(r'[\w-]*', name)
+                or name.removesuffix('.').endswith(PRIVATE_DOMAINS)):
             return True
         try:
             return bool(ip_address(name.strip('[]')))

@@ -2,11 +2,13 @@
 import os
 import shutil
 import smtplib
+import ssl
 import subprocess
 from argparse import Namespace
 from collections.abc import Callable
+from email import policy
 from email.message import EmailMessage
-from email.utils import formatdate
+from email.utils import formatdate, make_msgid
 from logging import WARNING
 from queue import SimpleQueue
 from socket import gethostname
@@ -17,7 +19,7 @@ from typing import Any
 from ..admin.alerts import Alerts
 from ..cluster.addresses import readable
 from ..cluster.printable import printable
-from .options import UsageError
+from .options import IMPLICIT, NO_TLS, STARTTLS, UsageError
 
 INTERVAL = 5.0                  # seconds between two looks at the cluster
 PATIENCE = 60.0                 # with a command, or a mail server
@@ -36,22 +38,82 @@ def by_command(command: str) -> Callable[[str], None]:
     return lambda text: _run(['/bin/sh', '-c', command], text)
 
 
-def by_mail(to: str, server: tuple[str, int] | None) -> Callable[[str], None]:
+def by_mail(options: Namespace, log: Log) -> Callable[[str], None]:
     """Without a server, `sendmail` of this machine sends it."""
     def send(text: str) -> None:
-        mail = EmailMessage()
-        mail['To'], mail['From'], mail['Date'] = to, 'neo@%s' % gethostname(), formatdate()
-        mail['Subject'], _, body = text.partition('\n')
-        mail.set_content(body.lstrip('\n'))
-        if server is None:
-            _run([sendmail() or 'sendmail', '-t', '-oi'], mail.as_string())
+        mail = _compose(text, options.alert_from or 'neo@' + gethostname(), options.alert_email)
+        if options.smtp is None:
+            sender = ['-f', options.alert_from] if options.alert_from else []
+            _run([sendmail() or 'sendmail', '-t', '-oi', *sender], mail.as_string())
             return
+        server = readable(options.smtp)
         try:
-            with smtplib.SMTP(*server, gethostname(), PATIENCE) as connection:
-                connection.send_message(mail)
-        except (OSError, smtplib.SMTPException) as error:
-            raise Failed('%s: %s' % (readable(server), error)) from error
+            refused = _submit(mail, options)
+        except smtplib.SMTPRecipientsRefused as error:
+            raise Failed('%s refused %s' % (server, _recipients(error.recipients))) from error
+        except smtplib.SMTPResponseException as error:
+            raise Failed('%s: %s' % (server, _reply(error.smtp_code, error.smtp_error))) from error
+        except (OSError, UnicodeError) as error:
+            raise Failed('%s: %s' % (server, error)) from error
+        if refused:                     # a retry would hold up later alerts to the others
+            log(WARNING, 'an alert did not reach every recipient: %s refused %s' % (
+                server, _recipients(refused)))
     return send
+
+
+def _compose(text: str, sender: str, to: str) -> EmailMessage:
+    mail = EmailMessage(policy.default.clone(cte_type='7bit'))
+    mail['To'], mail['From'], mail['Date'] = to, sender, formatdate()
+    mail['Message-ID'] = make_msgid(domain=sender.rpartition('@')[2])
+    mail['Auto-Submitted'] = 'auto-generated'           # RFC 3834: no out-of-office replies
+    mail['Subject'], _, body = text.partition('\n')
+    mail.set_content(body.lstrip('\n'))
+    return mail
+
+
+def _submit(mail: EmailMessage, options: Namespace) -> dict[str, tuple[int, bytes]]:
+    """Hand the mail to the server, and return the recipients that it refused."""
+    (host, port), mode = options.smtp, _tls_mode(options)
+    with (smtplib.SMTP_SSL(host, port, gethostname(), timeout=PATIENCE, context=_tls(options))
+          if mode == IMPLICIT else smtplib.SMTP(host, port, gethostname(), PATIENCE)) as connection:
+        if mode == STARTTLS:
+            connection.starttls(context=_tls(options))
+        if options.smtp_user is not None:
+            connection.login(options.smtp_user, _password(options.smtp_password_file))
+        return connection.send_message(mail)
+
+
+def _tls_mode(options: Namespace) -> str:
+    return options.smtp_tls or (IMPLICIT if options.smtp[1] == smtplib.SMTP_SSL_PORT else
+                                NO_TLS if options.smtp_user is None else STARTTLS)
+
+
+def _tls(options: Namespace) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cafile=options.smtp_ca)
+    except OSError as error:
+        raise Failed('--smtp-ca: %s: %s' % (options.smtp_ca, error.strerror)) from None
+
+
+def _password(path: str) -> str:
+    """Read the file for each mail, so that a new password needs no restart."""
+    try:
+        with open(path, encoding='latin-1') as file:
+            password = file.read().rstrip('\n')
+    except OSError as error:
+        raise Failed('--smtp-password-file: %s: %s' % (path, error.strerror)) from None
+    if not (password and password.isascii() and password.isprintable()):
+        raise Failed('--smtp-password-file: %s must contain one line of ASCII' % path)
+    return password
+
+
+def _recipients(refused: dict[str, tuple[int, bytes]]) -> str:
+    return ', '.join(['%s (%s)' % (address, _reply(*reply)) for address, reply in refused.items()])
+
+
+def _reply(code: int, text: bytes | str) -> str:
+    words = text.decode(errors='replace') if isinstance(text, bytes) else text
+    return printable('%d %s' % (code, ' '.join(words.split())))
 
 
 def sendmail() -> str | None:
@@ -76,11 +138,25 @@ def _run(command: list[str], text: str) -> None:
 # -- for who starts an admin node -----------------------------------------------------------------
 def check(options: Namespace) -> None:
     """Raises UsageError."""
-    if options.smtp is not None and options.alert_email is None:
-        raise UsageError('--smtp is for --alert-email, which is missing')
+    for needed, keys in [('alert-email', ('smtp', 'alert-from')),
+                         ('smtp', ('smtp-tls', 'smtp-ca', 'smtp-user', 'smtp-password-file'))]:
+        for key in keys:
+            if key in options.given and needed not in options.given:
+                raise UsageError('--%s is for --%s, which is missing' % (key, needed))
     if options.alert_email is not None and options.smtp is None and sendmail() is None:
         raise UsageError('--alert-email: there is no sendmail on this machine: name a mail server'
                          ' with --smtp')
+    if (options.smtp_user is None) != (options.smtp_password_file is None):
+        raise UsageError('--smtp-user and --smtp-password-file need each other')
+    if options.smtp_ca is not None and _tls_mode(options) == NO_TLS:
+        raise UsageError('--smtp-ca has no effect without TLS: set --smtp-tls')
+    try:
+        if options.smtp_ca is not None:
+            _tls(options)
+        if options.smtp_password_file is not None:
+            _password(options.smtp_password_file)
+    except Failed as error:
+        raise UsageError(str(error)) from None
 
 
 def begin(options: Namespace, node: Any, log: Log) -> None:
@@ -89,7 +165,7 @@ def begin(options: Namespace, node: Any, log: Log) -> None:
     if options.alert_command is not None:
         ways.append(by_command(options.alert_command))
     if options.alert_email is not None:
-        ways.append(by_mail(options.alert_email, options.smtp))
+        ways.append(by_mail(options, log))
     if not ways:
         return
     queues = [Sender(way, log).queue for way in ways]

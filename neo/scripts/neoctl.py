@@ -1,8 +1,10 @@
 """The command neoctl."""
 import argparse
+import io
 import json
 import os
 import sys
+from contextlib import redirect_stderr
 
 from .. import __version__
 from ..cluster.printable import printable
@@ -183,6 +185,23 @@ def not_known(options, why):
 
 
 def main(arguments=None):
+    arguments = sys.argv[1:] if arguments is None else arguments
+    if not any([it.partition('=')[0] == '--check' for it in arguments]):
+        return execute(arguments)
+    # To monitoring, the usual status of a wrong command line would mean CRITICAL.
+    errors = io.StringIO()
+    try:
+        with redirect_stderr(errors):
+            status = execute(arguments)
+    except SystemExit as leaving:
+        if not leaving.code:
+            raise
+        return not_known(argparse.Namespace(json='--json' in arguments), errors.getvalue().strip())
+    sys.stderr.write(errors.getvalue())
+    return status
+
+
+def execute(arguments):
     grammar = parser()
     options = grammar.parse_args(arguments)
     if options.completion is not None:

@@ -20,6 +20,7 @@ from .conf_file import UsageError, one_line, read_section
 
 MASTER_PORT, ADMIN_PORT, PAGE_PORT = 10000, 9999, 9998
 MAIL_PORT = 25
+STARTTLS, IMPLICIT, NO_TLS = MAIL_TLS = 'starttls', 'implicit', 'none'
 TEXT, JSON = 'text', 'json'      # formats of logs
 MASTER, STORAGE, ADMIN = 'neomaster', 'neostorage', 'neoadmin'
 DAEMONS = MASTER, STORAGE, ADMIN
@@ -108,6 +109,25 @@ def mail_addresses(text):
     return text
 
 
+def mail_sender(text):
+    if not text.isascii() or not re.fullmatch(r'[^\s@,;<>]+@[^\s@,;<>]+', text):
+        raise ValueError('%r is not one mail address, such as neo@example.com' % text)
+    return text
+
+
+def mail_user(text):
+    if not line(text).isascii():
+        raise ValueError('%r is not ASCII' % text)
+    return text
+
+
+def host_names(text):
+    names = text.replace(',', ' ').split()
+    if not names or not all([re.fullmatch(r'[\w.-]+', name, re.A) for name in names]):
+        raise ValueError('%r is not a list of host names, without ports' % text)
+    return names
+
+
 def line(text):
     if not text.strip() or not text.isprintable():
         raise ValueError('a line of text is expected')
@@ -194,6 +214,8 @@ OPTIONS = [
     Option('http', None, page_address, 'address of what monitoring asks this daemon, and of the'
            ' status page of an admin node. In [DEFAULT] it is for admin nodes only', 'HOST[:PORT]',
            default='none', inherited=[ADMIN]),
+    Option('http-hosts', None, host_names, 'further host names by which `http` may be requested,'
+           ' such as that of a proxy', '"NAME …"', default='none'),
     Option('replicas', 'r', integer(0, limits.MAX_REPLICAS),
            'extra copies of each row in a new cluster; `neoctl set replicas` changes it later',
            'N', [MASTER], default=0),
@@ -245,8 +267,19 @@ OPTIONS = [
            ' over: it can read the message', 'COMMAND', [ADMIN]),
     Option('alert-email', None, mail_addresses, 'send such messages to this address', 'ADDRESS',
            [ADMIN]),
+    Option('alert-from', None, mail_sender, 'sender of these messages', 'ADDRESS', [ADMIN],
+           default='neo@HOSTNAME'),
     Option('smtp', None, mail_server, 'mail server for `alert-email`', 'HOST[:PORT]', [ADMIN],
            default='`sendmail` of this machine'),
+    Option('smtp-tls', None, choice(*MAIL_TLS), 'encryption of the connection to the mail server',
+           '|'.join(MAIL_TLS), [ADMIN],
+           default='`implicit` on port 465, else `starttls` with `smtp-user`, else `none`'),
+    Option('smtp-ca', None, path, 'CA certificate that verifies the mail server', 'FILE', [ADMIN],
+           default='those of the system'),
+    Option('smtp-user', None, mail_user, 'user name at the mail server', 'NAME', [ADMIN],
+           default='no login'),
+    Option('smtp-password-file', None, path, 'file with the password of that user', 'FILE',
+           [ADMIN]),
 ]
 KEYS = {option.key for option in OPTIONS if option.in_file}
 

@@ -25,7 +25,8 @@ def listen(options: Namespace, node: Any, loop: Loop) -> None:
 def serve(options: Namespace, loop: Loop, answer: Callable[[str, dict[str, str]], Answer]) -> str:
     """Listen at --http; gives that address, with the real port."""
     # By which this machine may be asked: nobody else has made them up.
-    names = {gethostname(), *[host for host, _ in (options.http, options.bind, *options.masters)]}
+    names = {gethostname(), *[host for host, _ in (options.http, options.bind, *options.masters)],
+             *(options.http_hosts or ())}
     host, port = options.http
     return readable(loop.listen(host, port, partial(Page, answer=answer, hosts=names)))
 

@@ -226,7 +226,10 @@ def test_units(machine: Machine) -> None:
 def test_containers() -> None:
     """What they run can be read; the image has all that is installed."""
     folder = ROOT / 'deploy/container'
-    commands = re.findall('command: (.*)', (folder / 'compose.yaml').read_text())
+    compose = (folder / 'compose.yaml').read_text()
+    shared, _, services = compose.partition('\nservices:')
+    assert 'restart: always' in shared and 'build:' not in shared and services.count('build:') == 1
+    commands = re.findall('command: (.*)', compose)
     found = [options.read(name, '', [argument.replace('/etc/neo', str(folder))
                                      for argument in arguments])
              for name, *arguments in map(shlex.split, commands)]

@@ -107,10 +107,13 @@ def test_who_asks_by_another_name_is_told_what_to_do(port: int) -> None:
 
 
 @pytest.mark.parametrize('name, status', [
-    (socket.gethostname(), 404), ('DB1.example', 404), ('evil.example', 421)])
+    (socket.gethostname(), 404), ('DB1.example', 404), ('evil.example', 421),
+    ('status.example', 404), ('neo_admin-1', 404), ('admin.neo.svc', 404),
+    ('admin.neo.svc.cluster.local.', 404), ('admin.svc.evil.example', 421), ('evilsvc.', 421)])
 def test_names_that_the_operator_has_given(name: str, status: int) -> None:
     """That of the machine, and those in its configuration, lead nobody astray."""
-    options = read(ADMIN, '', ['-c', 'x', '-m', 'db1.example:1', '--http', '127.0.0.1:0'])
+    options = read(ADMIN, '', ['-c', 'x', '-m', 'db1.example:1', '--http', '127.0.0.1:0',
+                               '--http-hosts', 'other.example Status.example'])
     node, loop = Echo(), Loop(Records())
     node.latest = node.activity = None          # type: ignore
     neoadmin.listen(options, node, loop)

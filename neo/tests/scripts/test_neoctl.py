@@ -65,3 +65,15 @@ def test_names_and_messages_are_text(typed: str, status: int,
     with running(Admin()) as (address, _, _):
         assert neoctl.main(['-a', '%s:%d' % address, *typed.split()]) == status
     assert r'\x1b[2J' in (said := ''.join(capsys.readouterr())) and '\x1b' not in said
+
+
+@pytest.mark.parametrize('typed', [
+    'print summary --check --tiemout 5', '-t soon print summary --check', 'print sumary --check',
+    '--check', 'print summary --check=yes', 'print summary --check -a', 'watch --json --check'])
+def test_usage_errors_of_a_check_are_unknown_and_not_critical(
+        typed: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert neoctl.main(typed.split()) == 3
+    out, err = capsys.readouterr()
+    assert not err and '--help' in out
+    assert '"status": "UNKNOWN"' in out if '--json' in typed else (
+        out.startswith('UNKNOWN: neoctl: ') and out.count('\n') == 1)
