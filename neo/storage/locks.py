@@ -1,9 +1,9 @@
 """Locks on objects: exclusive for writes, shared for serial checks (docs/architecture.md, "Life of
 a transaction").
 
-An owner is any hashable object with a `ttid`, which orders those who wait (the lowest, thus
-oldest, first), and a method `group_of(oid)`: owners of one group that is not None do not exclude
-each other.
+An owner is any hashable object with a unique `rank`, which orders those who wait (the lowest,
+called the oldest, first), and a method `group_of(oid)`: owners of one group that is not None do not
+exclude each other.
 
 Each lock has one *mode* at a time, which all its holders have in common: SHARED, a group, or the
 one exclusive holder itself.  So those who wait are granted in their order up to the first one of
@@ -17,7 +17,7 @@ from bisect import bisect_left, bisect_right, insort
 from operator import attrgetter
 
 SHARED = 'shared'
-TTID = attrgetter('ttid')
+RANK = attrgetter('rank')
 
 
 def _mode(oid, owner, shared):
@@ -72,6 +72,16 @@ class Locks:
                 granted += [(oid, other) for other in self.release(oid, owner)]
         return granted
 
+    def promote(self, owner, oids, rank):
+        """Give `owner`, which holds or waits for `oids`, a lower rank.  It must then `take` again
+        each lock that it waits for."""
+        held = self.held
+        queues = [queue for oid in oids if type(lock := held.get(oid)) is _Lock
+                  for queue in (lock.unasked, lock.waiting) if _remove(queue, owner)]
+        owner.rank = rank
+        for queue in queues:
+            insort(queue, owner, key=RANK)
+
     def writers(self, oid):
         """Who holds it other than shared."""
         held = self.held.get(oid)
@@ -102,7 +112,7 @@ class Locks:
             self.contended[oid] = held
             return
         if self.contended.pop(oid, None) is not None:
-            held.unasked = sorted(held.holders, key=TTID)
+            held.unasked = sorted(held.holders, key=RANK)
         if not held.holders:
             del self.held[oid]
         elif len(held.holders) == 1 and held.mode is not SHARED:
@@ -117,8 +127,8 @@ class _Lock:
     def __init__(self, owner, mode):
         self.mode = mode
         self.holders = {owner: None}    # a set, in the order of the grants
-        self.unasked = [owner]          # holders that `in_the_way` has not named, by ttid
-        self.waiting = []               # owners, by ttid
+        self.unasked = [owner]          # holders that `in_the_way` has not named, by rank
+        self.waiting = []               # owners, by rank
         self.wishes = {}                # owner that waits -> the mode it wants
 
     def take(self, owner, mode):
@@ -126,7 +136,7 @@ class _Lock:
             return True
         wish = self.wishes.get(owner)
         if wish is None:
-            insort(self.waiting, owner, key=TTID)
+            insort(self.waiting, owner, key=RANK)
         if wish is None or wish is SHARED:
             self.wishes[owner] = mode
         return owner in self._grant()
@@ -150,7 +160,7 @@ class _Lock:
             del self.wishes[owner]
             if owner not in self.holders:
                 self.holders[owner] = None
-                insort(self.unasked, owner, key=TTID)
+                insort(self.unasked, owner, key=RANK)
             granted.append(owner)
         del self.waiting[:len(granted)]
         return granted
@@ -158,14 +168,16 @@ class _Lock:
     def in_the_way(self, owner):
         if self.wishes[owner] == self.mode:
             return []
-        i = bisect_right(self.unasked, owner.ttid, key=TTID)
+        i = bisect_right(self.unasked, owner.rank, key=RANK)
         named = self.unasked[i:]
         del self.unasked[i:]
         return named
 
 
 def _remove(owners, owner):
-    """From a list by ttid, if it is there."""
-    i = bisect_left(owners, owner.ttid, key=TTID)
-    if i < len(owners) and owners[i] is owner:
+    """From a list by rank; returns whether it was there."""
+    i = bisect_left(owners, owner.rank, key=RANK)
+    found = i < len(owners) and owners[i] is owner
+    if found:
         del owners[i]
+    return found

@@ -8,7 +8,7 @@ from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, May
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
 from . import claims
 from .read_ahead import told_at_once
-from .transaction import OPEN, VOTING
+from .transaction import OPEN, VOTER, VOTING, WRITER
 
 CLIENT = NodeKind.CLIENT
 RUNNING = ClusterState.RUNNING
@@ -163,11 +163,13 @@ def drop_parked(node, peer):
 
 
 # -- transactions -----------------------------------------------------------------------------
-def keep(node, peer, packet, txn):
+def keep(node, peer, packet, txn, precedence):
     """Take part in what was checked; returns its transaction."""
     transactions = node.transactions
     if txn is None:
-        txn = transactions.begin(packet.ttid, peer.data)
+        txn = transactions.begin(packet.ttid, peer.data, precedence)
+    elif precedence + txn.ttid < txn.rank:
+        transactions.promote(txn, precedence)
     txn.heard = node.now
     if transactions.store(txn, packet.records, packet.checks):
         if any(client.peer not in (None, peer) for client in node.clients.values()):
@@ -189,7 +191,7 @@ def store(node, peer, packet, request_id):
     size = claims.stores(node, peer, txn, packet)
     if packet.records:
         node.space.promise(packet.ttid, size, packet.records)
-    txn = keep(node, peer, packet, txn)
+    txn = keep(node, peer, packet, txn, WRITER)
     if txn.trouble is None:
         node.answer(peer, request_id, Store.Answer(packet.ttid))
     else:
@@ -204,7 +206,7 @@ def vote(node, peer, packet, request_id):
     size, described = claims.stores(node, peer, txn, packet), claims.vote(node, peer, txn, packet)
     if size or described or packet.records or packet.transactions:
         node.space.promise(packet.ttid, size + described, packet.records, packet.transactions)
-    txn = keep(node, peer, packet, txn)
+    txn = keep(node, peer, packet, txn, VOTER)
     node.transactions.vote(txn, request_id, packet.transactions, described)
     tell(node)
 

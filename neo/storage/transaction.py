@@ -23,6 +23,11 @@ MAY_BECOME = (
 
 NONE = frozenset()
 
+# The rank of a transaction among those that want a lock is one of these plus its ttid.  Only a
+# transaction that has asked for its vote may keep others waiting: see "Giving way" in
+# docs/design/transactions.md.
+VOTER, WRITER = 0, 1 << 64
+
 
 class Transaction:
 
@@ -30,10 +35,11 @@ class Transaction:
                  'waiting', 'conflicts', 'trouble', 'vote', 'metadata', 'described', 'imposed',
                  'in_engine',
                  'first', 'tid', 'rows', 'asked', 'heard', 'blocks_since', 'wanted_since',
-                 'questioned', 'blind', 'behind', 'lock_asked')
+                 'questioned', 'blind', 'behind', 'lock_asked', 'rank')
 
-    def __init__(self, ttid, client):
+    def __init__(self, ttid, client, precedence=WRITER):
         self.ttid = ttid
+        self.rank = precedence + ttid
         self.client = client
         self.group = None       # id of the client if this is an import: see locks.py
         self.state = OPEN

@@ -129,9 +129,16 @@ class Transactions:
         return True
 
     # -- stores ---------------------------------------------------------------------------
-    def begin(self, ttid, client):
-        txn = self.by_ttid[ttid] = client.transactions[ttid] = Transaction(ttid, client)
+    def begin(self, ttid, client, precedence):
+        txn = self.by_ttid[ttid] = client.transactions[ttid] = Transaction(ttid, client, precedence)
         return txn
+
+    def promote(self, txn, precedence):
+        """Move it ahead of the transactions that have a later precedence."""
+        self.locks.promote(txn, txn.oids(), precedence + txn.ttid)
+        waiting, txn.waiting = sorted(txn.waiting), set()
+        for oid in waiting:
+            self._take(txn, oid, oid not in txn.writes)
 
     def store(self, txn, records, checks):
         """Ask for the locks; what is granted at once is compared with the current tids.  Returns

@@ -7,8 +7,31 @@ from neo.protocol.types import ErrorCode
 from .script import OLD, TTID, YOUNG, answer, record
 
 
-def test_waiting_for_an_older_one(script):
+def test_an_older_one_that_has_only_stored_gives_way_to_a_vote(script):
+    """It may be waiting for the younger one in another database."""
+    script.a.store(OLD, record(1), checks=[(2, 0)])
+    vote = script.b.vote(YOUNG, record(1), record(2))
+    assert script.a.take(GiveWay).ttid == OLD
+    script.a.give_way(OLD)
+    assert answer(script.b, vote) == 0
+    assert script.b.quiet()
+    vote = script.a.vote(OLD, oids=[1])         # from now on its age counts
+    assert script.b.take(GiveWay).ttid == YOUNG
+    script.b.give_way(YOUNG)
+    assert answer(script.a, vote) == 1
+
+
+def test_a_vote_overtakes_older_stores_that_wait(script):
+    c = script.client('C3')
+    c.voted(TTID + 2, checks=[(1, 0)], transactions=[])
     script.a.store(OLD, record(1))
+    script.b.store(YOUNG, checks=[(1, 0)])
+    assert script.b.voted(YOUNG, transactions=[]) == 0
+    assert c.quiet()
+
+
+def test_waiting_for_an_older_one(script):
+    script.a.voted(OLD, record(1))
     vote = script.b.vote(YOUNG, record(1))
     assert script.a.quiet() and script.b.quiet()
     script.a.abort(OLD)

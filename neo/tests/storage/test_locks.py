@@ -9,7 +9,7 @@ from neo.storage.locks import Locks
 class Owner:
 
     def __init__(self, ttid, group=None):
-        self.ttid, self.group = ttid, group
+        self.ttid, self.rank, self.group = ttid, ttid, group
 
     def group_of(self, oid):
         return self.group
@@ -224,7 +224,7 @@ class Counted(Owner):
         self._ttid = ttid
 
     @property
-    def ttid(self):
+    def rank(self):
         Counted.looks += 1
         return self._ttid
 
