@@ -73,6 +73,9 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
 
     Commits and reads that take `slow_after` seconds are logged (0: none are).
 
+    With `retry_after_vote` false, `tpc_finish` raises FailedAfterVote instead of an error that can
+    be retried.
+
     With `read_ahead`, an object brings those that it refers to into the cache.
 
     With `pack_gc` false, packs keep objects that nothing refers to, as other databases may: the
@@ -99,7 +102,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
                  read_only=False, logfile=None, wait=True, wait_timeout=limits.WAIT_TIMEOUT,
                  server_sync=False, blob_dir=None, shared_blob_dir=False, blob_cache_size=None,
                  pack_gc=None, read_ahead=True, client=None, var=None, ca=None, cert=None,
-                 key=None, secret_file=None, slow_after=limits.SLOW):
+                 key=None, secret_file=None, slow_after=limits.SLOW, retry_after_vote=True):
         if not here[0]:
             begin_anew()
         masters = parse_list(
@@ -110,6 +113,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         shared_blob_dir = _boolean('shared_blob_dir', shared_blob_dir)
         pack_gc = None if pack_gc is None else _boolean('pack_gc', pack_gc)
         read_ahead = _boolean('read_ahead', read_ahead)
+        retry_after_vote = _boolean('retry_after_vote', retry_after_vote)
         cache_size = _amount('cache_size', int, cache_size)
         wait_timeout = _amount('wait_timeout', float, wait_timeout)
         slow_after = _amount('slow_after', float, slow_after)
@@ -139,7 +143,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._current = CurrentRecords(self._history, self._reads)
         self._packing = Packer(self._access, self._history, self._log)
         self._commits = Commits(self, self._access, self._restoring, compress,
-                                self.tryToResolveConflict)
+                                self.tryToResolveConflict, retry_after_vote)
         self._undo = Undo(self._commits, self._reads, self._history, self.tryToResolveConflict,
                           self._is_blob)
         self._imports = imports.Imports(self._access, self._restoring, compress)

@@ -6,6 +6,7 @@ from contextlib import suppress
 from functools import partial
 from pickle import dumps
 
+from transaction.interfaces import TransientError
 from ZODB.POSException import ConflictError, ReadConflictError, StorageTransactionError
 from ZODB.utils import p64, z64
 
@@ -17,8 +18,8 @@ from .core.begin_again import TIMES, BeginAgain
 from .core.client import Client, to_repeat
 from .core.operation import DONE
 from .core.part import RECORD_OVERHEAD, size_of
-from .exception import (ClientReplaced, NEOStorageError, OutcomeUnknown, Reentered, StorageClosed,
-                        StoreAgain)
+from .exception import (ClientReplaced, FailedAfterVote, NEOStorageError, OutcomeUnknown, Reentered,
+                        StorageClosed, StoreAgain)
 from .delivery import Own
 from .ids import oid_to_write, serial_to_write, tid_to_impose
 from .records import pack
@@ -128,12 +129,13 @@ class Commits:
     `compress` is that of `neo.client.compression`, `resolve` is `tryToResolveConflict` of the
     storage, and `storage` stands in errors of ZODB."""
 
-    def __init__(self, storage, access, restoring, compress, resolve):
+    def __init__(self, storage, access, restoring, compress, resolve, retry_after_vote=True):
         self._storage = storage
         self._access = access
         self._restoring = restoring
         self._compress = compress
         self._resolve = resolve
+        self._retry_after_vote = retry_after_vote
         self._pending = {}              # id of ZODB's transaction -> Pending
 
     def __getitem__(self, transaction):
@@ -313,6 +315,17 @@ class Commits:
 
     # -- the end ----------------------------------------------------------------------------
     def finish(self, transaction, function):
+        try:
+            return self._commit(transaction, function)
+        except TransientError as error:
+            if self._retry_after_vote:
+                raise
+            raise FailedAfterVote(
+                'the transaction was not committed after its vote (%s: %s). Other databases may'
+                ' have committed their parts: check them before you repeat it'
+                % (type(error).__name__, error)) from error
+
+    def _commit(self, transaction, function):
         pending = self._known(transaction)
         if not pending.voted:
             raise StorageTransactionError('the transaction has not been voted')

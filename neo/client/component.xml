@@ -41,6 +41,12 @@
         all that any client had committed before.
       </description>
     </key>
+    <key name="retry-after-vote" datatype=".config.boolean">
+      <description>
+        If false, a transaction that fails after its vote raises `FailedAfterVote`, which is not retried.
+        Set it to false if transactions also write to another database or send mail.
+      </description>
+    </key>
     <key name="slow-after" datatype=".config.duration">
       <description>
         Log commits and reads for which the application has waited so long, and show them on the status

@@ -61,6 +61,11 @@ class OutcomeUnknown(NEOStorageError):
     transaction may have been committed or not."""
 
 
+class FailedAfterVote(NEOStorageError):
+    """`tpc_finish` has not committed a transaction that had voted, and the storage was opened with
+    `retry_after_vote` false: other databases may have committed their parts of it."""
+
+
 class TidRefused(NEOStorageError, StorageTransactionError):
     """A transaction can't have the tid that was imposed: it is not above the last one, or too far
     above."""

@@ -68,16 +68,17 @@ class Master(Node):
     """`partitions`, `replicas` and `autostart` count for a new cluster only.  `masters` are the
     addresses of all, `address` among them, unless this is the only one.  `store` keeps the State of
     a master that votes; StateError says why it can't be that of this one.  `idle_timeout` are the
-    seconds for which a transaction may do nothing while others wait for it (0: no limit)."""
+    seconds for which a transaction may do nothing while others wait for it (0: no limit), and
+    `vote_timeout` those for one that has voted."""
 
     kind = NodeKind.MASTER
 
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
                  amounts=limits.AMOUNTS, masters=(), store=None,
-                 idle_timeout=limits.LOCK_PATIENCE):
+                 idle_timeout=limits.LOCK_PATIENCE, vote_timeout=limits.VOTE_TIMEOUT):
         super().__init__(rnd)
         self.address, self.name, self.amounts = address, name, amounts
-        self.idle_timeout = idle_timeout
+        self.idle_timeout, self.vote_timeout = idle_timeout, vote_timeout
         self.phase = RECOVERING
 
         # What it knows.

@@ -7,7 +7,7 @@ rest on that.
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES,
                      MAX_OPEN, MAX_PARTITIONS, RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT,
-                     UNDO_OBJECTS)
+                     UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, Durations,
                     EncodingType, ErrorCodeType, Filling, Imported, Label, Lag, List, Loaded,
@@ -445,11 +445,13 @@ class UndosTaken:
 class EndIdle:
     """Others wait for these transactions of the receiver, if they have written: those routed by a
     table older than `key`, those that undo and are routed by one older than `undos`, and those that
-    are `blocking`.  End each that has done nothing for `timeout` seconds (0: none)."""
+    are `blocking`.  End each that has done nothing for `timeout` seconds, or for `vote_timeout`
+    if it has voted (0: none)."""
     key: TableKey
     undos: TableKey
     blocking: List(Ttid)
     timeout: Count
+    vote_timeout: New(Count, VOTE_TIMEOUT, since=3)
 
     class Answer:
         ended: List(Ttid, MAX_OPEN)

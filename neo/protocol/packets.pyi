@@ -264,6 +264,7 @@ class EndIdle(_Packet):
     undos: TableKey
     blocking: tuple[int, ...]
     timeout: int
+    vote_timeout: int = ...
     class Answer(_Packet):
         ended: tuple[int, ...]
         left: int | None

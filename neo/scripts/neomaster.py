@@ -36,7 +36,7 @@ def make(options, address):
         random.Random(), options.cluster, address, name=options.name,
         masters=options.masters if len(options.masters) > 1 else (), store=store,
         partitions=options.partitions, replicas=options.replicas, autostart=options.autostart,
-        idle_timeout=options.idle_timeout))
+        idle_timeout=options.idle_timeout, vote_timeout=options.vote_timeout))
 
 
 def main(arguments=None):

@@ -232,6 +232,10 @@ OPTIONS = [
     Option('idle-timeout', None, seconds,
            'end a transaction that has stored something, has been idle for so long and keeps others'
            ' waiting; 0 is no limit', 'SECONDS', [MASTER], default=int(limits.LOCK_PATIENCE)),
+    Option('vote-timeout', None, seconds,
+           'the same for a transaction that has voted, which another database may have committed'
+           ' already; never shorter than --idle-timeout', 'SECONDS', [MASTER],
+           default=limits.VOTE_TIMEOUT),
     Option('adapter', 'a', choice(*ADAPTERS), 'kind of database', 'SQLite|MySQL', [STORAGE],
            default='MySQL if --database has an @ and is no path, else SQLite'),
     Option('database', 'd', path, 'file of SQLite, or database of MySQL or MariaDB', 'STRING',

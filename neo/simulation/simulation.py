@@ -5,7 +5,7 @@ from ..admin.node import Admin
 from ..client.core.client import Client
 from ..cluster.going_back import stored
 from ..master.node import Master
-from ..protocol.limits import AMOUNTS, AROUND
+from ..protocol.limits import AMOUNTS, AROUND, LOCK_PATIENCE
 from ..protocol.types import ClusterState
 from ..storage.node import Storage
 from . import oracles
@@ -128,7 +128,8 @@ class Simulation:
     def _master(self, machine, rnd):
         return self.nodes['master'](rnd, CLUSTER, machine.address, self.partitions, self.replicas,
                                     self.autostart, machine.name, self.amounts,
-                                    self.masters if len(self.masters) > 1 else (), machine.store)
+                                    self.masters if len(self.masters) > 1 else (), machine.store,
+                                    LOCK_PATIENCE, LOCK_PATIENCE)   # runs are short
 
     def masters_given(self, machine):
         """Those it is started with, each time; of others it has to be told."""

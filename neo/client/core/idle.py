@@ -12,7 +12,7 @@ from ...protocol.limits import MAX_OPEN
 from ...protocol.packets import EndIdle, UndosTaken
 from ...protocol.types import NodeKind
 from ..exception import PrimaryLost, TransactionFailed
-from .states import FINISHING
+from .states import FINISHING, VOTED
 from .transactions import Transaction
 
 
@@ -20,8 +20,8 @@ from .transactions import Transaction
 def end_idle(client: Any, peer: Any, packet: EndIdle, request_id: int) -> None:
     wanted = [transaction for transaction in client.transactions.values()
               if is_waited_for(transaction, packet)]
-    ended = [transaction for transaction in wanted
-             if transaction.error is not None or 0 < packet.timeout <= transaction.idle(client)]
+    ended = [transaction for transaction in wanted if transaction.error is not None
+             or 0 < timeout_of(transaction, packet) <= transaction.idle(client)]
     del ended[MAX_OPEN:]                # the others are asked about again
     for transaction in ended:
         end(client, transaction)
@@ -31,6 +31,14 @@ def end_idle(client: Any, peer: Any, packet: EndIdle, request_id: int) -> None:
         tuple([transaction.ttid for transaction in ended]),
         *((None, 0, 0) if left is None else (
             left.ttid, int(left.idle(client)), max(0, int(client.now - left.began))))))
+
+
+def timeout_of(transaction: Transaction, packet: EndIdle) -> int:
+    """Seconds for which it may be idle; 0: no limit.  Once it has voted, another database may have
+    committed its part."""
+    if transaction.state != VOTED:
+        return packet.timeout
+    return packet.timeout and packet.vote_timeout and max(packet.timeout, packet.vote_timeout)
 
 
 def tell_undos(client: Any, table: PartitionTable) -> None:
@@ -54,8 +62,8 @@ def is_waited_for(transaction: Transaction, packet: EndIdle) -> bool:
 
 def end(client: Any, transaction: Transaction) -> None:
     error = transaction.error or TransactionFailed(
-        'the transaction was idle for %.0f s while others waited for it (see `idle-timeout`)'
-        % transaction.idle(client))
+        'the transaction was idle for %.0f s while others waited for it (see `%s-timeout`)'
+        % (transaction.idle(client), 'vote' if transaction.state == VOTED else 'idle'))
     client.log('transaction %#x is aborted: %s', transaction.ttid, error, level=logging.WARNING)
     if transaction.importing is not None:
         transaction.importing.fail(client, error)       # and those that follow it

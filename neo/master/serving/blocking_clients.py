@@ -30,10 +30,11 @@ class BlockingClients:
     keeps others waiting."""
 
     def __init__(self, node: Node, members: Members, announcements: Announcements,
-                 idle_timeout: float,
+                 idle_timeout: float, vote_timeout: float,
                  on_taken: Callable[[Peer, TableKey, TableKey], None]) -> None:
         self._node, self._members, self._announcements = node, members, announcements
         self._idle_timeout, self._on_taken = idle_timeout, on_taken
+        self._vote_timeout = vote_timeout
         # Of clients: {ttid: when a storage has said last that others wait for it}.
         self._blocking: dict[Peer, dict[int, float]] = {}
         self._answered: dict[Peer, float] = {}  # when it has said last what its transactions do
@@ -65,7 +66,8 @@ class BlockingClients:
                 what.append('other transactions')
             if blocking or what and peer in self._lagging:
                 self._ask(peer, EndIdle(min(rows, in_force), undos, blocking,
-                                        int(self._idle_timeout)), ' and '.join(what))
+                                        int(self._idle_timeout), int(self._vote_timeout)),
+                          ' and '.join(what))
             else:
                 self._say(peer, '')
         self._lagging = lagging

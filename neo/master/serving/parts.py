@@ -49,7 +49,7 @@ class Serving:
         self.commits = Commits(node, members, tables, self.outcomes, master.begin_again)
         self.confirmation = Confirmation(node, members, tables)
         self.blocking = BlockingClients(node, members, announcements, master.idle_timeout,
-                                        self._has_nothing_older)
+                                        master.vote_timeout, self._has_nothing_older)
 
         # Copies.
         self.departures = Departures(tables)

@@ -28,9 +28,10 @@ def pass_time(c: Conversation, seconds: int) -> None:
 
 
 def asked(c: Conversation, key: tuple[int, int] = NOBODY, undos: tuple[int, int] = NOBODY,
-          blocking: tuple[int, ...] = (), timeout: int = 30) -> tuple[Any, ...]:
+          blocking: tuple[int, ...] = (), timeout: int = 30,
+          vote_timeout: int = 60) -> tuple[Any, ...]:
     c.master.heard.clear()
-    c.master.says(EndIdle(TableKey(*key), TableKey(*undos), blocking, timeout), 99)
+    c.master.says(EndIdle(TableKey(*key), TableKey(*undos), blocking, timeout, vote_timeout), 99)
     answer, = [packet for packet, request_id in c.master.heard if request_id == 99]
     return answer.ended, answer.left, answer.idle, answer.age
 
@@ -82,7 +83,12 @@ def test_who_waits_for_the_cluster_is_not_idle(voted: bool) -> None:
         pass_time(c, 10)
         assert asked(c, blocking=(txn.ttid,)) == ((), txn.ttid, 10, 35)
         pass_time(c, 20)
+        assert asked(c, blocking=(txn.ttid,)) == ((), txn.ttid, 30, 55)
+        pass_time(c, 30)
+        for limits in (0, 60), (30, 0), (61, 60):
+            assert asked(c, NOBODY, NOBODY, (txn.ttid,), *limits) == ((), txn.ttid, 60, 85)
         assert asked(c, blocking=(txn.ttid,)) == ((txn.ttid,), None, 0, 0)
+        assert 'vote-timeout' in str(c.do('finish', txn).error)
 
 
 def test_an_import_that_is_not_given_the_rest_fails_with_those_that_follow() -> None:

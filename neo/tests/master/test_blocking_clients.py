@@ -45,6 +45,7 @@ def test_who_blocks_others_is_named_and_asked() -> None:
     pass_time(talk, LOOK)
     asked = client.reply(EndIdle, (), ttid, 12, 15)
     assert asked.blocking == (ttid,) and asked.timeout == LOCK_PATIENCE
+    assert asked.vote_timeout == 600
     text = condition(admin)
     assert text.startswith(NAME) and '%#x' % ttid in text and 'idle for 12 s' in text
     pass_time(talk, LOOK)

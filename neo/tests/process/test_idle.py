@@ -21,7 +21,7 @@ def store(storage: Any, transaction: TransactionMetaData, serial: bytes, data: b
 
 def test_who_hangs_is_named_and_ended() -> None:
     with Cluster(admin=True, start=False) as cluster:
-        cluster.master.start('--idle-timeout', '15')
+        cluster.master.start('--idle-timeout', '1', '--vote-timeout', '15')
         cluster.start()
         cluster.wait_running()
         hanging, other = cluster.client(), cluster.client()

@@ -5,9 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from transaction.interfaces import TransientError
+from ZODB.POSException import ConflictError
 from ZODB.utils import load_current, p64, z64
 
-from ...client.exception import NEOStorageError
+from ...client.exception import FailedAfterVote, NEOStorageError
 from ..daemons import wait_for
 from .calls import SOON, TWO_EQUAL, begin, commit, retried, soon
 
@@ -120,3 +121,20 @@ def test_the_outcome_of_finish(cluster, event):
         assert told == [result]
         assert found == (b'1', result)
     retried(commit, other, (z64, result or tid, b'2'))
+
+
+@pytest.mark.parametrize('retry, error', [(True, ConflictError), (False, FailedAfterVote)])
+def test_an_error_after_the_vote_need_not_be_retried(cluster, retry, error):
+    """The only storage crashes, and with it the vote."""
+    storage, other = cluster.client(retry_after_vote=retry), cluster.client()
+    tid = commit(storage, (z64, z64, b'0'))
+    txn = begin(storage, (z64, tid, b'1'))
+    storage.tpc_vote(txn)
+    cluster.kill()
+    cluster.start()
+    retried(commit, other, (z64, tid, b'2'))
+    with pytest.raises(error) as caught:
+        storage.tpc_finish(txn)
+    assert isinstance(caught.value, TransientError) == retry
+    with pytest.raises(ConflictError):          # before the vote, nothing changes
+        commit(storage, (z64, tid, b'3'))
