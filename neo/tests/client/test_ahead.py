@@ -9,7 +9,8 @@ from ...client.exception import NoObject
 from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import Conflict, Error, Invalidate, Load, LoadSome, Vote
-from ...protocol.types import MAX_ID, ErrorCode, Loaded, ObjectSerial
+from ...protocol.types import CHUNKS, MAX_ID, ErrorCode, Loaded, ObjectSerial
+from ...protocol.versions import NEO_2_0
 from .conversation import METADATA, NOT_READY, Conversation, record
 
 
@@ -421,3 +422,72 @@ def test_who_has_to_merge_has_the_other_revision(heard: bool) -> None:
     storage.says(Conflict(transaction.ttid, 0, (ObjectSerial(1, 12),), (loaded(1, 12),)))
     assert c.do('load_before', 1, 13).result[:2] == (12, 13 if heard else None)
     assert not storage.heard and not c.do('load_before', 1, 14).done
+
+
+# -- what is not read ahead -----------------------------------------------------------------------
+def fetch(c: Conversation, oids: Any, wanted: bool = False) -> None:
+    c.client.ahead.fetch(c.client, oids, 11, wanted)
+    c.act()
+
+
+def test_a_chunk_of_a_blob_brings_nothing_along() -> None:
+    c, _ = conversation()
+    assert [c.client.ahead.around(c.client.cache, oid) for oid in (1, CHUNKS)] == [30, 0]
+
+
+def test_nothing_is_followed_while_reading_ahead_does_not_pay() -> None:
+    c, (storage,) = conversation()
+    c.client.cache.along += 2 * MOST
+    fetch(c, [1])
+    storage.hears(LoadSome, around=0)
+    assert not c.client.ahead.next(c.client.cache, 0, referring(2))
+
+
+def test_nothing_is_fetched_that_is_cached_or_cannot_be() -> None:
+    c, (storage,) = conversation()
+    c.client.cache.add(1, 5, None, 0, None, b'data')
+    fetch(c, [1, 2])
+    storage.hears(LoadSome, oids=(2,))
+    c.client.cache.max_size = 0
+    fetch(c, [3])
+    assert not storage.heard
+
+
+@pytest.mark.parametrize('wanted', [False, True])
+def test_only_guesses_are_cut_off_at_the_window(wanted: bool) -> None:
+    c, _ = conversation()
+    fetch(c, range(limits.AHEAD_WINDOW + 1), wanted)
+    assert len(c.client.ahead.coming) == limits.AHEAD_WINDOW + wanted
+
+
+@pytest.mark.parametrize('wanted', [False, True])
+def test_only_wanted_objects_wait_for_the_cluster(wanted: bool) -> None:
+    c = Conversation(around=30)
+    fetch(c, [1], wanted)
+    assert len(c.client.operations.unfinished) == wanted
+
+
+def test_a_storage_of_an_older_release_is_asked_for_one_object_at_a_time() -> None:
+    c, (storage,) = conversation()
+    c.client.peers[storage.connection].version = NEO_2_0
+    fetch(c, [1], True)
+    storage.hears(Load, oid=1)
+
+
+def test_a_guess_that_does_not_come_is_not_asked_for_again() -> None:
+    c, (storage,) = conversation()
+    fetch(c, [1, 2, 3])
+    tells(storage, loaded(1), looked_at=2)
+    assert not storage.heard
+
+
+def test_an_answer_is_used_only_until_its_request_is_given_up() -> None:
+    c, (storage,) = conversation()
+    fetch(c, [1])
+    request = c.client.ahead.coming[1]
+    request.look(c.client)
+    assert not request.done
+    c.client.now += limits.READ_PATIENCE
+    request.look(c.client)
+    tells(storage, loaded(1))
+    assert request.done and not c.client.cache.knows(1)

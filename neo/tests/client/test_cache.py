@@ -196,3 +196,81 @@ def test_a_loop_that_is_too_large_is_kept_in_part():
         else:
             hits += 1
     assert hits > 10 * objects / 4
+
+
+def test_peek_gives_the_revision_of_a_snapshot():
+    cache = Cache(10**6)
+    old = cache.add(1, 3, 5, 0, None, b'old')
+    cache.add(1, 8, None, 0, None, b'new')
+    found = [cache.peek(1, before) for before in (3, 4, 5, 6, 8, 9)]
+    assert [it and it[-1] for it in found] == [None, b'old', b'old', None, None, b'new']
+    assert cache.peek(2, 9) is None
+    old.queue.leave(old)                # another thread is evicting it
+    assert cache.peek(1, 4) is None and cache.saved(old, 9) is None
+
+
+def test_an_entry_that_has_left_is_neither_saved_nor_known():
+    cache = Cache(10**6)
+    entry = cache.add(1, 3, None, 0, None, b'data')
+    cache.discard(entry)
+    assert cache.saved(entry, 9) is None and not cache.knows(1)
+
+
+def test_a_revision_that_is_added_again_can_only_gain_an_end():
+    cache = Cache(10**6)
+    entry = cache.add(1, 3, None, 0, None, b'data')
+    for next_tid in 5, None:
+        assert cache.add(1, 3, next_tid, 0, None, b'data') is entry and entry.next_tid == 5
+    check(cache)
+
+
+def test_only_the_newest_revision_is_current():
+    cache = Cache(10**6)
+    cache.add(1, 3, None, 0, None, b'first')
+    cache.add(1, 8, None, 0, None, b'third')
+    cache.add(1, 5, None, 0, None, b'second')           # a late answer
+    assert [cache.holds(1, before, 9) is not None for before in (5, 8, 9)] == [False, False, True]
+    check(cache)
+
+
+def test_an_object_that_is_too_large_evicts_nothing():
+    cache = Cache(10_000)
+    add(cache, 1)
+    add(cache, 2, 9500)
+    assert hit(cache, 1) and not hit(cache, 2)
+
+
+def test_discarded_entries_do_not_pile_up():
+    cache = Cache(10 * OVERHEAD)
+    for oid in range(3000):
+        cache.discard(cache.add(oid, 1, None, 0, None, b''))
+    assert len(cache.entries()) < 1100
+    for oid in range(3000):             # eviction skips the holes
+        add(cache, oid, 0)
+    check(cache)
+    assert len(cache._ghosts) < 200
+
+
+def protected(cache):
+    """The oids in the large queue."""
+    return [it[0] for entry in cache.entries() if (it := cache.saved(entry, 9)) and it[-2]]
+
+
+def test_a_new_revision_and_a_saved_one_keep_their_queue():
+    cache, later = Cache(10**6), Cache(10**6)
+    for oid in 1, 2:
+        cache.add(oid, 1, None, 0, None, b'', wanted=oid == 1)
+        cache.invalidate(oid, 2)
+        later.put_back(*cache.saved(cache.add(oid, 2, None, 0, None, b''), 9))
+    assert protected(cache) == protected(later) == [1]
+
+
+def test_uses_protect_an_entry_for_a_limited_time():
+    cache = Cache(10 * OVERHEAD)
+    cache.add(0, 1, None, 0, None, b'', wanted=True)
+    for _ in range(100):
+        hit(cache, 0)
+    for oid in range(1, 100):
+        cache.add(oid, 1, None, 0, None, b'', wanted=True)
+        assert oid > 20 or cache.knows(0)
+    assert not cache.knows(0)

@@ -204,3 +204,17 @@ def test_the_same_is_kept_and_used(loads: list[tuple[int, int]], size: int) -> N
     assert other.size <= size
     if size >= 10_000:
         assert [other.saved(entry, 1) for entry in other.entries()] == saved
+
+
+def test_a_client_that_replaces_another_one_saves_nothing_yet() -> None:
+    c = Conversation(former=started()[0].client)
+    assert c.client.history is not None and c.client.cache_to_save() is None
+
+
+def test_a_revalidation_that_has_failed_asks_no_more() -> None:
+    as_of, _ = former()
+    c, _ = started()
+    operation = c.do('revalidate', as_of)
+    assert len(c.client.operations.unfinished) > 1
+    operation.give_up(c.client, 'too late')
+    assert not c.client.operations.unfinished

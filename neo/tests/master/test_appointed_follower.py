@@ -2,7 +2,8 @@
 import pytest
 
 from neo.cluster import roles
-from neo.protocol.packets import Follow, SetClusterState, SetUpstream, WriteTable
+from neo.protocol.packets import (Follow, OrderPack, SetClusterState, SetUpstream, Truncate,
+                                  WriteTable)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, Pack, Upstream
 
 from .checked import Checked
@@ -111,3 +112,16 @@ def test_a_pack_limits_what_the_follower_may_remove():
     for change in desk.change(keep=0), desk.change(pack=pack):      # while the pack runs
         assert desk.refuses(desk.client, change) == ErrorCode.NOT_READY
     desk.accepts(desk.client, desk.change())
+
+
+def test_only_the_follower_commits_to_a_standby():
+    desk = following()
+    other = desk.talk.client()
+    finish(other, begin(other), desk.storages, oids=(0, 1))
+    assert refusal(other) == ErrorCode.READ_ONLY
+
+
+def test_a_standby_is_neither_packed_nor_truncated_by_an_order():
+    desk = following()
+    assert desk.refuses(desk.client, OrderPack(desk.told, 0)) == ErrorCode.READ_ONLY
+    assert desk.refuses(desk.admin, Truncate(0)) == ErrorCode.READ_ONLY

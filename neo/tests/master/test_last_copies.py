@@ -223,3 +223,13 @@ def test_no_client_is_waited_for_unless_a_cell_stays_for_it():
     assert kept_cells.waits_for() < routed
     kept_cells.look_again()
     assert not kept_cells.may_go()
+
+
+# -- orders that would drop a needed copy ---------------------------------------------------------
+def test_an_absent_storage_that_another_one_needs_is_not_retired():
+    desk = Desk(2, replicas=1, partitions=1)
+    corrupt(desk, 2, 0)
+    assert 'drop --now' not in desk.refusal(DROP)
+    desk.storages[0].leave()
+    write_all(desk.storages[1])
+    assert desk.refusal(DROP).startswith('S1 may have records that are broken on S2 (row 0)')

@@ -78,3 +78,12 @@ def test_an_old_storage_that_comes_later_is_refused() -> None:
     desk.order(SetPackGc(False))
     old = desk.talk.storage(version=NEO_2_0)
     assert old.take(Error)[0].error == ErrorCode.VERSION
+
+
+def test_older_nodes_only_keep_garbage_collection_from_being_turned_off() -> None:
+    desk = Desk()
+    desk.order(SetPackGc(False))
+    for _ in range(2):
+        desk.talk.client(version=NEO_2_0)
+    desk.order(SetPackGc(True))
+    assert desk.refusal(SetPackGc(False)).startswith('C1, C2 are of an older release')

@@ -1,9 +1,10 @@
 """An order to pack, from the client to the storages and back, and what waits for it."""
 import pytest
 
+from neo.master.past_cells import BEFORE_ALL
 from neo.protocol.limits import FILL_STUCK
 from neo.protocol.packets import (Error, FillProgress, OrderPack, PackAdvanced, PackProgress,
-                                  TableTaken)
+                                  SetPackGc, TableTaken, Truncate)
 from neo.protocol.types import MAX_ID, NO_PACK, ErrorCode, Pack
 
 from .checked import GOOD, Checked
@@ -165,3 +166,87 @@ def test_how_long_it_still_takes():
     desk.tell(pack, 300, 1000)
     one, other = desk.talk.node.serving.packing.progress()
     assert (one.seconds, other.seconds) == (14, None)
+
+
+def test_the_next_primary_begins_a_pack_that_was_ordered():
+    desk = Packed()
+    desk.order()
+    desk.written()
+    assert not desk.talk.node.serving.packing.is_over()
+    desk.change_primary()
+    desk.take(desk.talk.client())
+    write_all(*desk.storages)
+    assert desk.table.last_pack.tid == desk.told
+
+
+def test_later_commits_do_not_delay_the_pack():
+    desk = Packed()
+    desk.order()
+    desk.written()
+    finish(desk.client, begin(desk.client), desk.storages, oids=(0, 1))
+    desk.take()
+    finish(desk.client, begin(desk.client), desk.storages, oids=(0, 1))
+    for storage in desk.storages:
+        lock(storage)
+    assert desk.talk.node.tables.newest.last_pack != NO_PACK
+
+
+def test_a_running_pack_waits_for_no_client_and_is_not_replaced(desk):
+    packing = desk.talk.node.serving.packing
+    assert packing.waits_for() == BEFORE_ALL
+    finish(desk.client, begin(desk.client), desk.storages, oids=(0, 1))
+    for storage in desk.storages:
+        lock(storage)
+    desk.order(collected=desk.talk.node.serving.transactions.last_told)
+    assert desk.talk.node.tables.newest.last_pack == desk.pack
+
+
+def test_the_progress_of_the_last_pack_does_not_count_for_the_next(desk):
+    desk.tell(Pack.of(desk.pack), 1000, 1000)
+    finish(desk.client, begin(desk.client), desk.storages, oids=(0, 1))
+    for storage in desk.storages:
+        lock(storage)
+    last = desk.talk.node.serving.transactions.last_told
+    desk.order(last, last)
+    desk.written()
+    desk.take()
+    pack = Pack.of(desk.written()[1])
+    packing = desk.talk.node.serving.packing
+    assert not packing.is_over()
+    desk.talk.now += 100
+    desk.tell(pack, 200)
+    desk.talk.now += 2
+    desk.tell(pack, 300)
+    assert packing.progress()[0].seconds == 14
+
+
+def test_a_pack_ends_without_its_client_and_without_storages_that_have_no_cells(desk):
+    desk.newcomer()
+    desk.client.leave()
+    desk.tell(Pack.of(desk.pack), 1000, 1000)
+    assert desk.talk.node.serving.packing.is_over() and desk.talk.exit is None
+
+
+def test_progress_is_ignored_when_no_pack_runs():
+    desk = Packed(1)
+    desk.tell(NO_PACK, 1000)
+    spare = desk.newcomer()
+    desk.storages[0].leave()
+    spare.say(PackProgress(NO_PACK, 1000, 0))
+    assert desk.talk.node.serving is None and desk.talk.exit is None
+
+
+def test_a_pack_and_a_truncation_exclude_each_other(desk):
+    assert desk.refusal(Truncate(0)).startswith('a pack is running')
+    other = Packed()
+    other.admin.say(Truncate(0))
+    other.order()
+    assert other.client.take(Error)[0].message == 'the cluster is being truncated'
+
+
+def test_old_revisions_are_packed_without_garbage_collection():
+    desk = Packed()
+    desk.admin.say(SetPackGc(False))
+    desk.written()
+    desk.order()
+    assert desk.written()[0] == desk.told

@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 
 from neo.cluster.events import Speaks
-from neo.protocol.packets import (AddStorages, DropStorage, Error, Fill, Filled, KillNode, Leave,
-                                  Retire, SetReplicas, Tweak)
+from neo.cluster.moves import moves_text
+from neo.protocol.packets import (AddStorages, ConditionChanged, DropStorage, Error, Fill, Filled,
+                                  KillNode, Leave, Retire, SetReplicas, Tweak)
 from neo.protocol.versions import NEO_2_0
 
 from .conversation import Desk, back, write_all
@@ -267,3 +268,44 @@ def test_not_while_a_node_would_forget_it() -> None:
     desk.talk.step(Speaks(desk.storages[1].connection, NEO_2_0))
     assert desk.refusal(DROP).startswith('S2 is of an older release')
     assert 'drop' not in desk.refusal(DRAIN)
+
+
+def test_a_refused_drain_does_not_propose_a_drop() -> None:
+    assert proposed(Desk(2, replicas=1).refusal(DRAIN)) == [SetReplicas(0)]
+
+
+def test_the_refusal_names_all_older_nodes() -> None:
+    desk = Spare()
+    for storage in desk.storages[1:]:
+        desk.talk.step(Speaks(storage.connection, NEO_2_0))
+    why = desk.refusal(DROP)
+    assert why.startswith('S2, S3 are of an older release') and 'drop --now' in why
+
+
+def test_the_answers_and_the_log_say_who_goes_and_when() -> None:
+    desk = Spare(partitions=1)
+    desk.newcomer()
+    desk.order(AddStorages(()))
+    before, both = desk.table, Retire(('S1', 'S2'), False)
+    desk.order(both)
+    assert any('of its row 0. ' + moves_text(before, desk.table) in line
+               for line in desk.talk.logged)
+    assert not any('have copied all' in line for line in desk.talk.logged)
+    assert desk.order(Retire(both.nodes, True)).message.startswith('S1, S2 stay in the cluster')
+    assert desk.order(Retire(('S3', 'S4'), False)).message.startswith('S3, S4 do not belong')
+    assert 'Row 0 lacks copies' in desk.order(DropStorage('S1')).message
+
+
+def test_a_storage_is_dismissed_only_when_the_table_without_its_cells_is_in_force() -> None:
+    desk = Spare(partitions=1)
+    desk.order(DROP)
+    order = desk.storages[2].take(Fill)[0]
+    desk.storages[2].say(Filled(order.rows, order.upto))
+    desk.storages[1].say(ConditionChanged(''))
+    assert 'S1' in desk.talk.node.members.added()
+
+
+def test_nothing_is_due_while_the_copies_are_being_made() -> None:
+    desk = Spare()
+    desk.order(DROP)
+    assert not desk.talk.node.serving.retiring.is_due()

@@ -438,3 +438,53 @@ def test_nodes_of_the_former_release_do_not_come_back_to_it(kind):
                        talk.node.cluster.id, None, 1, '', ('10.0.0.9', 1), talk.now, '', ''))
     error = party.take(Error)[0]
     assert error.error == ErrorCode.VERSION and 'upgrade it' in error.message
+
+
+def test_storages_that_find_no_transaction_or_do_not_answer_vouch_for_none():
+    talk, storages, _, admin, tids = committing()
+    talk.step(events.Speaks(storages[0].connection, NEO_2_0))
+    admin.say(Truncate(tids[0] - 1))
+    storages[0].reply(FindTransactions, ())
+    storages[1].say(Error(ErrorCode.NOT_READY, 'no'), storages[1].take(FindLast)[1])
+    assert 'is before the first transaction' in admin.take(Error)[0].message
+
+
+@pytest.mark.parametrize('stays', [True, False])
+@pytest.mark.parametrize('everything', [True, False])
+def test_the_operator_is_told_what_is_left_if_still_connected(everything, stays):
+    talk, storages, _, admin, tids = committing()
+    history, last = talk.node.cluster.history, 0 if everything else tids[0]
+    admin.say(Truncate(last))
+    for storage in storages * (not everything):
+        storage.reply(FindLast, last)
+    written = [write(storage) for storage in storages][0].table
+    if not stays:
+        admin.leave()
+    recovered(talk, storages, written, tids[1], history)
+    for storage in storages:
+        storage.reply(RemoveAbove, last)
+    assert talk.node.phase == RUNNING
+    if stays:
+        assert admin.take(Truncate.Answer)[0].message.startswith(
+            'everything is removed' if everything else 'all after ')
+
+
+def test_a_truncation_that_would_remove_nothing_says_why():
+    _, storages, _, admin, tids = committing()
+    order(storages, admin, tids[1])
+    assert 'nothing was committed after' in admin.take(Truncate.Answer)[0].message
+    admin = running()[0].admin()
+    admin.say(Truncate(0))
+    assert admin.take(Truncate.Answer)[0].message.endswith('the cluster has no transactions')
+
+
+def test_a_cut_records_how_far_the_history_was_packed():
+    talk, storages, client, admin, tids = committing(3)
+    client.say(OrderPack(tids[0], 0))
+    while any(storage.hears(WriteTable) for storage in storages):
+        for storage in storages:
+            write(storage)
+        client.say(TableTaken(talk.node.tables.in_force.key))
+    for storage in storages:
+        storage.say(PackProgress(talk.node.tables.in_force.last_pack, 1000, 0))
+    assert ordered(talk, storages, admin, tids[1]).cuts[-1].packed == tids[0]

@@ -3,8 +3,8 @@ import pytest
 
 from neo.cluster import events
 from neo.protocol.limits import CANDIDATE_TIME
-from neo.protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Error, Identify,
-                                  MastersKnown, RequestTerm, TableInForce, WriteTable)
+from neo.protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Error, FindLast,
+                                  Identify, MastersKnown, RequestTerm, TableInForce, WriteTable)
 from neo.protocol.types import ClusterState, ErrorCode
 from neo.protocol.versions import NEO_2_0
 
@@ -40,6 +40,10 @@ def test_a_primary_is_as_long_as_it_is_there(script):
     assert led(script.second)
     script.first.leave()
     assert not led(script.second)
+
+
+def test_only_the_master_that_it_follows_may_prepare_a_truncation(script):
+    assert script.second.ask(FindLast(5)).error == ErrorCode.REFUSED
 
 
 def test_one_that_recovers_is_none(script):

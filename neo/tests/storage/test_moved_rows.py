@@ -187,3 +187,45 @@ def test_what_waits_for_a_lock_in_a_row_that_is_gone_is_voted():
     script.m.lock(TTID + 200, 200)
     script.m.unlock(TTID + 200)
     assert type(b.answer_to(vote)) is Vote.Answer
+
+
+def test_another_table_does_not_restart_the_removal(script):
+    put_in_force(script, cells(1, 2, 'U.U.'))
+    script.slices()
+    put_in_force(script, cells(1, 3, 'U.U.'))
+    assert not script.slices()
+
+
+def test_nothing_is_removed_while_the_cluster_recovers(script):
+    put_in_force(script, cells(1, 2, 'U.UU'))
+    script.slices()
+    script.m.say(ClusterStateChanged(ClusterState.RECOVERING, ''))
+    script.logged.clear()
+    put_in_force(script, cells(1, 3, 'U.U.'))
+    script.wait(10)
+    assert not script.slices() and 3 in left(script)
+    assert not any('removing' in line for line in script.logged)
+
+
+def test_the_timer_removes_nothing_once_the_partition_is_back(script):
+    put_in_force(script, cells(1, 2, 'U.UU'))
+    script.slices()
+    put_in_force(script, cells(1, 3, 'UOUU'))
+    script.fire(LEFTOVERS)
+    assert LEFTOVERS not in script.node.background
+
+
+def test_later_transactions_do_not_keep_the_removal_open(script):
+    """They can't write to the partitions that have moved."""
+    put_in_force(script, cells(1, 2, 'U.U.'))
+    script.wait(2 * limits.RETIREMENT)
+    script.a.voted(TTID + 200, record(0, 109))
+    script.slices()
+    script.wait(6)
+    script.slices()
+    assert script.node.state.leftovers == (1, 3)
+    script.a.voted(TTID + 204, record(2, 109))
+    script.a.abort(TTID + 200)
+    script.wait(6)
+    script.slices()
+    assert script.node.state.leftovers == ()

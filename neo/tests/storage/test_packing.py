@@ -2,16 +2,17 @@
 import pytest
 
 from neo.cluster import events
-from neo.protocol.packets import (ConditionChanged, Conflict, Filled, ListRecords, NodesChanged,
-                                  PackProgress, RequestTerm, Settle, Shrink, Store)
-from neo.protocol.types import (CHUNKS, NO_PACK, Encoding, ErrorCode, NodeInfo, NodeKind,
-                                NodeState, Pack)
+from neo.protocol.packets import (ClusterStateChanged, ConditionChanged, Conflict, Filled,
+                                  ListRecords, NodesChanged, PackProgress, RequestTerm, Settle,
+                                  Shrink, Store)
+from neo.protocol.types import (CHUNKS, MAX_ID, NO_PACK, ClusterState, Encoding, ErrorCode,
+                                NodeInfo, NodeKind, NodeState, Pack)
 from neo.storage.engine.sqlite import SqliteEngine
 
 from ..engine import samples
 from . import filled
 from .filled import FAR, cells, complete, copied, fill, from_s2, put_in_force
-from .script import CANDIDATE, PARTITIONS, ROWS, TTID, kept, record
+from .script import CANDIDATE, PARTITIONS, ROWS, TTID, kept, metadata, record
 from .test_moved_rows import beginning
 
 STORAGE = NodeKind.STORAGE
@@ -264,3 +265,64 @@ def test_who_has_missed_little_does_not_look_at_all_again(script):
     copied(script, 120, *ROWS)
     assert script.slices() == 0 and script.m.take(Filled) == from_s2(ROWS, 120)
     assert samples.all_records(script.engine) == samples.all_records(script.s2.engine)
+
+
+# -- which partitions are packed, and when ----------------------------------------------------
+def test_nothing_is_packed_while_the_cluster_recovers(script):
+    script.m.say(ClusterStateChanged(ClusterState.RECOVERING, ''))
+    order(script)
+    assert not script.slices() and revisions(script) == [10] * 5
+
+
+def test_a_partition_that_lacks_what_the_pack_is_about_is_not_packed(script):
+    pack = Pack(105, 120, 120)
+    put_in_force(script, packed(1, 2, pack)._replace(rows=cells(1, 2, 'UOUU').rows))
+    script.slices()
+    assert revisions(script) == [5, 10, 5, 10, 5]
+
+
+def test_the_pack_goes_on_without_a_partition_that_is_taken_away(script):
+    order(script)
+    for _ in range(3):
+        script.step(events.Slice(2))
+    _, after, _ = script.node.state.packing
+    put_in_force(script, packed(1, 3)._replace(rows=cells(1, 3, 'UU.U').rows))
+    assert script.node.packing._rows == (0, 1, 3) and script.node.packing._after == after
+
+
+def test_a_partition_is_packed_again_when_older_records_are_replicated(script):
+    order(script, pack=Pack(105, 120, 120))
+    script.slices()
+    script.node.packing.filled_further([1])
+    assert [script.node.packing.lacks([row]) for row in (0, 1)] == [False, True]
+
+
+def test_a_full_disk_does_not_keep_a_packed_partition_from_being_read(script):
+    order(script)
+    script.slices()
+    script.engine.full = script.node.space.full = True
+    script.engine.capacity = 1
+    assert not script.node.space.may_be_read() and not script.node.packing.lacks(ROWS)
+
+
+def test_progress_is_not_told_with_every_slice(script):
+    order(script)
+    assert script.slices(1) > 20 and len(told(script)) == 2
+
+
+def test_only_the_surroundings_of_a_corrupt_record_are_left(script):
+    script.engine.broken.add((100, 1))
+    order(script)
+    script.slices()
+    assert revisions(script) == [5, 10, 5, 5, 5]
+    assert set(script.node.state.passed) < set(ROWS)
+
+
+def test_the_pack_ends_at_a_corrupt_record_with_the_last_oid(script):
+    for tid in 110, 111:
+        samples.lock(script.engine, TTID + tid, tid, [metadata(MAX_ID)], [record(MAX_ID)], ROWS)
+        script.engine.unlock(TTID + tid)
+    script.engine.broken.add((110, MAX_ID))
+    order(script, pack=Pack(111, 111, 111))
+    script.slices()
+    assert told(script)[-1].done == 1000 and script.node.state.packing[1][0] <= MAX_ID
