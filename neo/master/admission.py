@@ -28,17 +28,13 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         master.links.identify(peer, packet, request_id)
     elif packet.kind == STORAGE:
         _identify_storage(master, peer, packet, request_id)
-    elif packet.kind in (ADMIN, CLIENT) and master.voter.primary is not None:
+    elif master.voter.primary is not None:
         raise Refused(ErrorCode.NOT_READY, master.redirection.text())
-    elif packet.kind in (ADMIN, CLIENT) and master.election.elsewhere and (
-            master.phase == RECOVERING and not master.leads):
+    elif master.election.elsewhere and master.phase == RECOVERING and not master.leads:
         raise Refused(ErrorCode.NOT_READY, master.reason)
     elif packet.kind == ADMIN:
         _join(master, peer, packet, request_id)
         master.announcements.describe_to(peer)
-    elif packet.kind != CLIENT:
-        raise Refused(ErrorCode.REFUSED, 'a master serves no %s'
-                      % NodeKind(packet.kind).name.lower())
     elif master.hand_over.begun:
         raise Refused(ErrorCode.NOT_READY, 'another master takes over')
     elif master.phase == RUNNING:

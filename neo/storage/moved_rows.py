@@ -82,7 +82,7 @@ class MovedRows:
             node.conditions.broken(error)
             self.stop()
         else:
-            if self._after is None and self._start is None:
+            if self._start is None:
                 self._end()
         node.lazily()
 

@@ -158,7 +158,7 @@ class Cache:
         if entry is not None and entry.next_tid is None:
             # It ended somewhere before `tid`: only the newest entry may have an open end.
             self.discard(entry)
-            entry = self._newest.get(oid) if above is None else above.older
+            entry = self._newest.get(oid)
         new.older = entry
         if above is None:
             self._newest[oid] = new
@@ -248,7 +248,7 @@ class Cache:
 
     def _shrink(self):
         while self.size > self.max_size:
-            if self._small.size > self.max_size * SMALL_SHARE or not self._main.alive:
+            if self._small.size > self.max_size * SMALL_SHARE:
                 self._evict_small()
             else:
                 self._evict_main()

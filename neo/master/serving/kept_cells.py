@@ -37,7 +37,7 @@ class KeptCells:
 
     def look_again(self) -> None:
         """Rows may have been compared or mended."""
-        self._due = self._due or self._others
+        self._due = self._others
 
     def may_go(self) -> bool:
         """… some of them."""
@@ -72,7 +72,7 @@ class KeptCells:
                 self._blocking.watch()
             if gone and row in held or row in kept:
                 self._others = True
-            if late or gone and row in held:
+            if late or row in held:
                 cells = cells | dict.fromkeys(gone, CellState.FEEDING)
             if row in kept:
                 cells = kept[row] | cells

@@ -84,6 +84,14 @@ def test_nobody_waits_at_a_master_that_is_cut_off_from_the_primary(kind, led):
     assert talk.arrive(kind).hears(Error) == led
 
 
+def test_a_master_that_takes_over_or_stops_admits_admin_nodes_whatever_it_has_heard_before():
+    leading, stopping = candidate()[0], Masters()
+    stopping.node.status.change(ClusterState.STOPPING)
+    for talk in leading, stopping:
+        talk.node.election.elsewhere = True
+        assert talk.admin().id
+
+
 def test_only_the_primary_refuses_a_storage_for_good():
     """A secondary may not have heard of the history that the storage has."""
     unknown = {**OURS, 'history': b'z' * 16}
@@ -132,3 +140,21 @@ def test_a_later_storage_does_not_change_the_history_of_the_cluster():
     talk.storage(identity=b'\1' * 16, id='S1', **OURS)
     assert talk.storage(identity=b'\2' * 16, id='S2', **{**OURS, 'history': b'z' * 16}).id
     assert talk.node.cluster.history == OURS['history']
+
+
+def test_a_master_that_knows_no_cluster_yet_takes_none_for_another_one():
+    assert Masters().client(**OURS).hears(MastersKnown)
+
+
+def test_a_client_of_an_unknown_history_is_admitted():
+    """It drops its cache, where a storage would have to drop its database."""
+    talk, _ = running()
+    assert talk.client(cluster_id=talk.node.cluster.id, history=b'z' * 16).id
+
+
+def test_storages_of_two_clusters_are_logged_once():
+    talk = Conversation()
+    talk.storage(identity=b'\1' * 16, id='S1', **OURS)
+    for _ in range(2):
+        assert refusal(talk.storage(**FOREIGN)) == ErrorCode.NOT_READY
+    assert sum('storages of two clusters' in line for line in talk.logged) == 1

@@ -2,14 +2,21 @@
 import pytest
 
 from neo.cluster import roles
-from neo.protocol.packets import (Follow, OrderPack, SetClusterState, SetUpstream, Truncate,
-                                  WriteTable)
+from neo.cluster.ids import tid_text
+from neo.master.serving.following import FRESH, NOBODY
+from neo.protocol.limits import FOLLOWER_WAIT
+from neo.protocol.packets import (Error, Follow, OrderPack, RemoveAbove, SetClusterState,
+                                  SetUpstream, Truncate, WriteTable)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, Pack, Upstream
+from neo.protocol.versions import NEO_2_0
 
 from .checked import Checked
-from .conversation import begin, finish, refusal, write_all
+from .conversation import Desk, begin, finish, refusal, write_all
+from .test_truncation import recovered
 
 PARIS = Upstream('paris', b'p' * 16, b'h' * 16, None, None)
+START = SetClusterState(ClusterState.STARTING_BACKUP)
+STOP = SetClusterState(ClusterState.STOPPING_BACKUP)
 
 
 class Standby(Checked):
@@ -17,15 +24,15 @@ class Standby(Checked):
 
     def __init__(self):
         super().__init__()
-        self.admin.say(SetClusterState(ClusterState.STARTING_BACKUP))
+        self.admin.say(START)
         assert self.applies(self.client)
 
-    def applies(self, client, trouble=''):
-        client.say(Follow(Lag(0, 0, False, trouble)))
+    def applies(self, client, trouble='', behind=0, milliseconds=0):
+        client.say(Follow(Lag(milliseconds, behind, False, trouble)))
         return client.take(Follow.Answer)[0].appointed
 
-    def change(self, upstream=PARIS, keep=None, pack=NO_PACK, behind=0):
-        return SetUpstream(upstream, self.told - behind, keep, pack, '')
+    def change(self, upstream=PARIS, keep=None, pack=NO_PACK, behind=0, message=''):
+        return SetUpstream(upstream, self.told - behind, keep, pack, message)
 
     def accepts(self, client, packet):
         client.say(packet)
@@ -37,6 +44,25 @@ class Standby(Checked):
         client.say(packet)
         assert not any(storage.hears(WriteTable) for storage in self.storages)
         return refusal(client)
+
+    def passes(self, seconds):
+        """Only the timer that looks for a follower runs."""
+        self.talk.node.now = self.talk.now = self.talk.now + seconds
+        if 'start following' in self.talk.timers:
+            self.talk.fire('start following')
+
+    def recovers(self):
+        """The table that is being written begins another history."""
+        history = self.talk.node.cluster.history
+        table = write_all(*self.storages)[0].table
+        recovered(self.talk, self.storages, table, self.told, history)
+        for storage in self.storages:
+            storage.reply(RemoveAbove, table.cuts[-1].tid)
+        return table.cuts[-1].tid
+
+    @property
+    def lag(self):
+        return self.talk.node.serving.following.lag()
 
 
 def following():
@@ -72,7 +98,7 @@ def test_a_follower_that_has_left_is_replaced():
 
 def test_the_appointment_ends_when_the_operator_cancels_the_order():
     desk = Standby()
-    desk.order(SetClusterState(ClusterState.STOPPING_BACKUP))
+    desk.order(STOP)
     assert desk.refuses(desk.client, desk.change(keep=0)) == ErrorCode.NOT_READY
     assert not desk.applies(desk.client)
 
@@ -91,6 +117,7 @@ def test_the_follower_must_know_the_last_transaction():
     assert desk.refuses(desk.client, desk.change(behind=1)) == ErrorCode.REFUSED
     other = desk.talk.client()
     finish(other, begin(other), desk.storages, oids=(0, 1))
+    assert desk.applies(desk.client)
     assert desk.refuses(desk.client, desk.change()) == ErrorCode.REFUSED
 
 
@@ -119,9 +146,134 @@ def test_only_the_follower_commits_to_a_standby():
     other = desk.talk.client()
     finish(other, begin(other), desk.storages, oids=(0, 1))
     assert refusal(other) == ErrorCode.READ_ONLY
+    finish(desk.client, begin(desk.client), desk.storages, oids=(0, 1))
+    assert not desk.client.hears(Error)
+    assert not desk.applies(desk.client)        # until that commit has ended
 
 
 def test_a_standby_is_neither_packed_nor_truncated_by_an_order():
     desk = following()
     assert desk.refuses(desk.client, OrderPack(desk.told, 0)) == ErrorCode.READ_ONLY
     assert desk.refuses(desk.admin, Truncate(0)) == ErrorCode.READ_ONLY
+
+
+# -- STARTING_BACKUP and STOPPING_BACKUP ----------------------------------------------------------
+def test_a_second_order_to_follow_changes_nothing():
+    assert 'is in progress' in Standby().refusal(START)
+    assert following().order(START).message == 'the cluster follows cluster paris already'
+
+
+def test_the_order_waits_as_long_as_the_follower_is_there():
+    desk = Standby()
+    assert desk.applies(desk.client)
+    desk.passes(FOLLOWER_WAIT)
+    assert not desk.admin.hears(Error)
+    desk.client.leave()
+    desk.passes(FOLLOWER_WAIT)
+    assert desk.admin.take(Error)[0].message == NOBODY
+
+
+def test_the_order_fails_with_the_trouble_of_the_follower():
+    desk = Standby()
+    assert not desk.applies(desk.client, 'no such cluster')
+    assert desk.admin.take(Error)[0].message == 'no such cluster'
+    desk.admin.say(START)
+    assert desk.applies(desk.talk.client()) and not desk.applies(desk.client)
+
+
+def test_an_operator_who_has_left_gets_no_refusal():
+    desk = Standby()
+    desk.admin.leave()
+    desk.admin.open = True              # to see what is sent to the closed connection
+    desk.applies(desk.client, 'no such cluster')
+    assert not desk.admin.hears(Error)
+
+
+def test_no_cluster_follows_while_a_node_of_an_older_release_is_connected():
+    desk = Desk()
+    desk.talk.client(version=NEO_2_0)
+    assert desk.refusal(START).startswith('C1: an older release')
+
+
+def test_nothing_is_decided_while_the_upstream_is_being_changed():
+    desk = Standby()
+    desk.client.say(desk.change())
+    desk.admin.say(STOP)
+    assert refusal(desk.admin) == ErrorCode.NOT_READY
+
+
+@pytest.mark.parametrize('make', [Standby, following])
+def test_the_follower_can_take_the_cluster_back(make):
+    desk = make()
+    desk.client.say(desk.change(keep=0, message='back to the branch point'))
+    assert desk.talk.logged[-1].count('back to the branch point') == 1
+    assert desk.recovers() == 0 and desk.table.follows
+    if make is Standby:
+        assert desk.admin.take(SetClusterState.Answer)[0].message == 'back to the branch point'
+
+
+def test_a_change_without_a_message_is_not_logged():
+    desk = following()
+    desk.talk.logged.clear()
+    desk.client.say(desk.change())
+    assert not desk.talk.logged
+
+
+@pytest.mark.parametrize('behind, warning', [
+    (0, ''), (3, 'has later transactions'), (None, 'may have later transactions')])
+def test_a_standby_that_takes_over_says_what_it_lacks(behind, warning):
+    desk = following()
+    desk.applies(desk.client, behind=behind)
+    desk.admin.say(STOP)
+    assert desk.recovers() == desk.told and not desk.table.follows and desk.lag is None
+    has, _, lacks = desk.admin.take(SetClusterState.Answer)[0].message.partition('. That cluster ')
+    assert tid_text(desk.told) in has and lacks.partition(',')[0] == warning
+
+
+# -- what applications and operators see ----------------------------------------------------------
+def test_an_incomplete_state_is_not_shown_and_does_not_survive_a_takeover():
+    desk = following()
+    desk.accepts(desk.client, desk.change(PARIS._replace(whole=0)))
+    desk.applies(desk.client, behind=5)
+    assert desk.lag.transactions == 5
+    desk.applies(desk.client)
+    assert desk.talk.client().welcome.last_tid == 0 and desk.lag[1:3] == (1, True)
+    desk.admin.say(STOP)
+    assert desk.recovers() == 0
+    assert 'it has nothing of' in desk.admin.take(SetClusterState.Answer)[0].message
+
+
+def test_applications_reconnect_only_when_a_later_state_is_complete():
+    desk = following()
+    application = desk.talk.client()
+    for whole in None, 0, 0:
+        desk.accepts(desk.client, desk.change(PARIS._replace(whole=whole)))
+        assert application.open
+    desk.accepts(desk.client, desk.change())
+    assert desk.client.open and not application.open
+
+
+def test_the_lag_grows_while_the_follower_is_silent():
+    desk = following()
+    desk.passes(100)
+    assert 100_000 <= desk.lag.milliseconds < 101_000 and not desk.lag.trouble
+    desk.applies(desk.client, milliseconds=50_000)
+    desk.applies(desk.client, milliseconds=None, behind=2)
+    assert 50_000 <= desk.lag.milliseconds < 51_000 and desk.lag.transactions == 2
+    desk.applies(desk.client)
+    assert desk.lag[1:] == (0, False, '')
+    desk.client.leave()
+    desk.passes(FRESH)
+    assert desk.lag[1:] == (None, False, '')
+    desk.passes(FOLLOWER_WAIT)
+    assert desk.lag.trouble == NOBODY
+
+
+@pytest.mark.parametrize('empty', [True, False])
+def test_the_lag_is_unknown_without_a_transaction_in_the_past(empty):
+    desk = following()
+    if empty:
+        desk.accepts(desk.client, desk.change(PARIS._replace(whole=0)))
+    else:
+        desk.talk.node.now -= 100
+    assert desk.lag.milliseconds is None

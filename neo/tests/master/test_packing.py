@@ -223,8 +223,9 @@ def test_the_progress_of_the_last_pack_does_not_count_for_the_next(desk):
 def test_a_pack_ends_without_its_client_and_without_storages_that_have_no_cells(desk):
     desk.newcomer()
     desk.client.leave()
+    desk.client.open = True             # to see what is sent to the closed connection
     desk.tell(Pack.of(desk.pack), 1000, 1000)
-    assert desk.talk.node.serving.packing.is_over() and desk.talk.exit is None
+    assert desk.talk.node.serving.packing.is_over() and not desk.client.hears(OrderPack.Answer)
 
 
 def test_progress_is_ignored_when_no_pack_runs():

@@ -7,11 +7,12 @@ import pytest
 
 from neo.cluster.events import Speaks
 from neo.cluster.moves import moves_text
-from neo.protocol.packets import (AddStorages, ConditionChanged, DropStorage, Error, Fill, Filled,
-                                  KillNode, Leave, Retire, SetReplicas, Tweak)
+from neo.protocol.packets import (AddStorages, DropStorage, Error, Fill, Filled, KillNode, Leave,
+                                  Retire, SetClusterState, SetReplicas, Tweak)
+from neo.protocol.types import ClusterState
 from neo.protocol.versions import NEO_2_0
 
-from .conversation import Desk, back, write_all
+from .conversation import Desk, back, begin, finish, write_all
 
 DROP, DRAIN, CANCEL = (
     Retire(('S1',), False), Retire(('S1',), False, True), Retire(('S1',), True))
@@ -296,16 +297,29 @@ def test_the_answers_and_the_log_say_who_goes_and_when() -> None:
     assert 'Row 0 lacks copies' in desk.order(DropStorage('S1')).message
 
 
-def test_a_storage_is_dismissed_only_when_the_table_without_its_cells_is_in_force() -> None:
+@pytest.mark.parametrize('busy', [None, 'writing', 'stopping'])
+def test_the_next_step_waits_while_a_table_is_written_or_the_cluster_stops(busy: Any) -> None:
     desk = Spare(partitions=1)
-    desk.order(DROP)
-    order = desk.storages[2].take(Fill)[0]
-    desk.storages[2].say(Filled(order.rows, order.upto))
-    desk.storages[1].say(ConditionChanged(''))
-    assert 'S1' in desk.talk.node.members.added()
+    node, client = desk.talk.node, desk.talk.client()
+    if busy == 'stopping':
+        finish(client, begin(client), desk.storages[:2])
+    # S1 leaves, and no copy has been ordered yet.
+    node.tables.in_force.leaving = ('S1',)
+    if busy == 'writing':
+        node.tables.write(node.tables.newest.next())
+    elif busy == 'stopping':
+        desk.admin.say(SetClusterState(ClusterState.STOPPING))
+    node.serving.retiring.go_on()
+    assert ('S3' in node.tables.newest.storages()) == (busy is None)
 
 
 def test_nothing_is_due_while_the_copies_are_being_made() -> None:
     desk = Spare()
     desk.order(DROP)
     assert not desk.talk.node.serving.retiring.is_due()
+
+
+def test_a_storage_without_cells_is_dropped_without_a_word_about_moves() -> None:
+    desk = Spare()
+    message = desk.order(Retire(('S3',), False)).message
+    assert any(message in line and message + '.' not in line for line in desk.talk.logged)

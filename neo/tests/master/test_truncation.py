@@ -460,10 +460,11 @@ def test_the_operator_is_told_what_is_left_if_still_connected(everything, stays)
     written = [write(storage) for storage in storages][0].table
     if not stays:
         admin.leave()
+        admin.open = True               # to see what is sent to the closed connection
     recovered(talk, storages, written, tids[1], history)
     for storage in storages:
         storage.reply(RemoveAbove, last)
-    assert talk.node.phase == RUNNING
+    assert talk.node.phase == RUNNING and admin.hears(Truncate.Answer) == stays
     if stays:
         assert admin.take(Truncate.Answer)[0].message.startswith(
             'everything is removed' if everything else 'all after ')
@@ -488,3 +489,21 @@ def test_a_cut_records_how_far_the_history_was_packed():
     for storage in storages:
         storage.say(PackProgress(talk.node.tables.in_force.last_pack, 1000, 0))
     assert ordered(talk, storages, admin, tids[1]).cuts[-1].packed == tids[0]
+
+
+def test_tids_that_stay_used_below_the_last_transaction_need_no_truncation():
+    talk, storages, _, admin, tids = committing()
+    history = talk.node.cluster.history
+    talk.step(events.Speaks(storages[0].connection, NEO_2_0))
+    admin.say(Truncate(0))
+    talk.step(events.Speaks(storages[0].connection, PRESENT))
+    written = [write(storage) for storage in storages][0].table
+    recovered(talk, storages, written, tids[1], history)
+    for storage in storages:
+        storage.reply(RemoveAbove, 0)
+    client = talk.client()
+    finish(client, begin(client), storages)
+    for storage in storages:
+        lock(storage)
+    order(storages, admin, client.take(Finish.Answer)[0].tid)
+    assert admin.last(Truncate.Answer)[0].message.startswith('there is nothing to remove')

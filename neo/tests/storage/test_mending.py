@@ -32,6 +32,10 @@ class Fragile(MemoryEngine):
             raise BrokenData('a page is broken')
         super().replace_records(*args)
 
+    def outlines(self, wanted: Any) -> Any:
+        assert all(oid is not None for oid, _ in wanted)
+        return super().outlines(wanted)
+
 
 @pytest.fixture
 def script() -> Any:

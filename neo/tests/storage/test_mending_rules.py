@@ -198,6 +198,7 @@ def deletion(encoding: int) -> Record:
     (record(2), (12, 1), Pack(11, 15, 15)),                     # replaced after the pack time
     (deletion(0), (13, 1), Pack(12, 15, 15)),                   # deleted, but not collected
     (deletion(Encoding.COLLECTED), (14, 1), Pack(12, 15, 15)),  # the mark of the collection
+    (record(1, 13)._replace(encoding=Encoding.COLLECTED), (13, 1), Pack(12, 15, 15)),   # has data
     (record(9), (14, 9), Pack(12, 15, 15)),                     # created after the pack time
     (record(2), (12, None), Pack(14, 15, 15))])                 # metadata
 def test_a_corrupt_record_that_the_pack_keeps_is_not_removed(
@@ -253,10 +254,11 @@ def test_nobody_is_asked_while_the_partition_is_not_served_here(script: Any, eve
     else:
         change_cells(script, **{'S1': OUT} if event == 'outdated' else {}, S2=UP, S3=UP)
         script.wait(60)
+    script.node.mending.found((11, 1))          # it is intact, which is not looked at either
     corrupt(script, 12, 1)
     script.wait(1)
     assert script.s2.address not in script.connecting
-    assert bool(script.node.mending.places) == (event != 'moved')
+    assert len(script.node.mending.places) == (0 if event == 'moved' else 2)
 
 
 # -- what is listed as corrupt --------------------------------------------------------------------

@@ -7,12 +7,14 @@ from neo.protocol.packets import (ClusterStateChanged, ConditionChanged, Conflic
                                   Shrink, Store)
 from neo.protocol.types import (CHUNKS, MAX_ID, NO_PACK, ClusterState, Encoding, ErrorCode,
                                 NodeInfo, NodeKind, NodeState, Pack)
+from neo.storage.engine.interface import BrokenData
+from neo.storage.engine.memory import MemoryEngine
 from neo.storage.engine.sqlite import SqliteEngine
 
 from ..engine import samples
 from . import filled
 from .filled import FAR, cells, complete, copied, fill, from_s2, put_in_force
-from .script import CANDIDATE, PARTITIONS, ROWS, TTID, kept, metadata, record
+from .script import CANDIDATE, PARTITIONS, ROWS, TTID, kept, record
 from .test_moved_rows import beginning
 
 STORAGE = NodeKind.STORAGE
@@ -311,18 +313,28 @@ def test_progress_is_not_told_with_every_slice(script):
 
 
 def test_only_the_surroundings_of_a_corrupt_record_are_left(script):
-    script.engine.broken.add((100, 1))
+    """The pack meets it after a long run of objects from which it removes nothing."""
+    order(script, pack=Pack(109, 109, 109))
+    script.slices()
+    script.commit(script.a, script.m, TTID + 110, 110, *[record(oid) for oid in range(10, 600)])
+    script.commit(script.a, script.m, TTID + 111, 111,
+                  *[record(oid, 110) for oid in range(300, 600)])
+    script.engine.broken.add((110, 300))
+    order(script, 3, Pack(111, 111, 111))
+    assert script.slices() < 150
+    left = [oid for oid in range(600) if len(script.engine.history(oid, FAR, 9)) > 1]
+    assert 0 < len(left) < 5 and {oid % PARTITIONS for oid in left} == {0}
+
+
+class Unpackable(MemoryEngine):
+
+    def pack(self, after, *args):
+        assert after[0] <= MAX_ID and not 10 < after[0] < CHUNKS
+        raise BrokenData('the index is broken')
+
+
+def test_a_pack_ends_even_if_it_can_read_nothing():
+    script = beginning(engine=Unpackable())
     order(script)
     script.slices()
-    assert revisions(script) == [5, 10, 5, 5, 5]
-    assert set(script.node.state.passed) < set(ROWS)
-
-
-def test_the_pack_ends_at_a_corrupt_record_with_the_last_oid(script):
-    for tid in 110, 111:
-        samples.lock(script.engine, TTID + tid, tid, [metadata(MAX_ID)], [record(MAX_ID)], ROWS)
-        script.engine.unlock(TTID + tid)
-    script.engine.broken.add((110, MAX_ID))
-    order(script, pack=Pack(111, 111, 111))
-    script.slices()
-    assert told(script)[-1].done == 1000 and script.node.state.packing[1][0] <= MAX_ID
+    assert told(script)[-1].done == 1000 and script.node.state.passed == ROWS
