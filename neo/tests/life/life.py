@@ -10,6 +10,7 @@ After each step, the oracle checks that:
 To add an operation, write a function with `@operation` in one of the modules of `operations`.  The
 seed decides the steps, but the daemons are real: a race may need several runs.
 """
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack, closing
@@ -200,6 +201,9 @@ class Life:
             found = self.offered_by(site)
             if not site.upstream and found is not site.head:
                 raise Violation('wrong state', '%s serves %s, not %s' % (site, found, site.head))
+        if self.live.head.mounted and not re.search(
+                r'^pack-gc +false', self.live.must('print', 'summary'), re.M):
+            raise Violation('setting lost', '%s has forgotten `pack-gc false`' % self.live)
         if self.counted:
             with self.catalog.db.transaction() as connection:
                 counts = dict(connection.root())

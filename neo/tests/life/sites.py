@@ -133,7 +133,7 @@ class Site:
     def db(self) -> Any:
         """The application, which keeps running, with its caches, whatever happens."""
         if self._db is None:
-            self._db = ZODB.DB(self.client(server_sync=True), pool_size=20)
+            self._db = ZODB.DB(self.client(server_sync=True, retry_after_vote=False), pool_size=20)
         return self._db
 
     def close_application(self) -> None:

@@ -84,7 +84,7 @@ def back_up(life: Life) -> None:
     _back_up(life, life.live)
 
 
-@operation(1.5, then='expire days_pass restore')
+@operation(1.5, then='expire days_pass skew_backup_clock restore')
 def full_backup(life: Life) -> None:
     _back_up(life, life.live, '--full')
 
@@ -94,11 +94,14 @@ def back_up_standby(life: Life) -> None:
     _back_up(life, life.other)
 
 
-@operation(2, when=lambda life: _of(life, life.live), then='verify_backups')
+@operation(2, when=lambda life: _of(life, life.live), then='verify_backups restore_point expire')
 def expire(life: Life) -> None:
     """Back up with `--keep`.  One wrong clock must not cost any recent point in time."""
     backup = _of(life, life.live)
     assert backup
+    if life.rnd.random() < .4:          # without a pack, a new full copy has all that the old has
+        life.one_of(['pack'])
+        life.one_of(['full_backup'])
     before = {version for _, version in backup.points()}
     _back_up(life, life.live, '--keep', '%dd' % KEEP)
     lost = [version for version in before - {version for _, version in backup.points()}
@@ -122,7 +125,8 @@ def verify_backups(life: Life) -> None:
 def restore_point(life: Life) -> None:
     """Ask for a recent transaction, which the backup may not have yet."""
     backup = life.rnd.choice(list(life.backups.values()))
-    wanted = recent(life, life.live.head, 2)
+    life.one_of(['commit'])
+    wanted = recent(life, life.live.head, life.rnd.choice([1, 4]))
     found = _restored(life, backup, '--at', hex(wanted.tid), may_fail=True)
     if found is not EMPTY and found.state != wanted.state:
         # The backup may be of another history, but not of an earlier part of this one.

@@ -10,9 +10,10 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import POSKeyError, ReadOnlyError
 from ZODB.utils import u64
 
+from ....client.exception import FailedAfterVote
 from ....local.process import poll
 from ..life import Life, operation
-from ..model import EMPTY, Violation
+from ..model import EMPTY, Violation, dangling, reachable
 from ..requests import Request
 
 STALL = 20.0                    # seconds; a deadlock between two clusters lasts 30
@@ -20,7 +21,7 @@ STALL = 20.0                    # seconds; a deadlock between two clusters lasts
 PAUSE = 1.0
 
 
-@operation(6, then='commit begin_request back_up')
+@operation(5)
 def commit(life: Life) -> None:
     life.serve(life.rnd.choice([Request.add, Request.add, Request.edit]))
 
@@ -69,6 +70,12 @@ def begin_request(life: Life) -> None:
         life.requests.pop().close()     # the standby has just been truncated
 
 
+def _was_undone(request: Request) -> bool:
+    """With any storage, a request can refer to an object whose creation was undone meanwhile."""
+    return request.chosen is not None and bool(dangling(
+        reachable(request.site.head.objects.get, [u64(request.chosen._p_oid)])))
+
+
 @operation(3, when=lambda life: life.requests)
 def finish_request(life: Life) -> None:
     """Let the oldest open request read the rest, or write, or both."""
@@ -78,6 +85,8 @@ def finish_request(life: Life) -> None:
             if life.rnd.random() < .5 or request.outlived or not snapshot:
                 request.read_all()
             if snapshot and not request.outlived:
+                if site.head.descends_from(snapshot) and _was_undone(request):
+                    request.chosen = None
                 request.link()
                 request.commit()
         except TransientError as error:
@@ -101,6 +110,10 @@ def _in_both(life: Life, request: Request, text: str = '', blob: bool = False) -
     """Write to both databases.  Any two such requests conflict in each of them."""
     request.add(request.folders()[0], text, blob)
     request.count_in(life.catalog)
+
+
+def _rival(request: Request) -> None:
+    request.add(request.folders()[0])
 
 
 def _start(life: Life, pool: ThreadPoolExecutor,
@@ -154,7 +167,7 @@ def hand_over_after_vote(life: Life) -> None:
 
     def change_primary() -> None:
         if not rival:
-            rival.append(_start(life, pool, lambda request: request.add(request.folders()[0])))
+            rival.append(_start(life, pool, _rival))
             command.append(pool.submit(site.must, 'set', 'primary', successor))
             if poll(command[0].done, 5 * PAUSE):
                 wait(rival, PAUSE)
@@ -173,16 +186,31 @@ def hand_over_after_vote(life: Life) -> None:
 
 @operation(1)
 def crash_after_vote(life: Life) -> None:
-    """Kill the primary between the vote and the finish of a request in two databases."""
-    site, victims = life.live, [life.live.primary()]
+    """Kill the primary between the vote and the finish of a request in two databases.  The request
+    may fail only if a rival has taken its locks, and is not retried then."""
+    site, victims, name = life.live, [life.live.primary()], life.unique('request')
+    with_rival = life.rnd.random() < .5
+    rival: list[Future[Request]] = []
 
     def crash() -> None:
         if victims:
             site.cluster.restart(victims.pop())
             site.wait()
+            if with_rival:
+                rival.append(_start(life, pool, _rival))
+                wait(rival, PAUSE)
 
     def work(request: Request) -> None:
         _in_both(life, request)
         request.join('~', tpc_vote=crash)
 
-    life.counted.add(life.serve(work).name)
+    committed = []
+    with ThreadPoolExecutor() as pool:
+        try:
+            committed.append(life.attempt(work, site, name, life.rnd))
+        except FailedAfterVote as error:
+            if not with_rival:
+                raise
+            life.say('%s: %r' % (name, error))
+    life.counted.add(name)              # the catalog comes first in the order of commits
+    _record(life, *committed, *[future.result() for future in rival])

@@ -50,11 +50,16 @@ def undo(life: Life) -> None:
         life.say('%s commits %s' % (site, site.head))
 
 
+def outlive(life: Life, packed: Version) -> None:
+    """With any storage, a request that began before the time of a pack may miss objects."""
+    for request in life.requests:
+        request.outlived |= not request.snapshot or request.snapshot.tid <= packed.tid
+
+
 def pack_site(life: Life, site: Site) -> None:
     version = site.head if life.rnd.random() < .6 else recent(life, site.head, 5)
     life.say('%s up to %s' % (site, version))
-    for request in life.requests:
-        request.outlived |= not request.snapshot or request.snapshot.tid <= version.tid
+    outlive(life, version)
     with closing(site.client()) as storage:
         storage.pack(time_of(version.tid) + 1e-5, referencesf)
         # The transactions that delete garbage change nothing that is reachable.
@@ -104,6 +109,13 @@ def migrate(life: Life) -> None:
     life.must('neomigrate', '-s', site.cluster.masters, '-c', site.name, '-d', path, *blobs)
     if (found := life.offered_in(path, 'the migrated file')) is not head:
         raise Violation('wrong state', 'neomigrate has copied %s, not %s' % (found, head))
+    if not head.mounted and head.written and life.rnd.random() < .3:
+        version = recent(life, head, 3)
+        life.say('the file is packed up to %s' % version)
+        outlive(life, version)
+        with closing(life.file_storage(path)) as storage:
+            storage.pack(time_of(version.tid) + 1e-5, referencesf)
+        head = life.offered_in(path, 'the packed file')
     empty(life, site)
     life.must('neomigrate', '-s', path, '-d', site.cluster.masters, '-c', site.name, *blobs)
     site.head = head

@@ -6,6 +6,7 @@ from ....local.process import poll
 from ..clocks import DAY
 from ..life import Life, operation
 from ..model import Violation
+from ..requests import Request
 from ..sites import DEADLINE
 from .backups import KEEP
 
@@ -29,16 +30,21 @@ def days_pass(life: Life) -> None:
     life.clock.offset += life.rnd.choice([1, KEEP + 1]) * DAY
     for site in life.sites:
         site.restart()
-    life.serve(lambda request: request.add())
+    life.serve(Request.add)
 
 
-@operation(1.5, then='back_up expire expire')
+@operation(3, then='restore_point restore_point expire')
 def skew_backup_clock(life: Life) -> None:
-    """Set the clock of the backup machine wrong, or right again."""
+    """Back up with a wrong clock, which often is right again afterwards."""
     clock = life.backup_clock
-    clock.offset = 0 if clock.offset else life.rnd.choice([-365 * DAY, -3600, 3600, 365 * DAY])
+    clock.offset = life.rnd.choice([-365, -.1, .1, 365, 365]) * DAY
     life.wrong_clocks.add('backup')
     life.say('%+d s' % clock.offset)
+    life.one_of(['commit'])
+    life.one_of(['back_up', 'expire'])
+    if life.rnd.random() < .6:
+        clock.offset = 0
+        life.say('the clock is right again')
 
 
 @operation(1, then='commit expire switch')
@@ -58,6 +64,7 @@ def forced_start(life: Life) -> None:
     site.wait()
     stale, lost = life.rnd.sample(cluster.storages, 2)
     lost_id, safe = site.node_id(lost), site.head
+    life.serve(Request.add)             # now both storages know durably that they have `safe`
     stale.kill()
     for names in ['commit', 'blob', 'delete'], ['begin_request', 'back_up', 'catch_up', 'commit']:
         life.one_of(names)

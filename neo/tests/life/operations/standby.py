@@ -80,11 +80,15 @@ def _has_folders(site: Site) -> bool:
     return len(list(site.head.history())) > 1
 
 
-@operation(3, when=_can_take_over, then='commit follow follow finish_request undo pack')
+@operation(3, when=_can_take_over, then='commit commit follow follow finish_request undo pack')
 def switch(life: Life) -> None:
     """Let the standby take over with what it has.  The next switch is the way back."""
     if life.rnd.random() < .4:
         life.do('catch_up')
+    elif life.rnd.random() < .6:
+        life.other.disconnect()
+        life.one_of(['commit', 'delete', 'use_many_oids', 'use_many_oids'])
+        life.one_of(['back_up', 'begin_request'])
     _take_over(life, life.other)
     if _has_folders(life.other):
         life.live, life.other = life.other, life.live
