@@ -2,9 +2,9 @@
 from ..cluster.addresses import readable
 from ..cluster.node import handles
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DescribeConflicts, DropStorage,
-                                Error, ForceStart, Identify, KillNode, PlanForcedStart, Retire,
-                                SetClusterState, SetPackGc, SetPrimary, SetReplicas, Shrink,
-                                Truncate, Tweak)
+                                Error, ForceStart, Identify, KillNode, PlanFollowing,
+                                PlanForcedStart, Retire, SetClusterState, SetPackGc, SetPrimary,
+                                SetReplicas, Shrink, Truncate, Tweak)
 from ..protocol.types import NodeKind
 
 ADMIN = NodeKind.ADMIN
@@ -25,7 +25,7 @@ def accepted(ctl, peer, answer, context):
          PlanForcedStart.Answer, DescribeConflicts.Answer, AddStorages.Answer,
          Check.Answer, Tweak.Answer, DropStorage.Answer, SetReplicas.Answer, KillNode.Answer,
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
-         sender=ADMIN)
+         PlanFollowing.Answer, sender=ADMIN)
 def answered(ctl, peer, answer, context):
     ctl.answered(peer, answer)
 

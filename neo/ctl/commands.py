@@ -160,6 +160,8 @@ def _stop(options):
 
 
 def _set_cluster(options):
+    if options.state != ClusterState.STARTING_BACKUP and (options.dry_run or options.yes):
+        raise Misused('set cluster: -n and -y are for STARTING_BACKUP')
     return order(options.state)
 
 
@@ -369,6 +371,7 @@ def _add_set(what, add):
     sub = add(what, 'cluster', _set_cluster, 'start (RUNNING) or stop (STOPPING) the cluster; have'
               ' it follow another one (STARTING_BACKUP), or serve again (STOPPING_BACKUP)')
     sub.add_argument('state', type=cluster_state, metavar=STATES)
+    _add_care(sub, 'only show what STARTING_BACKUP would remove')
     sub = add(what, 'primary', _set_primary, 'have this master lead. No commit fails')
     sub.add_argument('node', type=node, metavar='NODE')
     sub = add(what, 'replicas', _set_replicas, 'how many extra copies each row is to have; run'

@@ -18,10 +18,10 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
 from ..client.blob_imports import blobs_of
+from ..client.filestorage_limits import fitted, is_file, may_be_file
 from ..cluster.addresses import parse_list
 from ..cluster.printable import printable
 from ..protocol.limits import MAX_OBJECT, MiB
-from .filestorage_limits import fitted, is_file, may_be_file
 from .missing_files import MissingFiles
 
 # Transactions that are written together, where the source is after them, and their checksum.

@@ -212,6 +212,9 @@ OIDS_AHEAD, MAX_OIDS_AHEAD = 256, 100_000
 MAX_TTIDS_OPEN = 100_000
 # Oids made unusable, at worst, by a crash of the primary; one durable write for so many.
 OIDS_RESERVED = 20_000
+# Oids that a standby or a restored cluster skips: its source may have given out more than it knows.
+# Well below what a forced start of that source skips, so that their ranges do not meet either.
+OID_MARGIN = 1 << 30
 # A clock that differs by more than this from those of the storages is reported, and where it
 # is ahead it is not used for tids.
 CLOCK_TOLERANCE = 300.0

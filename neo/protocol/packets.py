@@ -261,6 +261,23 @@ class TakeOids:
         count: Count
 
 
+@request(code=112, route='client -> master', since=3)
+class NextOid:
+    """Ask which oids may have been given out: those below `next_oid`."""
+    class Answer:
+        next_oid: Oid
+
+
+@request(code=113, route='client -> master', since=3, writes=True)
+class SkipOids:
+    """Give out no oid below `next_oid`: the source of a copy may have used them.  Durable before
+    the answer."""
+    next_oid: Oid
+
+    class Answer:
+        pass
+
+
 @request(code=22, route='client -> storage', writes=True)
 class Store:
     """Records of a transaction, and serials to be checked.  Answered at once: the answer is
@@ -669,6 +686,15 @@ class ForceStart:
         message: Text
 
 
+@request(code=114, route='ctl -> admin, admin -> master', since=3)
+class PlanFollowing:
+    """Ask what STARTING_BACKUP would do, and whether that `removes` transactions.  Nothing is
+    changed."""
+    class Answer:
+        message: Text
+        removes: Bool
+
+
 @request(code=111, route='ctl -> admin, admin -> master', since=2)
 class PlanForcedStart:
     """What would be lost by a ForceStart?  Nothing is changed."""
@@ -939,18 +965,22 @@ class Follow:
     class Answer:
         appointed: Bool
         last_tid: Tid               # shown or not; nothing is in finish
+        dry_run: New(Bool, False, since=3)      # the operator waits for PlanFollowing
 
 
 @request(code=94, route='client -> master', since=2, writes=True)
 class SetUpstream:
     """Of who is appointed, and knows that `last_tid` is the last transaction.  One table has this
     `upstream`, removes what is above `keep`, and begins this `pack` unless it is none.  `message`
-    is for the operator who waits for STARTING_BACKUP."""
+    is for the operator who waits for STARTING_BACKUP.  The sender has checked that the cluster can
+    follow with `last_pack`, and that this has left the state at `keep` intact."""
     upstream: Upstream
     last_tid: Tid
     keep: Optional(Tid)
     pack: Pack
     message: Text
+    last_pack: New(Optional(Pack), None, since=3)
+    dry_run: New(Bool, False, since=3)      # only answer PlanFollowing
 
     class Answer:
         pass

@@ -161,6 +161,14 @@ class TakeOids(_Packet):
         first: int
         count: int
 
+class NextOid(_Packet):
+    class Answer(_Packet):
+        next_oid: int
+
+class SkipOids(_Packet):
+    next_oid: int
+    class Answer(_Packet): ...
+
 class Store(_Packet):
     ttid: int
     records: tuple[Record, ...]
@@ -396,6 +404,11 @@ class ForceStart(_Packet):
     class Answer(_Packet):
         message: str
 
+class PlanFollowing(_Packet):
+    class Answer(_Packet):
+        message: str
+        removes: bool
+
 class PlanForcedStart(_Packet):
     class Answer(_Packet):
         message: str
@@ -552,6 +565,7 @@ class Follow(_Packet):
     class Answer(_Packet):
         appointed: bool
         last_tid: int
+        dry_run: bool = ...
 
 class SetUpstream(_Packet):
     upstream: Upstream
@@ -559,6 +573,8 @@ class SetUpstream(_Packet):
     keep: int | None
     pack: Pack
     message: str
+    last_pack: Pack | None = ...
+    dry_run: bool = ...
     class Answer(_Packet): ...
 
 class Digest(_Packet):

@@ -11,7 +11,8 @@ from ..cluster.printable import printable
 from ..cluster.summary import Nothing
 from ..ctl import completion, top
 from ..ctl.commands import Misused, NotAvailable, add_commands, message, named, names_nodes
-from ..protocol.packets import DescribeCluster, ForceStart, PlanForcedStart
+from ..protocol.packets import DescribeCluster, ForceStart, PlanFollowing, PlanForcedStart
+from ..protocol.types import ClusterState
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.protection import ProtectionError, protection
 from .admin_connection import Admins, admin_addresses, tls_files
@@ -133,6 +134,27 @@ def forces(options, answers):
     return True
 
 
+def follows(options, answers):
+    """Return whether to send STARTING_BACKUP.  On a terminal, ask before it removes transactions,
+    and raise Nothing if the operator declines."""
+    if not options.dry_run and (options.yes or not is_terminal()):
+        return True
+    try:
+        plan = answers(PlanFollowing())
+    except NoAnswer as error:
+        if options.dry_run or 'older release' not in str(error):
+            raise                       # the command itself would be refused as well
+        plan = PlanFollowing.Answer('cannot tell what will be removed: %s' % error, True)
+    if options.dry_run:
+        show(options, message(PlanFollowing()), plan)
+        return False
+    if plan.removes:
+        print('neoctl: ' + printable(plan.message), file=sys.stderr)
+        if not confirmed('Remove the transactions that only this cluster has?'):
+            raise Nothing('nothing was changed')
+    return True
+
+
 def show(options, command, answer):
     if getattr(options, 'json', False):
         print(json.dumps(command.data(answer), indent=2, ensure_ascii=False))
@@ -165,6 +187,9 @@ def run(options):
             options, command.request.tid, answers, tls):
         return 0
     if type(command.request) is ForceStart and not forces(options, answers):
+        return 0
+    if getattr(options, 'state', None) == ClusterState.STARTING_BACKUP and not follows(
+            options, answers):
         return 0
     answer = answers(command.request)
     awaited = command.awaited

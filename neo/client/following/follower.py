@@ -9,13 +9,15 @@ from typing import Any, Protocol
 from ZODB.POSException import ReadOnlyError, StorageError
 
 from ...cluster.cuts import binding
+from ...cluster.facts import beyond
 from ...cluster.ids import tid_text
 from ...protocol.packets import Follow, SetPackGc, SetUpstream, Sync
 from ...protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
 from ..exception import NEOStorageError, RequestRefused, TransactionFailed
 from ..imports import BATCH_TRANSACTIONS
 from .batch import Batch, Reading
-from .lineage import cuts_since, last_in_both, left_of, shared, took_over_last
+from .lineage import (cuts_since, has_own_collection, is_packed_beyond, last_in_both, left_of,
+                      shared, took_over_last)
 from .sites import Site, State
 
 # Seconds:
@@ -23,6 +25,7 @@ GLANCE = .02                    # between two looks at what the upstream primary
 ROUND = .5                      # … two rounds, if there is nothing to do
 AGAIN = 2.0                     # … and after a failure
 COUNTING = 1.0                  # … two counts of the transactions that are missing
+SKIPPING = 10.0                 # … two looks at the oids that the upstream has given out
 COUNTED = 10_000                # at once
 PASSING = 3                     # failures in a row that are no trouble, if they may pass
 START_ANEW = ('To copy everything anew, make a backup of this cluster, empty it while it does not'
@@ -57,6 +60,7 @@ class Follower:
         self._more = False                      # … and there are more
         self._compared: Any = None              # the connections with which both agreed
         self._kept: tuple[Any, str] = None, ''  # what was saved last to go back, and where
+        self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
 
     def run(self, stop: Callable[[], bool] = lambda: False) -> None:
         while not stop():
@@ -98,8 +102,9 @@ class Follower:
                                  % self._there.name)
         if not here.table.follows:
             self._trouble = ''
-            self._start(here, there)
+            self._start(here, there, answer.dry_run)
         elif self._agree(here, there) and self._take_pack(here, there):
+            self._skip_oids(here, there)
             self._copy(here, there)
             if here.table.whole is None:
                 self._as_of = began
@@ -117,13 +122,22 @@ class Follower:
                 return
 
     def _set(self, here: State, upstream: Upstream, keep: int | None = None, pack: Pack = NO_PACK,
-             message: str = '') -> None:
-        if message:
+             message: str = '', dry_run: bool = False) -> None:
+        if message and not dry_run:
             self._host.log(logging.INFO, message)
-        self._here.ask(SetUpstream(upstream, here.last, keep, pack, as_reason(message)))
+        self._here.ask(SetUpstream(upstream, here.last, keep, pack, as_reason(message),
+                                   Pack(here.facts.packed, 0, here.facts.collected), dry_run))
+
+    def _skip_oids(self, here: State, there: State) -> None:
+        """Stay far above the oids of the upstream cluster, so that a takeover can come at any time.
+        """
+        connections, now = (here.connection, there.connection), self._host.now()
+        if self._skipped[0] != connections or now - self._skipped[1] >= SKIPPING:
+            self._here.skip_oids(beyond(self._there.next_oid()))
+            self._skipped = connections, now
 
     # -- one history ------------------------------------------------------------------------------
-    def _start(self, here: State, there: State) -> None:
+    def _start(self, here: State, there: State, dry_run: bool) -> None:
         name = self._there.name
         if there.cluster_id == here.cluster_id:
             raise RequestRefused('`upstream-masters` are those of this cluster itself')
@@ -134,27 +148,37 @@ class Follower:
         if here.last and not fork:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
                                  ' %s' % (name, START_ANEW))
+        packed = has_own_collection(here, there, fork) or is_packed_beyond(self._here, here, fork)
+        anew = ('this cluster was packed after %s, the last transaction that it shares with cluster'
+                ' %s. %s' % (tid_text(fork), name, START_ANEW))
         if fork < here.last and took_over_last(here, there):
             raise RequestRefused(
                 'this cluster has taken over from cluster %s, and has the only copy of what was'
-                ' committed since. %s: run it there. If this was a trial, remove that first: neoctl'
-                ' truncate %#018x' % (name, ELSEWHERE, fork))
-        if fork < here.whole_from:
-            raise RequestRefused('this cluster was packed after %s, the last transaction that it'
-                                 ' shares with cluster %s. %s' % (tid_text(fork), name, START_ANEW))
-        text = 'the cluster follows cluster %s, and is read-only' % name
-        if fork < here.last:
+                ' committed since. %s: run it there. If this was a trial%s' % (
+                    name, ELSEWHERE, ': ' + anew if packed else
+                    ', remove that first: neoctl truncate %#018x' % fork))
+        if packed:
+            raise RequestRefused(anew)
+        text = ('the cluster would follow cluster %s, and be read-only' if dry_run
+                else 'the cluster follows cluster %s, and is read-only') % name
+        if fork < here.last and dry_run:
+            text += ('. Only this cluster has %s: they would be saved in `rescue-dir`, and removed'
+                     % self._own(fork, here.last))
+        elif fork < here.last:
             if self._report()[1].last != here.last:
                 raise RequestRefused('applications still commit to this cluster: stop them first')
             text += '. ' + self._keep(fork, here.last)
         self._set(here, Upstream(name, there.cluster_id, there.history, None, None),
-                  fork if fork < here.last else None, message=text)
+                  fork if fork < here.last else None, message=text, dry_run=dry_run)
+
+    def _own(self, fork: int, last: int) -> str:
+        count = sum(1 for _ in self._here.transactions(fork, last))
+        return '%d transaction%s, after %s up to %s' % (
+            count, 's' * (count != 1), tid_text(fork), tid_text(last))
 
     def _keep(self, fork: int, last: int) -> str:
-        count = sum(1 for _ in self._here.transactions(fork, last))
-        return ('Only this cluster had %d transaction%s, after %s up to %s: removed, and kept in %s'
-                % (count, 's' * (count != 1), tid_text(fork), tid_text(last),
-                   self._host.keep(fork, last)))
+        return 'Only this cluster had %s: removed, and kept in %s' % (
+            self._own(fork, last), self._host.keep(fork, last))
 
     def _compare(self, tid: int) -> None:
         """A database that was put back to an older copy has the same history, without its end."""
@@ -175,7 +199,7 @@ class Follower:
             self._go_back(here, there)
         elif any(cut.last > here.last for cut in binding(here.table.cuts)):
             self._set(here, upstream, here.last)        # tids that a forced start has kept in use
-        elif here.table.collects and not there.table.collects:
+        elif here.facts.collects and not there.facts.collects:
             self._here.ask(SetPackGc(False))
         else:
             if self._compared != (here.connection, there.connection):
@@ -192,6 +216,9 @@ class Follower:
                                  % (self._there.name, START_ANEW))
         most, text = min(here.last, left_of(there, upstream.history)), ''
         last = last_in_both(self._here, self._there, most)
+        if is_packed_beyond(self._here, here, last):
+            raise RequestRefused('cluster %s was truncated to %s, and this one was packed after'
+                                 ' that. %s' % (self._there.name, tid_text(last), START_ANEW))
         shown = here.last if upstream.whole is None else min(upstream.whole, here.last)
         if last < here.last:
             text = 'cluster %s was brought back to %s' % (self._there.name, tid_text(last))
@@ -281,5 +308,4 @@ class Follower:
 
 
 def _past(state: State) -> Any:
-    table = state.table
-    return state.cluster_id, state.history, table.packed, table.last_pack.collected
+    return state.cluster_id, state.history, state.facts.packed, state.facts.collected

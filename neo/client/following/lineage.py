@@ -43,6 +43,20 @@ def last_in_both(here: Site, there: Site, most: int) -> int:
     return low
 
 
+def is_packed_beyond(site: Site, state: State, tid: int) -> bool:
+    """Return whether a pack has removed a part of the state at this transaction.  The time of a
+    pack can lie between two transactions; the state at the earlier one is intact then."""
+    packed = state.pack.tid
+    return 0 < tid < packed and next(site.transactions(tid, packed), None) is not None
+
+
+def has_own_collection(here: State, there: State, fork: int) -> bool:
+    """Return whether only this cluster has collected garbage after `fork`.  A truncation does not
+    bring those objects back, and the other cluster can refer to them again at any time."""
+    collected = here.facts.collected
+    return collected > fork > 0 and collected != there.facts.collected
+
+
 def _copied(follower: State, followed: State) -> int:
     upstream = follower.table.upstream
     if upstream is None or upstream.ended is None or upstream.cluster_id != followed.cluster_id:

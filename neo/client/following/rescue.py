@@ -5,11 +5,13 @@ import tempfile
 from contextlib import closing
 from typing import Any
 
+from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSError, POSKeyError
-from ZODB.utils import p64
+from ZODB.utils import p64, u64
 
 from ..exception import NEOStorageError
+from ..filestorage_limits import LONGEST, cut
 
 
 def rescue(storage: Any, after: int, last: int, folder: str) -> str:
@@ -34,16 +36,31 @@ def _write(storage: Any, after: int, last: int, folder: str) -> None:
     with closing(FileStorage(os.path.join(folder, 'Data.fs'),
                              blob_dir=os.path.join(folder, 'blobs'))) as file:
         for transaction in storage.iterator(p64(after + 1), p64(last)):
-            file.tpc_begin(transaction, transaction.tid, transaction.status)
+            metadata = _fitted(transaction, folder)
+            file.tpc_begin(metadata, transaction.tid, transaction.status)
             for record in transaction:
-                _restore(storage, record, file, transaction)
-            file.tpc_vote(transaction)
-            file.tpc_finish(transaction)
+                _restore(storage, record, file, metadata)
+            file.tpc_vote(metadata)
+            file.tpc_finish(metadata)
         if file.lastTransaction() != p64(last):
             raise NEOStorageError('the history has changed meanwhile')
     for parent, _, names in os.walk(folder):
         for name in *names, '':
             _sync(os.path.join(parent, name))
+
+
+def _fitted(transaction: Any, folder: str) -> Any:
+    """Return metadata that a FileStorage accepts.  Each longer value is saved in a file of its own.
+    """
+    values = {'user': transaction.user, 'description': transaction.description,
+              'extension': transaction.extension_bytes}
+    for name, value in values.items():
+        if len(value) > LONGEST:
+            path = os.path.join(folder, '%016x.%s' % (u64(transaction.tid), name))
+            with open(path, 'xb') as file:
+                file.write(value)
+            values[name] = b'' if name == 'extension' else cut(value)
+    return TransactionMetaData(**values)
 
 
 def _restore(storage: Any, record: Any, file: Any, transaction: Any) -> None:

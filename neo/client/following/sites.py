@@ -3,12 +3,14 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import Any, NamedTuple
 
+from ...cluster.facts import Facts
 from ...cluster.partition_table import PartitionTable
 from ...protocol.deflation import inflated
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import CopyHistory, ListRecords, ListTransactions
 from ...protocol.types import ClusterState, ErrorCode, NodeKind, Pack, StoredMetadata, StoredRecord
 from ..core.client import Client
+from ..core.facts import AdoptOids, ReadFacts
 from ..core.operation import Operation
 from ..core.scans import Chunk, RecordsChunk, TransactionsChunk
 from ..exception import RequestRefused, TransactionFailed
@@ -41,15 +43,20 @@ class State(NamedTuple):
     connection: int             # counts those to its primaries
 
     @property
+    def facts(self) -> Facts:
+        """After a truncation, they can reach beyond the last transaction."""
+        return Facts.of_table(self.table)
+
+    @property
     def pack(self) -> Pack:
         """All that may have been removed by now."""
-        return Pack(min(self.table.packed, self.last), 0,
-                    min(self.table.last_pack.collected, self.last))
+        facts = self.facts.up_to(self.last)
+        return Pack(facts.packed, 0, facts.collected)
 
     @property
     def whole_from(self) -> int:
         """The first state of which packs have removed nothing."""
-        return max(self.pack)
+        return self.facts.up_to(self.last).whole_from
 
 
 class Request(Operation):
@@ -158,6 +165,12 @@ class Site:
     def ask(self, packet: Any) -> tuple[Any, State]:
         answer, state = self.session.run(Client.attempt, Request(packet))
         return answer, state
+
+    def next_oid(self) -> int:
+        return int(self.session.run(Client.attempt, ReadFacts()).next_oid)
+
+    def skip_oids(self, next_oid: int) -> None:
+        self.session.run(Client.attempt, AdoptOids(next_oid))
 
     def described(self, tid: int) -> Any:
         """What is the same of a transaction in both clusters; None if there is none."""

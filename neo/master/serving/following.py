@@ -7,8 +7,8 @@ from ...cluster.node import Node, Peer, Refused, handles, refused
 from ...cluster.partition_table import read_only_text
 from ...cluster.roles import gives_orders
 from ...protocol.limits import FOLLOWER_WAIT
-from ...protocol.packets import Follow, SetClusterState, SetUpstream
-from ...protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, NodeKind, as_reason
+from ...protocol.packets import Follow, PlanFollowing, SetClusterState, SetUpstream, SkipOids
+from ...protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, NodeKind, Pack, as_reason
 from ...protocol.versions import NEO_2_1
 from ..announcements import ordered
 from ..members import Members
@@ -35,6 +35,7 @@ class Following:
         self._appointed: Peer | None = None
         self._gives_way = False                             # it has told of trouble, itself
         self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
+        self._dry_run = False                               # that request is PlanFollowing
         self._lag = UNKNOWN                                 # as it was told last
         self._as_of = 0.0                                   # all that was committed by then is here
         self._since = node.now                              # somebody was there
@@ -68,20 +69,26 @@ class Following:
         return lag._replace(milliseconds=max(0, int(1000 * (now - as_of))) if as_of else None)
 
     # -- the operator ---------------------------------------------------------------------------
-    def start(self, peer: Peer, request_id: int) -> None:
+    @property
+    def is_dry_run(self) -> bool:
+        return self._starting is not None and self._dry_run
+
+    def start(self, peer: Peer, request_id: int, dry_run: bool = False) -> None:
         """Nothing changes until a follower has compared both clusters."""
         node, table = self._node, self._tables.newest
         self._check_settled()
         if table.follows:
-            node.answer(peer, request_id, SetClusterState.Answer(
-                'the cluster follows cluster %s already' % table.upstream.cluster))
+            text = 'the cluster follows cluster %s already' % table.upstream.cluster
+            node.answer(peer, request_id, PlanFollowing.Answer(text, False) if dry_run
+                        else SetClusterState.Answer(text))
             return
         if self._starting is not None:
             raise Refused(ErrorCode.NOT_READY, 'STARTING_BACKUP is in progress: see the log of the'
                           ' admin node')
         self._check_releases()
-        ordered(node, peer, 'the cluster is to follow another one')
-        self._starting, self._appointed = (peer, request_id), None
+        if not dry_run:
+            ordered(node, peer, 'the cluster is to follow another one')
+        self._starting, self._appointed, self._dry_run = (peer, request_id), None, dry_run
         node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
 
     def _look_for_follower(self, node: Node) -> None:
@@ -144,6 +151,9 @@ class Following:
             self._heard(lag)
             if lag.trouble:
                 self._refuse_start(ErrorCode.REFUSED, lag.trouble)
+        if self.is_dry_run and not peer.knows(SkipOids):    # it would take that for the command
+            self._refuse_start(ErrorCode.REFUSED, 'the admin node that copies runs an older'
+                               ' release, without this command: upgrade it')
         if not follows and self._starting is None:
             return False
         if peer is not follower:
@@ -168,6 +178,12 @@ class Following:
         before = self._tables.newest
         table = before.with_upstream(packet.upstream)
         operator, self._starting = self._starting, None
+        if packet.dry_run:
+            self._node.answer(peer, request_id, SetUpstream.Answer())
+            if operator is not None and operator[0].connection in self._node.peers:
+                self._node.answer(*operator, PlanFollowing.Answer(
+                    packet.message, packet.keep is not None))
+            return
         answer = SetClusterState.Answer(packet.message)
         if packet.message:
             ordered(self._node, peer, '%s', packet.message)
@@ -188,6 +204,8 @@ class Following:
         self._check_settled()
         table, transactions = self._tables.newest, self._transactions
         last, keep, pack = transactions.last_told, packet.keep, packet.pack
+        if packet.dry_run != self.is_dry_run:
+            raise Refused(ErrorCode.NOT_READY, 'the operator has sent another command meanwhile')
         if peer is not self._appointed or not table.follows and self._starting is None:
             raise Refused(ErrorCode.NOT_READY, 'this client is not appointed to follow')
         if transactions.are_under_way or packet.last_tid != last:
@@ -197,7 +215,9 @@ class Following:
         if packet.upstream.ended is not None or max(
                 kept, pack.tid, pack.collected, packet.upstream.whole or 0) > last:
             raise refused('that is above the last transaction, %s', tid_text(last))
-        if 0 < kept < table.packed:
+        if packet.last_pack not in (None, Pack(table.packed, 0, table.last_pack.collected)):
+            raise Refused(ErrorCode.NOT_READY, 'this cluster was packed meanwhile')
+        if packet.last_pack is None and 0 < kept < table.packed:    # a follower of NEO 2.1
             raise refused('this cluster was packed beyond %s, where it has to go back to',
                           tid_text(kept))
         if (pack != NO_PACK or kept < last) and not self._packing.is_over():
@@ -216,7 +236,14 @@ def follow(master: Any, peer: Peer, packet: Follow, request_id: int) -> None:
         raise refused('to copy from another cluster needs the certificate of an admin node')
     serving = master.serving
     master.answer(peer, request_id, Follow.Answer(
-        serving.following.appoint(peer, packet.lag), serving.transactions.last_told))
+        serving.following.appoint(peer, packet.lag), serving.transactions.last_told,
+        serving.following.is_dry_run))
+
+
+@handles(PlanFollowing, sender=NodeKind.ADMIN)
+def plan_following(master: Any, peer: Peer, packet: PlanFollowing, request_id: int) -> None:
+    master.status.check_runs()
+    master.serving.following.start(peer, request_id, dry_run=True)
 
 
 @handles(SetUpstream, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)

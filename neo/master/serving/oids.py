@@ -75,12 +75,26 @@ class Oids:
         """See to it that a mark above what is asked for becomes durable on all storages."""
         mark = self.needs(count)
         if mark is not None:
-            packet = ReserveOids(mark)
-            needed = dict.fromkeys([*self._tables.present(), *self._filled()], packet)
-            Round(self._node, self._tables, needed, lambda answers: self._is_reserved(packet.mark))
-            for peer in self._tables.holders():
-                if peer not in needed:
-                    self.tell(peer)
+            self._write(mark)
+
+    def skip(self, next_oid: int, then: Callable[[], None]) -> None:
+        """Give out no oid below `next_oid`, and call `then` when that is durable."""
+        self.next = max(self.next, next_oid)
+        if next_oid <= self.mark:
+            then()
+        else:
+            self.asked = max(self.asked, min(MAX_OID, self.next + self._reserved))
+            self._write(self.asked, then)
+
+    def _write(self, mark: int, then: Callable[[], None] = lambda: None) -> None:
+        def written(answers: object) -> None:
+            self._is_reserved(mark)
+            then()
+        needed = dict.fromkeys([*self._tables.present(), *self._filled()], ReserveOids(mark))
+        Round(self._node, self._tables, needed, written)
+        for peer in self._tables.holders():
+            if peer not in needed:
+                self.tell(peer)
 
     def tell(self, peer: Peer) -> None:
         """A storage that may get rows soon, so that it knows which oids there can be."""

@@ -139,17 +139,20 @@ def test_there_and_back(tmp_path: Path) -> None:
             lyon.cluster.describe(), None)
 
         next_command()
-        put(first, lost=b'only in paris')
+        with first.transaction('x' * 70_000) as connection:
+            connection.root()['lost'] = Blob(b'only in paris')
         put(second, new=LARGE[::-1])
         wanted = {'large': LARGE, 'small': b'small', 'later': b'later', 'new': LARGE[::-1]}
         assert content(second) == wanted
 
+        assert 'Only this cluster has 1 transaction,' in next_command()
         said = next_command()
         assert 'Only this cluster had 1 transaction,' in said
         kept = Path(said.rpartition(' kept in ')[2])
         with closing(FileStorage(str(kept / 'Data.fs'), read_only=True)) as file:
             assert len(list(file.iterator())) == 1
         assert [it.read_bytes() for it in kept.rglob('*.blob')] == [b'only in paris']
+        assert [it.read_bytes() for it in kept.glob('*.description')] == [b'x' * 70_000]
         paris.wait_for(lyon)
         next_command()
         assert 'Only' not in next_command() and not commands

@@ -9,8 +9,8 @@ from neo.client.following.follower import Follower
 from neo.cluster import health, summary
 from neo.cluster.going_back import obstacles_in
 from neo.protocol.checksum import checksum
-from neo.protocol.limits import AMOUNTS
-from neo.protocol.packets import DescribeCluster, ForceStart, SetPackGc, Truncate
+from neo.protocol.limits import AMOUNTS, OID_MARGIN
+from neo.protocol.packets import DescribeCluster, ForceStart, PlanFollowing, SetPackGc, Truncate
 from neo.protocol.types import CHUNKS, Encoding, Record
 from neo.protocol.versions import NEO_2_0, PRESENT
 from neo.simulation.two_sites import START, STOP, Site, TwoSites
@@ -238,6 +238,75 @@ def test_who_has_taken_over_does_not_go_back_by_a_slip(sites: TwoSites) -> None:
     b.order(Truncate(a.tids[-1]))
     b.order(START)
     assert sites.judge() == []
+
+
+def test_a_dry_run_changes_nothing(sites: TwoSites) -> None:
+    a, b = sites.a, sites.b
+    plan = b.ask(PlanFollowing())[0]
+    assert 'would follow' in plan.message and not plan.removes and following(b) is None
+    b.order(START)
+    assert 'already' in b.order(PlanFollowing())
+    sites.run_for(2)
+    shared = len(a.tids)
+    b.order(STOP)
+    write(a)
+    plan = a.ask(PlanFollowing())[0]
+    assert plan.removes and 'has %d transactions' % (len(a.tids) - shared) in plan.message
+    sites.run_for(10)
+    assert following(a) is None and described(a).last_tid == a.tids[-1]
+    assert not [it for host in a.hosts for it in host.kept]
+    assert 'removed, and kept' in a.order(START)
+
+
+def test_a_collection_during_a_trial_is_not_undone_by_a_truncation(sites: TwoSites) -> None:
+    a, b = sites.a, sites.b
+    b.order(START)
+    sites.run_for(2)
+    b.order(STOP)
+    write(b)
+    b.collected = b.tids[-1]
+    b.sim.wait(b.do(b.pack(a.tids[-1])))
+    assert 'If this was a trial: this cluster was packed after' in (b.ask(START)[1] or '')
+    b.order(Truncate(a.tids[-1]))
+    assert 'this cluster was packed after' in (b.ask(START)[1] or '')
+    b.order(Truncate(0))
+    b.order(START)
+    assert sites.judge() == []
+
+
+@pytest.mark.parametrize('switches', [False, True])
+def test_a_truncation_to_just_after_the_time_of_a_pack(sites: TwoSites, switches: bool) -> None:
+    """That time lies between two transactions."""
+    a, b = sites.a, sites.b
+    a.world.lawless = b.world.lawless = True    # collected chunks do not come back
+    b.order(START)
+    kept = a.tids[-3]
+    a.collected = a.tids[-1]
+    a.sim.wait(a.do(a.pack(kept + 1)))
+    sites.run_for(3)
+    assert described(b).table.packed == kept + 1
+    a.order(Truncate(kept + 2))
+    sites.run_for(5)
+    assert described(b).last_tid == kept and not following(b)['trouble']
+    if switches:
+        b.order(STOP)
+        a.order(START)
+        a, b = b, a
+    write(a)
+    assert described(b).last_tid == a.tids[-1] > kept
+
+
+def test_a_takeover_gives_out_no_oid_of_the_upstream(sites: TwoSites) -> None:
+    a, b = sites.a, sites.b
+    for old, new in (a, b), (b, a):
+        sites.heal()
+        new.order(START)
+        sites.run_for(3)
+        sites.cut_line()
+        write(old)
+        new.order(STOP)
+        sites.run_for(1)
+        assert described(new).last_oid > described(old).last_oid + OID_MARGIN // 2
 
 
 def test_who_has_not_heard_from_upstream_does_not_claim_to_have_all(sites: TwoSites) -> None:

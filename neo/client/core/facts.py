@@ -1,0 +1,47 @@
+"""Requests to the primary that read and adopt the facts of a history (neo/cluster/facts.py)."""
+from typing import Any
+
+from ...cluster.facts import Facts
+from ...protocol.packets import MayBeAhead, NextOid, SkipOids
+from ...protocol.types import ClusterState
+from .pack_orders import Order
+
+
+class ReadFacts(Order):
+    """Result: the Facts of the cluster.  A primary of NEO 2.1 does not report `next_oid`."""
+
+    __slots__ = ()
+
+    def resume(self, client: Any) -> None:
+        if client.phase != ClusterState.RUNNING:
+            client.operations.stall(self)
+        elif client.primary.knows(NextOid):
+            client.ask(client.primary, NextOid(), self)
+        else:
+            self.succeed(client, Facts.of_table(client.table))
+
+    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+        self.succeed(client, Facts.of_table(client.table, answer.next_oid))
+
+
+class AdoptOids(Order):
+    """Have the cluster give out no oid below `next_oid`.  Result: False if its primary is older
+    than NEO 2.2, and cannot do that."""
+
+    __slots__ = 'next_oid',
+
+    def __init__(self, next_oid: int) -> None:
+        super().__init__()
+        self.next_oid = next_oid
+
+    def resume(self, client: Any) -> None:
+        if client.phase != ClusterState.RUNNING:
+            client.operations.stall(self)
+        elif client.primary.knows(SkipOids):
+            client.send(client.primary, MayBeAhead())   # another cluster has given out these oids
+            client.ask(client.primary, SkipOids(self.next_oid), self)
+        else:
+            self.succeed(client, False)
+
+    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+        self.succeed(client, True)

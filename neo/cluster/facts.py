@@ -1,0 +1,32 @@
+"""What every copy of a history must know besides its transactions (docs/design/history.md)."""
+from typing import Any, NamedTuple
+
+from ..protocol.limits import OID_MARGIN
+from ..protocol.types import MAX_OID
+
+
+class Facts(NamedTuple):
+    """Backups, restores, `neomigrate` and standbys carry these.  The defaults claim nothing."""
+    packed: int = 0             # revisions up to this tid may be gone: no undo or truncation there
+    collected: int = 0          # garbage may be gone that still existed before this tid
+    next_oid: int = 0           # lower oids may have been given out, whether stored or not
+    collects: bool = True       # the setting `pack-gc`
+
+    @classmethod
+    def of_table(cls, table: Any, next_oid: int = 0) -> 'Facts':
+        """Return the facts in a partition table.  Only the primary knows `next_oid`."""
+        return cls(table.packed, table.last_pack.collected, next_oid, table.collects)
+
+    def up_to(self, last: int) -> 'Facts':
+        """Return the facts of a copy that ends with this transaction."""
+        return self._replace(packed=min(self.packed, last), collected=min(self.collected, last))
+
+    @property
+    def whole_from(self) -> int:
+        """The first point in time from which packs have removed nothing."""
+        return max(self.packed, self.collected)
+
+
+def beyond(next_oid: int) -> int:
+    """Return the first oid for a copy whose source may have continued from `next_oid`."""
+    return max(next_oid, min(next_oid + OID_MARGIN, MAX_OID - OID_MARGIN))
