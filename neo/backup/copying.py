@@ -6,6 +6,7 @@ from typing import NamedTuple
 from ZODB.POSException import POSError
 
 from ..cluster.cuts import since
+from ..cluster.facts import Facts
 from ..cluster.ids import tid_text
 from ..migrate.migration import Interrupted
 from ..protocol.limits import MiB
@@ -138,7 +139,7 @@ class Copying:
         """Write the next one; true if the backup is complete with it."""
         if self._stop():
             raise Interrupted
-        if tip.complete and tip.after == state.last:
+        if tip.complete and tip.after == state.last and self._has_settings(tip):
             return True
         if not (self._has_begun and tip.after):     # a run begins, or a new full copy
             self._pace.begin(state.last)
@@ -155,6 +156,12 @@ class Copying:
             self._folder.add(writer, summary)
         self.written += self._folder.size([summary.name])
         return summary.complete
+
+    def _has_settings(self, tip: Tip) -> bool:
+        """Return whether the branch has the cluster's settings.  If not, it gets a file without
+        transactions."""
+        branch, = [it for it in self._folder.branches if it.number == tip.branch]
+        return (branch.files[-1].facts or Facts()).collects == self.source.facts.read().collects
 
     def _fill(self, writer: Writer, tip: Tip, state: State, deadline: float) -> Summary | None:
         """None if the cluster was brought back meanwhile: nobody knows of which history it is."""
@@ -177,7 +184,7 @@ class Copying:
             if last != state.last:
                 raise BackupError('the cluster lacks its last transaction, %#018x: run `neoctl'
                                   ' check`' % state.last)
-        after = self.source.look()
+        facts, after = self.source.facts.read(), self.source.look()
         if after.past != state.past:
             return None
         at_end = last == state.last
@@ -186,4 +193,4 @@ class Copying:
             Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
-            upto=last, began=state.time, time=state.time, level=0)
+            upto=last, began=state.time, time=state.time, level=0, facts=facts)

@@ -10,6 +10,7 @@ from typing import Any, BinaryIO, NamedTuple
 
 import msgpack
 
+from ..cluster.facts import Facts
 from ..protocol.checksum import checksum
 from ..protocol.limits import MiB
 from .errors import BackupError, Damaged
@@ -84,6 +85,7 @@ class Summary(NamedTuple):
     began: float                # `time` of the first file that was merged into it
     time: float
     level: int                  # how often it was merged
+    facts: Facts | None = None  # of the cluster after the file was read; NEO 2.1 recorded none
 
 
 class Writer:
@@ -223,4 +225,6 @@ def _read_summary(file: BinaryIO, name: Name, seal: Seal) -> tuple[Summary, int]
     if found['name'] != name:
         raise Damaged('%s was renamed: it is %s' % (name, Name(*found['name'])))
     found.update(name=name, holes=tuple([Hole(*hole) for hole in found['holes']]))
+    facts = found.get('facts')
+    found['facts'] = facts and Facts(*facts[:len(Facts._fields)])
     return Summary(*[found[field] for field in Summary._fields]), end

@@ -1,11 +1,13 @@
 """One object back into a cluster that serves, with what it refers to that is gone."""
 import os
 import sqlite3
+import sys
 import tempfile
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from functools import cache
 from typing import NamedTuple
 
 from ZODB.Connection import TransactionMetaData
@@ -22,6 +24,8 @@ from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION
 from .errors import BackupError
 from .folder import Folder
 from .source import Source
+
+USER = 'neobackup'              # of the transactions that restore objects
 
 
 class Wanted(NamedTuple):
@@ -42,6 +46,7 @@ class ObjectRestore:
         self._folder, self._branch, self._moment = folder, branch, moment
         self._source, self._storage = source, source.storage
         self._spool, self._update = spool, update
+        self._has_transaction = cache(lambda tid: source.metadata(tid) is not None)
         self.wanted: dict[int, Wanted] = {}
         self.lost: list[int] = []
 
@@ -50,14 +55,18 @@ class ObjectRestore:
         try:
             with closing(sqlite3.connect(os.path.join(self._spool, 'index'))) as index:
                 index.execute('PRAGMA journal_mode = OFF')
-                index.execute('CREATE TABLE object (oid INTEGER PRIMARY KEY, tid, class, refs)')
-                index.executemany('REPLACE INTO object VALUES (?, ?, ?, ?)', self._revisions())
+                index.execute('CREATE TABLE object (oid INTEGER PRIMARY KEY, tid, class, refs,'
+                              ' created)')
+                index.executemany(
+                    'INSERT INTO object VALUES (?, ?, ?, ?, ?) ON CONFLICT (oid) DO UPDATE SET'
+                    ' tid = excluded.tid, class = excluded.class, refs = excluded.refs',
+                    self._revisions())
                 self._walk(index, oid)
         except sqlite3.OperationalError as error:
             raise BackupError('%s: %s. Set TMPDIR to a folder with enough space'
                               % (self._spool, error))
 
-    def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None]]:
+    def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None, int]]:
         """Without a tid, the object is gone; without references, they can't be read."""
         tid = count = 0
         for entry in self._folder.entries(self._branch.chain, self._moment):
@@ -65,9 +74,10 @@ class ObjectRestore:
                 tid, count = entry[1], count + 1
                 self._update(count)
             elif entry[0] == REMOVED or entry[0] == RECORD and entry[2] is None:
-                yield entry[1], None, '', None
+                yield entry[1], None, '', None, tid
             elif entry[0] != CHUNK:
-                yield entry[1], tid, class_name(Encoding.PLAIN, entry[2]), _references(entry[2])
+                yield (entry[1], tid, class_name(Encoding.PLAIN, entry[2]), _references(entry[2]),
+                       tid)
         self._check_cluster(tid)
 
     def _check_cluster(self, last: int) -> None:
@@ -86,11 +96,13 @@ class ObjectRestore:
         while waiting:
             oid = waiting.popleft()
             serial, exists = self._present(oid)
+            tid, name, references, created = index.execute(
+                'SELECT tid, class, refs, created FROM object WHERE oid = ?', (oid,)
+            ).fetchone() or (None, '', None, 0)
+            if created and serial != z64:
+                self._check_identity(oid, created)
             if exists and oid != first:
                 continue
-            tid, name, references = index.execute(
-                'SELECT tid, class, refs FROM object WHERE oid = ?', (oid,)).fetchone() or (
-                None, '', None)
             if tid is None and oid == first:
                 raise BackupError('there was no object %#x at %s' % (oid, tid_text(self._moment)))
             if tid is None:
@@ -103,6 +115,18 @@ class ObjectRestore:
             new = {u64(references[at:at + 8]) for at in range(0, len(references), 8)} - seen
             seen |= new
             waiting += sorted(new)
+
+    def _check_identity(self, oid: int, created: int) -> None:
+        """Check that the cluster means the same object by this oid as the backup, in which
+        transaction `created` wrote it first.  After a takeover, NEO 2.1 gave out oids again."""
+        if oid == 0 or self._has_transaction(created):
+            return
+        oldest = self._storage.history(p64(oid), sys.maxsize)[-1]
+        if oldest['user_name'] != USER.encode():
+            raise BackupError(
+                'cluster %s has given oid %#x to another object: it lacks %s, which created the one'
+                ' in the backup. Restore into a FileStorage, and import from there' % (
+                    self._source.name, oid, tid_text(created)))
 
     def _present(self, oid: int) -> tuple[bytes, bool]:
         """The tid of its last revision in the cluster, and whether that is no deletion."""
@@ -118,7 +142,7 @@ class ObjectRestore:
     def commit(self) -> int:
         """All that is wanted, as one transaction; its tid.  ConflictError."""
         storage = self._storage
-        transaction = TransactionMetaData('neobackup', 'restore object %#x as of %s' % (
+        transaction = TransactionMetaData(USER, 'restore object %#x as of %s' % (
             next(iter(self.wanted)), tid_text(self._moment)))
         records = list(self._records())         # before anything is locked
         storage.tpc_begin(transaction)

@@ -8,6 +8,7 @@ from typing import Any
 
 from ZODB.utils import u64
 
+from ..cluster.facts import Facts, beyond
 from ..migrate.cluster import NEOSide
 from ..migrate.filestorage import NewFileSide
 from ..migrate.migration import Differ, Migration
@@ -15,6 +16,7 @@ from ..migrate.sides import Past, Side, extension_of
 from ..protocol.limits import MiB
 from .branches import Branch
 from .entries import BLOB, CHUNK, RECORD, TRANSACTION, Entry, transactions
+from .facts import facts_at
 from .folder import Folder
 from .holes import PACKED
 from .source import Source
@@ -37,6 +39,10 @@ class BackupSide(Side):
         holes = branch.packed_holes()
         self._starts = [hole.start for hole in holes]
         self._stops = list(accumulate([hole.stop for hole in holes], max))
+        self._facts = facts_at(folder, branch, moment)
+
+    def facts(self) -> Facts:
+        return self._facts
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
         assert not start                # what is restored depends on all before it
@@ -58,7 +64,8 @@ class BackupSide(Side):
             self.position += 1
             # An undo would go back to what may be missing.
             yield past._replace(revisions=revisions,
-                                status=PACKED if self._is_packed(past.tid) else past.status)
+                                status=PACKED if past.tid <= self._facts.packed else past.status)
+        self._facts = self._facts._replace(next_oid=max(self._facts.next_oid, highest + 1))
 
     def _is_packed(self, tid: int) -> bool:
         at = bisect_right(self._starts, tid)
@@ -94,6 +101,10 @@ class ClusterSide(NEOSide):
 
     def transactions(self, start: int = 0) -> Any:
         return self._steady(self._read, lambda past: past.tid, start)
+
+    def adopt_settings(self, facts: Facts) -> Any:
+        """The cluster of the backup may have given out more oids after its last file."""
+        return super().adopt_settings(facts._replace(next_oid=beyond(facts.next_oid)))
 
     def _read(self, start: int) -> Iterator[Past]:
         found = self._source.transactions(start, self._source.look().last + 1)
@@ -134,11 +145,13 @@ class Restore(Migration):
 
     def restore(self) -> None:
         """Compare what is there, copy the rest, and read that back.  Interrupted."""
+        self.carry_facts()
         self.run()
         self.check()
         if self.destination.last_tid() != self.last:
             raise Differ('somebody else has committed to %s during the restore'
                          % self.destination.name)
+        self.finish()
 
     def _differ(self, ours: Past | None, theirs: Past) -> Differ:
         return Differ(

@@ -11,6 +11,7 @@ from ..client.all_copies import AllCopies
 from ..client.core.client import Client
 from ..client.core.scans import RowsRead
 from ..client.exception import BrokenData, NoObject, NoRevision
+from ..client.facts import ClusterFacts
 from ..client.records import unpack
 from ..cluster.cuts import since
 from ..cluster.ids import without_chunks
@@ -50,6 +51,7 @@ class Source:
     def __init__(self, name: str, storage: Any) -> None:
         self.name, self.storage = name, storage
         self._access, self._history = storage._access, storage._history
+        self.facts = ClusterFacts(storage)
 
     @property
     def heard(self) -> int:

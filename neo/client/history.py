@@ -57,7 +57,7 @@ class History:
     def iterator(self, start=None, stop=None):
         end = self.last_tid() if stop is None else min(self.last_tid(), bound(stop))
         return Iterator(self._ask, self.groups, self.decode,
-                        bound(start) if start else 0, end + 1)
+                        bound(start) if start else 0, end + 1, packed=self.table().packed)
 
     def stored_metadata(self, start, stop):
         """Iterate over the StoredMetadata with start <= tid < stop."""

@@ -176,13 +176,13 @@ class Iterator(Stream):
 
     `ask` as in `merged`; `groups()` are all rows, grouped by a storage that can read them now;
     `decode(encoding, checksum, data, oid, tid)` makes data as the application knows them; `keep` as
-    in Records.
+    in Records.  Transactions up to `packed` have the status 'p', as in a FileStorage.
     """
 
-    def __init__(self, ask, groups, decode, start, stop, keep=ITERATION_MEMORY):
+    def __init__(self, ask, groups, decode, start, stop, keep=ITERATION_MEMORY, packed=0):
         self._records = Records(ask, groups, decode, stop, keep)
         super().__init__(map(Transaction, repeat(self._records), count(),
-                             merged(ask, groups(), Transactions(stop), start)))
+                             merged(ask, groups(), Transactions(stop), start), repeat(packed)))
 
     def close(self):
         self._items = iter(())
@@ -192,9 +192,11 @@ class Iterator(Stream):
 class Transaction(TransactionRecord):
     """One transaction; may be iterated over again and again."""
 
-    def __init__(self, source, number, metadata):
+    def __init__(self, source, number, metadata, packed):
         # Without `super().__init__`, which costs as much as all of this.
         tid, _, self.status, self.user, self.description, self.extension_bytes, oids = metadata
+        if tid <= packed:
+            self.status = 'p'
         self.tid = p64(tid)
         self._tid = tid
         self._source = source           # Records

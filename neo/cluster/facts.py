@@ -2,7 +2,7 @@
 from typing import Any, NamedTuple
 
 from ..protocol.limits import OID_MARGIN
-from ..protocol.types import MAX_OID
+from ..protocol.types import MAX_OID, Pack
 
 
 class Facts(NamedTuple):
@@ -25,6 +25,12 @@ class Facts(NamedTuple):
     def whole_from(self) -> int:
         """The first point in time from which packs have removed nothing."""
         return max(self.packed, self.collected)
+
+
+def packed_so_far(pack: Pack) -> int:
+    """Return up to which tid revisions may be gone by this pack, here or in the source of a copy.
+    """
+    return pack.tid or pack.last
 
 
 def beyond(next_oid: int) -> int:

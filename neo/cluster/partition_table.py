@@ -193,6 +193,10 @@ class PartitionTable:
         return self._changed(last_pack=Pack(self.packed, last,
                                             max(collected, self.last_pack.collected)))
 
+    def with_adopted_pack(self, packed, collected):
+        """Return the next table, in which the history counts as packed although nothing goes."""
+        return self._changed(packed=packed, last_pack=Pack(0, packed, collected))
+
     def with_collection(self, collects):
         """The next one of the same primary, by which packs collect garbage, or do not."""
         return self._changed(collects=collects)

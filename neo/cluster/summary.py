@@ -8,6 +8,7 @@ from ..protocol.types import (CellState, ClusterState, NodeInfo, NodeKind, NodeS
                               Table)
 from . import balance
 from .addresses import readable
+from .facts import packed_so_far
 from .ids import moment, node_order, utc
 from .partition_table import PartitionTable
 
@@ -184,7 +185,7 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
     storages = [{'id': it.storage, 'done': it.done / 1000, 'removed': it.removed,
                  'seconds': it.seconds}
                 for it in sorted(description.packing, key=lambda it: node_order(it.storage))]
-    ordered = table.packed > table.last_pack.tid
+    ordered = table.packed > packed_so_far(table.last_pack)
     runs = any(it.done < 1000 for it in description.packing)
     return {'tid': '0x%016x' % table.packed, 'time': moment(table.packed),
             'state': 'ordered' if ordered else 'running' if runs else 'done',

@@ -42,8 +42,8 @@ from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
 from .quorum import agree, half
-from .serving import (commits, filling, following, orders, outcomes, packing, reports, retiring,
-                      truncation)
+from .serving import (commits, facts, filling, following, orders, outcomes, packing, reports,
+                      retiring, truncation)
 from .serving.parts import Serving
 from .starting import forcing
 from .starting.creation import Creation
@@ -425,6 +425,6 @@ class Master(Node):
         self.hand_over.end_term()
 
     handlers = handler_table(
-        activity, backups, candidate, commits, confirmation, conflicts, filling, following, forcing,
-        hand_over, orders, outcomes, outdating, own_vitals, packing, reports, retiring, truncation,
-        vitals, voter)
+        activity, backups, candidate, commits, confirmation, conflicts, facts, filling, following,
+        forcing, hand_over, orders, outcomes, outdating, own_vitals, packing, reports, retiring,
+        truncation, vitals, voter)

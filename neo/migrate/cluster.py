@@ -6,6 +6,7 @@ from transaction.interfaces import TransientError
 from ZODB.utils import p64
 
 from ..client.exception import NEOStorageError
+from ..client.facts import ClusterFacts
 from .sides import NO_BLOB_DIR, MigrationError, StorageSide, reason
 
 
@@ -39,6 +40,25 @@ class NEOSide(StorageSide):
         for _ in self.tids():
             self.size += 1
             update(self.size, self.size)
+
+    def facts(self):
+        return self._insist(ClusterFacts.read)
+
+    def branch_points(self):
+        return len(self.storage._history.table().cuts)
+
+    def adopt_settings(self, facts):
+        return self._insist(ClusterFacts.adopt_settings, facts)
+
+    def adopt_pack(self, facts):
+        return self._insist(ClusterFacts.adopt_pack, facts)
+
+    def _insist(self, method, *arguments):
+        while True:
+            try:
+                return method(ClusterFacts(self.storage), *arguments)
+            except TransientError as error:
+                self._unavailable(error)
 
     def tids(self, start=0):
         # Records are asked for only where somebody iterates over a transaction.

@@ -53,6 +53,15 @@ def difference(ours: Past, theirs: Past) -> str | None:
     return difference_of_blobs(ours.blobs, theirs.blobs)
 
 
+def without_pointers(past: Past, packed: int) -> Past:
+    """Return the transaction without pointers to data up to `packed`, which a pack may remove."""
+    if not packed:
+        return past
+    return past._replace(revisions=[
+        (oid, data, data_tid if data_tid is not None and data_tid > packed else None)
+        for oid, data, data_tid in past.revisions])
+
+
 def is_rest_of(packed: Past, whole: Past) -> bool:
     """Is it the same transaction, but for what packs have removed, or copied into it?"""
     data = {oid: data for oid, data, _ in whole.revisions}

@@ -180,6 +180,7 @@ class Following:
         if found is None or found.tid != ours.tid:
             how: str | None = 'it is in %s only' % self._source.name
         else:
+            ours, found = self._migration.comparable(ours, found)
             how = None if is_rest_of(ours, found) else difference(ours, found)
         if how:
             raise Differ('%s has another history: transaction %#018x differs: %s' % (

@@ -4,10 +4,11 @@ from contextlib import contextmanager
 from itertools import islice
 
 from ..client.imports import BATCH_TRANSACTIONS, batches
-from ..cluster.ids import moment, tid_at
+from ..cluster.facts import Facts
+from ..cluster.ids import moment, tid_at, tid_text
 from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
-from .comparison import difference, digest, lacks_what_was_packed
+from .comparison import difference, digest, lacks_what_was_packed, without_pointers
 from .sides import Batch, MigrationError, reason
 
 # How many transactions `--quick` compares.
@@ -94,10 +95,34 @@ class Migration:
         self.last = 0           # tid of the last one that is there
         self._cut_short = None  # why the others are not copied: an exception
         self._batches = []      # Copied
+        self.dropped = []       # the facts that the destination does not keep, in words
+        self._facts = Facts()   # of the source
+        self._adopts = False    # the destination is yet to adopt their settings
+        self._packed = 0        # how far the destination counts as packed
 
     @property
     def total(self):
         return self.skipped + self.compared + self.copied
+
+    def carry_facts(self):
+        """Copy the facts of the history as well.  Call this first, and `finish` last."""
+        self._facts, self._adopts = self.source.facts(), True
+        self._packed = self.destination.facts().packed
+
+    def finish(self):
+        """Have the complete copy adopt the facts of its source."""
+        source, destination = self.source, self.destination
+        facts = source.facts()
+        if facts.packed > max(self._facts.packed, self.last):
+            raise MigrationError('%s was packed up to %s during the copy, so %s may lack objects.'
+                                 ' Run the same command again' % (
+                                     source.name, tid_text(facts.packed), destination.name))
+        if self.last:
+            self.dropped = [*destination.adopt_settings(facts),
+                            *destination.adopt_pack(facts.up_to(self.last))]
+        if source.branch_points():
+            self.dropped.append('the branch points of %s: where it was truncated, or its start was'
+                                ' forced' % source.name)
 
     def begin(self):
         """From what the destination has now."""
@@ -123,7 +148,20 @@ class Migration:
 
     def read(self, start=0):
         with reading(self.source):
-            yield from map(self.destination.fit, self.source.transactions(start))
+            yield from map(self._fit, self.source.transactions(start))
+
+    def _fit(self, past):
+        """Return the transaction as the destination will have it."""
+        if past.tid > self.last:
+            past = without_pointers(past, self._packed)
+        return self.destination.fit(past)
+
+    def comparable(self, ours, theirs):
+        """Return both versions of a transaction without the differences that carried facts cause.
+        """
+        if theirs.tid <= max(self._facts.whole_from, self._packed):
+            theirs = theirs._replace(status=ours.status)
+        return without_pointers(ours, self._packed), without_pointers(theirs, self._packed)
 
     def check(self):
         """Read back what was copied, and compare counts and checksums with what was read."""
@@ -188,7 +226,7 @@ class Migration:
         for theirs in self.destination.transactions(start):
             ours = next(transactions, None)
             if ours != theirs and (ours is None or ours.tid != theirs.tid
-                                   or difference(ours, theirs)):
+                                   or difference(*self.comparable(ours, theirs))):
                 raise self._differ(ours, theirs)
             self.compared += 1
             self._update(self.source.position, self.compared)
@@ -222,6 +260,9 @@ class Migration:
         return None
 
     def _copy(self, transactions):
+        if self._adopts:        # not before the comparison has shown that it is the right one
+            self.destination.adopt_settings(self._facts)
+            self._adopts = False
         self._start('copying')
         self._cut_short = None
         # Without some of the batches if the user does not want to wait for them, or if the source

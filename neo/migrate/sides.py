@@ -10,6 +10,7 @@ import shutil
 import tempfile
 from collections import namedtuple
 from errno import ENOSPC
+from itertools import takewhile
 from pickle import dumps
 
 from ZODB.Connection import TransactionMetaData
@@ -20,6 +21,8 @@ from ZODB.utils import p64, u64
 from ..client.blob_imports import blobs_of
 from ..client.filestorage_limits import fitted, is_file, may_be_file
 from ..cluster.addresses import parse_list
+from ..cluster.facts import Facts
+from ..cluster.ids import tid_text
 from ..cluster.printable import printable
 from ..protocol.limits import MAX_OBJECT, MiB
 from .missing_files import MissingFiles
@@ -33,6 +36,7 @@ Past = namedtuple('Past', 'tid status user description extension revisions blobs
 NO_BLOB_DIR = 'the source has blobs: give the folder for their files with --blob-dir'
 _PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
 _LIKE_MASTERS = re.compile(r'[^/]+:\d+')
+PACKED = 'p'            # the status of a transaction
 PICKLES = 3             # the protocol of extensions in ZODB
 
 
@@ -134,6 +138,14 @@ class Side:
     def sync(self):
         """What has been committed by now is read from here on."""
 
+    def facts(self):
+        """Return the Facts of its history, apart from what the status of transactions says."""
+        return Facts()
+
+    def branch_points(self):
+        """Return how many truncations and forced starts it remembers."""
+        return 0
+
     def read(self, transaction, records):
         """The `Past` of a transaction as ZODB's iterators give it."""
         tid, revisions, records = u64(transaction.tid), {}, list(records)
@@ -197,6 +209,26 @@ class StorageSide(Side):
             if lost:
                 self.shortened[past.tid] = ', and '.join(lost)
         return past
+
+    def adopt_settings(self, facts):
+        """Adopt the Facts that do not depend on transactions.  Return those that it cannot keep, in
+        words."""
+        dropped = []
+        if facts.next_oid:
+            dropped.append('which oids were given out: it may use those below %#x again that no'
+                           ' stored object has' % facts.next_oid)
+        if not facts.collects:
+            dropped.append('the setting `pack-gc false`: add it to the configuration of this'
+                           ' storage before the next pack')
+        return dropped
+
+    def adopt_pack(self, facts):
+        """Adopt the pack of the source, once the copy is complete.  Return what it cannot keep."""
+        packed = takewhile(lambda it: u64(it.tid) <= facts.packed, self._iterate(0))
+        if facts.packed and any(transaction.status != PACKED for transaction in packed):
+            return ['the pack up to %s: an undo of an older transaction can lose objects. Pack it'
+                    ' as well' % tid_text(facts.packed)]
+        return []
 
     def survey(self, update):
         """Look at all there is, refuse what can't be copied, and give the highest ids: before

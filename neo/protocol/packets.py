@@ -269,9 +269,11 @@ class NextOid:
 
 
 @request(code=113, route='client -> master', since=3, writes=True)
-class SkipOids:
-    """Give out no oid below `next_oid`: the source of a copy may have used them.  Durable before
-    the answer."""
+class AdoptFacts:
+    """The cluster is a copy of a history that was `packed` and `collected` so far, and in which the
+    oids below `next_oid` may have been given out; 0 claims nothing.  Durable before the answer."""
+    packed: Tid
+    collected: Tid
     next_oid: Oid
 
     class Answer:

@@ -165,7 +165,9 @@ class NextOid(_Packet):
     class Answer(_Packet):
         next_oid: int
 
-class SkipOids(_Packet):
+class AdoptFacts(_Packet):
+    packed: int
+    collected: int
     next_oid: int
     class Answer(_Packet): ...
 

@@ -358,7 +358,8 @@ removed may come back with its tids if there is a `term`, that of the primary wh
              term=New(Term, 0), packed=New(Tid, 0))
 Pack = Struct('Pack', """What goes from the history: what is not needed to read it as of `tid` or
 later, and objects that were collected by a transaction up to `collected`.  When it was ordered,
-`last` was the last transaction.""", tid=Tid, last=Tid, collected=Tid)
+`last` was the last transaction.  With `tid` 0 it removes no revision: the history was packed up to
+`last` before it was copied here.""", tid=Tid, last=Tid, collected=Tid)
 NO_PACK = Pack(0, 0, 0)
 Dispute = Struct('Dispute', """Copies of a row that are to be compared, in what was committed from
 tid `first` to `last`: that of `right` is right, as the operator says, and stays until then.  None:

@@ -255,6 +255,8 @@ class Command:
         for tid, lost in sorted(destination.shortened.items()):
             self.say('%s can not keep all metadata of transaction %#018x: %s' % (
                 destination.name, tid, lost))
+        for dropped in restore.dropped:
+            self.say('%s does not keep %s' % (destination.name, dropped))
         print('%s is restored and compared: %s, up to %s' % (
             destination.name, count(restore.total, 'transaction'), tid_text(restore.last)))
         return 0

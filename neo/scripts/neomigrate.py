@@ -177,7 +177,9 @@ def migrate(options, progress, stop):
         stop.listen()           # before this, there is nothing to be ended in good order
         migration = Migration(source, destination, progress, stop,
                               to_check=not (options.no_check or options.verify))
+        migration.carry_facts()
         run(migration, options, unavailable)
+        migration.finish()
         if isinstance(destination, NewFileSide):
             from ..migrate.cluster import report_backup
             warning = report_backup(source.storage, migration.last, time.monotonic() - began)
@@ -225,6 +227,8 @@ def report(migration):
         return
     print('%s has all %d transactions of %s, up to %#018x%s' % (
         destination.name, migration.total, source.name, migration.last, unseen(migration)))
+    for dropped in migration.dropped:
+        print('%s does not keep %s' % (destination.name, dropped), file=sys.stderr)
     for tid, lost in sorted(destination.shortened.items()):
         print('%s can not keep all metadata of transaction %#018x: %s' % (
             destination.name, tid, lost), file=sys.stderr)

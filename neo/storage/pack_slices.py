@@ -8,6 +8,7 @@ A row that can be read is packed at once, one that is being filled when it has b
 it can be read.  Which rows are packed, and how far it has come with those on their way, is durable
 with the next commit.
 """
+from ..cluster.facts import packed_so_far
 from ..cluster.ids import tid_text
 from ..protocol import limits
 from ..protocol.packets import PackProgress
@@ -162,7 +163,7 @@ class PackSlices:
 
     def _end(self):
         self._node.log('%d rows are packed up to %s: %d revisions were removed', len(self._rows),
-                       tid_text(self.pack.tid), self._removed)
+                       tid_text(packed_so_far(self.pack)), self._removed)
         rows, again = set(self._rows), self._to_be_packed_again()
         if again < rows:                # else it would meet the same again
             self._forget_passed(again)

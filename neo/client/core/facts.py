@@ -2,7 +2,7 @@
 from typing import Any
 
 from ...cluster.facts import Facts
-from ...protocol.packets import MayBeAhead, NextOid, SkipOids
+from ...protocol.packets import AdoptFacts, MayBeAhead, NextOid
 from ...protocol.types import ClusterState
 from .pack_orders import Order
 
@@ -24,22 +24,23 @@ class ReadFacts(Order):
         self.succeed(client, Facts.of_table(client.table, answer.next_oid))
 
 
-class AdoptOids(Order):
-    """Have the cluster give out no oid below `next_oid`.  Result: False if its primary is older
-    than NEO 2.2, and cannot do that."""
+class Adopt(Order):
+    """Have the cluster adopt the pack and the oids of these Facts.  Result: False if its primary is
+    older than NEO 2.2, and cannot do that."""
 
-    __slots__ = 'next_oid',
+    __slots__ = 'facts',
 
-    def __init__(self, next_oid: int) -> None:
+    def __init__(self, facts: Facts) -> None:
         super().__init__()
-        self.next_oid = next_oid
+        self.facts = facts
 
     def resume(self, client: Any) -> None:
         if client.phase != ClusterState.RUNNING:
             client.operations.stall(self)
-        elif client.primary.knows(SkipOids):
+        elif client.primary.knows(AdoptFacts):
             client.send(client.primary, MayBeAhead())   # another cluster has given out these oids
-            client.ask(client.primary, SkipOids(self.next_oid), self)
+            client.ask(client.primary, AdoptFacts(
+                self.facts.packed, self.facts.collected, self.facts.next_oid), self)
         else:
             self.succeed(client, False)
 

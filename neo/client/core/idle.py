@@ -6,6 +6,7 @@ application that hangs would never hear of it.
 import logging
 from typing import Any
 
+from ...cluster.facts import packed_so_far
 from ...cluster.node import handles
 from ...cluster.partition_table import PartitionTable
 from ...protocol.limits import MAX_OPEN
@@ -43,7 +44,7 @@ def timeout_of(transaction: Transaction, packet: EndIdle) -> int:
 
 def tell_undos(client: Any, table: PartitionTable) -> None:
     """A pack that is to begin waits for all undos to be routed by this table or a later one."""
-    if table.packed > table.last_pack.tid:
+    if table.packed > packed_so_far(table.last_pack):
         key = min([transaction.table.key for transaction in client.transactions.values()
                    if transaction.undoes and transaction.error is None], default=table.key)
         if client.taken < key:

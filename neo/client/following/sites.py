@@ -10,7 +10,7 @@ from ...protocol.errors import ProtocolError
 from ...protocol.packets import CopyHistory, ListRecords, ListTransactions
 from ...protocol.types import ClusterState, ErrorCode, NodeKind, Pack, StoredMetadata, StoredRecord
 from ..core.client import Client
-from ..core.facts import AdoptOids, ReadFacts
+from ..core.facts import Adopt, ReadFacts
 from ..core.operation import Operation
 from ..core.scans import Chunk, RecordsChunk, TransactionsChunk
 from ..exception import RequestRefused, TransactionFailed
@@ -170,7 +170,7 @@ class Site:
         return int(self.session.run(Client.attempt, ReadFacts()).next_oid)
 
     def skip_oids(self, next_oid: int) -> None:
-        self.session.run(Client.attempt, AdoptOids(next_oid))
+        self.session.run(Client.attempt, Adopt(Facts(next_oid=next_oid)))
 
     def described(self, tid: int) -> Any:
         """What is the same of a transaction in both clusters; None if there is none."""

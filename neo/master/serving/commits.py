@@ -7,8 +7,8 @@ from ...cluster.ids import highest_oid, tid_text, without_chunks
 from ...cluster.node import Refused, handles
 from ...cluster.roles import gives_orders
 from ...protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
-from ...protocol.packets import (ClientIsSilent, Finish, Invalidate, Lock, MayBeAhead, NextOid,
-                                 SkipOids, Sync, TakeOids, TakeTtids, Unlock)
+from ...protocol.packets import (ClientIsSilent, Finish, Invalidate, Lock, MayBeAhead, Sync,
+                                 TakeOids, TakeTtids, Unlock)
 from ...protocol.types import CHUNKS, MAX_TID, MOST_AHEAD, ClusterState, ErrorCode, NodeKind
 from .. import outdating
 from ..status import SERVING
@@ -40,27 +40,6 @@ def take_ttids(master, peer, packet, request_id):
 def take_oids(master, peer, packet, request_id):
     check_count(packet.count, MAX_OIDS_AHEAD, 'oids')
     master.serving.oids.ask(peer, request_id, packet.count)
-
-
-@handles(NextOid, sender=CLIENT, phase=RUNNING)
-def next_oid(master, peer, packet, request_id):
-    master.answer(peer, request_id, NextOid.Answer(master.serving.oids.next))
-
-
-@handles(SkipOids, sender=CLIENT, phase=RUNNING)
-def skip_oids(master, peer, packet, request_id):
-    serving = master.serving
-    if master.tables.in_force.follows:
-        serving.following.check_writer(peer)
-    most = highest_oid(serving.oids.next, peer.data.may_be_ahead)
-    if packet.next_oid > most:
-        raise Refused(ErrorCode.REFUSED, 'oids up to %#x cannot be skipped: the limit is %#x.'
-                      ' Use the certificate of an operator' % (packet.next_oid, most))
-
-    def skipped():
-        if peer.connection in master.peers:
-            master.answer(peer, request_id, SkipOids.Answer())
-    serving.oids.skip(packet.next_oid, skipped)
 
 
 @handles(Sync, sender=CLIENT, phase=SERVING)

@@ -7,9 +7,9 @@ from ...cluster.node import Node, Peer, Refused, handles, refused
 from ...cluster.partition_table import read_only_text
 from ...cluster.roles import gives_orders
 from ...protocol.limits import FOLLOWER_WAIT
-from ...protocol.packets import Follow, PlanFollowing, SetClusterState, SetUpstream, SkipOids
+from ...protocol.packets import Follow, PlanFollowing, SetClusterState, SetUpstream
 from ...protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, NodeKind, Pack, as_reason
-from ...protocol.versions import NEO_2_1
+from ...protocol.versions import NEO_2_1, NEO_2_2
 from ..announcements import ordered
 from ..members import Members
 from ..tables import Tables
@@ -151,7 +151,7 @@ class Following:
             self._heard(lag)
             if lag.trouble:
                 self._refuse_start(ErrorCode.REFUSED, lag.trouble)
-        if self.is_dry_run and not peer.knows(SkipOids):    # it would take that for the command
+        if self.is_dry_run and peer.version < NEO_2_2:    # it would take that for the command
             self._refuse_start(ErrorCode.REFUSED, 'the admin node that copies runs an older'
                                ' release, without this command: upgrade it')
         if not follows and self._starting is None:

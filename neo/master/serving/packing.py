@@ -9,12 +9,13 @@
 The table is all there is to remember: another primary goes on where this one was.
 """
 from ...cluster.cuts import binding, is_removed
+from ...cluster.facts import packed_so_far
 from ...cluster.ids import node_order, tid_text
 from ...cluster.node import Refused, handles, refused
 from ...cluster.partition_table import read_only_text
 from ...protocol import limits
 from ...protocol.packets import OrderPack, PackAdvanced, PackProgress, SetPackGc
-from ...protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind
+from ...protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind, Pack
 from ...protocol.types import Packing as Progress
 from ...protocol.versions import NEO_2_1
 from ..announcements import ordered
@@ -34,7 +35,7 @@ class Packing:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking, self._is_filling = transactions, blocking, is_filling
         table = tables.in_force
-        self._due = table.packed > table.last_pack.tid      # the next table with a pack
+        self._due = table.packed > packed_so_far(table.last_pack)   # the next table with a pack
         self._packed = table.packed     # by the table in force …
         self._since = table.key         # … and the first one of this term that has said so
         self._upto = None               # what had its tid when all clients knew that
@@ -63,6 +64,14 @@ class Packing:
         self._due = True
         self._collected = max(self._collected, pack.collected)
         return table.to_be_packed(pack.tid)
+
+    def adopt(self, table, packed, collected):
+        """Return the table in which a copy has the pack of its source, when `is_over`.  Only a
+        cluster that has run a pack of its own removes anything for that."""
+        packed, collected = max(packed, table.packed), max(collected, table.last_pack.collected)
+        if table.last_pack.tid:
+            return self.take(table, Pack(packed, 0, collected))
+        return table.with_adopted_pack(packed, collected)
 
     def table_changed(self):
         table = self._tables.in_force
@@ -139,7 +148,7 @@ class Packing:
             removed = _removed(self.progress())
             node = self._node
             node.log('the pack up to %s has ended: %d revisions were removed',
-                     tid_text(self._tables.in_force.last_pack.tid), removed)
+                     tid_text(packed_so_far(self._tables.in_force.last_pack)), removed)
             for peer, request_id in orders:
                 if peer.connection in node.peers:
                     node.answer(peer, request_id, OrderPack.Answer(removed))

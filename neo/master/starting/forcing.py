@@ -15,6 +15,7 @@ from typing import Any
 
 from ...cluster import balance
 from ...cluster.cuts import as_of_now
+from ...cluster.facts import packed_so_far
 from ...cluster.ids import tid_text
 from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.partition_table import READABLE, PartitionTable
@@ -145,10 +146,10 @@ class Plan:
             raise _gone(members, table, states, gone)
         self.tid = min([*latest.values(), *[
             max(tid for _, tid in it.holders) for it in missing]], default=None)
-        if self.tid is not None and self.tid < table.last_pack.tid:
+        if self.tid is not None and self.tid < packed_so_far(table.last_pack):
             raise _refused('the connected copies would bring it back to %s, and rows were packed up'
                            ' to %s: what was current between is gone' % (
-                               tid_text(self.tid), tid_text(table.last_pack.tid)))
+                               tid_text(self.tid), tid_text(packed_so_far(table.last_pack))))
         self.away = [id for id in table.storages() if id not in states]
         self.rows = [self._row(cells, older.get(row, ()), states)
                      for row, cells in enumerate(table.rows)]

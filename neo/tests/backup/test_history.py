@@ -20,6 +20,7 @@ from neo.backup.folder import Folder
 from neo.backup.holes import Holes
 from neo.backup.restore import BackupSide
 from neo.backup.source import State
+from neo.cluster.facts import Facts
 from neo.cluster.ids import moment, tid_at, time_of
 from neo.migrate.migration import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
@@ -90,11 +91,14 @@ def test_a_hole_within_a_hole_counts_as_packed(site: Site) -> None:
         first, = folder.whole.values()
         for number in range(1, 8):
             writer.add((TRANSACTION, tid + number, ' ', b'', b'', b'', ()))
+        writer.add((RECORD, 0, b'undone', tid + 5))
         folder.add(writer, first._replace(
-            name=first.name._replace(after=tid, last=tid + 7),
+            name=first.name._replace(after=tid, last=tid + 7), facts=Facts(tid + 6),
             holes=(Hole(tid + 1, tid + 6, True), Hole(tid + 2, tid + 3, True))))
         side = BackupSide(folder, folder.branches[0], tid + 7, str(site.directory))
-        assert ''.join(past.status for past in side.transactions()) == ' pppppp '
+        restored = list(side.transactions())
+        assert ''.join(past.status for past in restored) == 'ppppppp '
+        assert restored[-1].revisions == [(0, b'undone', None)]
 
 
 def test_a_pack_removes_only_what_was_not_backed_up(site: Site) -> None:
@@ -276,7 +280,7 @@ def test_another_cluster_of_the_same_name(site: Site) -> None:
         assert contents(other.client(), Site.OIDS) == site.contents()
         assert u64(other.client().new_oid()) > 5000     # older backups have that object
         assert 'another cluster, called test as well' in fails(site.folder, *address(other))
-        # It does not know of the pack, and its backup has the same hole.
+        # Its backup has the same hole.
         site.folder = site.directory / 'other'
         succeeds(site.folder, *address(other))
     assert site.restored() == site.contents()

@@ -1,0 +1,57 @@
+"""How a cluster reports the facts of its history, and adopts those of another one."""
+from typing import Any
+
+from ..cluster.facts import Facts
+from ..cluster.ids import tid_text
+from .core.client import Client
+from .core.facts import Adopt, ReadFacts
+from .core.pack_orders import KeepGarbage
+from .exception import RequestRefused
+from .packing.deletions import METADATA, is_of_pack
+
+TOO_OLD = 'its primary master runs an older release. Upgrade it, and run the same command again'
+
+
+class ClusterFacts:
+    """`storage` is a client of the cluster."""
+
+    def __init__(self, storage: Any) -> None:
+        self._access, self._history = storage._access, storage._history
+
+    def _run(self, operation: Any, *arguments: Any) -> Any:
+        """Make a new operation for each session."""
+        return self._access.run(lambda core: core.attempt(operation(*arguments)))
+
+    def read(self) -> Facts:
+        facts: Facts = self._run(ReadFacts)
+        return facts
+
+    def _packed_elsewhere(self, after: int) -> int:
+        """Return the last transaction above `after` that was imported as packed; 0 if none."""
+        return next((metadata.tid for metadata in self._history.backwards(after)
+                     if metadata.status == METADATA[0] and not is_of_pack(metadata)), 0)
+
+    def adopt_settings(self, facts: Facts) -> list[str]:
+        """Adopt what does not depend on transactions.  Return what the cluster cannot adopt."""
+        dropped = []
+        if facts.next_oid and not self._run(Adopt, Facts(next_oid=facts.next_oid)):
+            dropped.append('which oids were given out: ' + TOO_OLD)
+        if not facts.collects:
+            try:
+                self._run(KeepGarbage, True)
+            except RequestRefused as error:
+                dropped.append('the setting `pack-gc false`: %s' % error)
+        return dropped
+
+    def adopt_pack(self, facts: Facts) -> list[str]:
+        """Adopt the pack of the source of a complete copy.  Return what the cluster cannot adopt.
+        """
+        facts = facts.up_to(self._access.run(Client.sync))
+        packed = max(facts.packed, self._packed_elsewhere(
+            max(facts.packed, self._history.table().packed)))
+        if not packed:
+            return []
+        if not self._run(Adopt, Facts(packed, facts.collected)):
+            return ['the pack up to %s: %s' % (tid_text(packed), TOO_OLD)]
+        self._access.run(Client.order_pack, packed)     # this only waits for the storages
+        return []

@@ -1,0 +1,46 @@
+"""How a primary reports and adopts the facts of a history (docs/design/history.md)."""
+from typing import Any
+
+from ...cluster.ids import highest_oid, tid_text
+from ...cluster.node import Peer, Refused, handles, refused
+from ...cluster.partition_table import read_only_text
+from ...protocol.packets import AdoptFacts, NextOid
+from ...protocol.types import ClusterState, ErrorCode, NodeKind
+from ..announcements import ordered
+
+
+@handles(NextOid, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def next_oid(master: Any, peer: Peer, packet: NextOid, request_id: int) -> None:
+    master.answer(peer, request_id, NextOid.Answer(master.serving.oids.next))
+
+
+@handles(AdoptFacts, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def adopt_facts(master: Any, peer: Peer, packet: AdoptFacts, request_id: int) -> None:
+    serving, table = master.serving, master.tables.newest
+    packs = packet.packed > table.packed or bool(
+        packet.packed and packet.collected > table.last_pack.collected)
+    if table.follows:
+        serving.following.check_writer(peer)
+        if packs:                       # a standby takes its packs with SetUpstream
+            raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+    most = highest_oid(serving.oids.next, peer.data.may_be_ahead)
+    if packet.next_oid > most:
+        raise refused('oids up to %#x cannot be skipped: the limit is %#x. Use the certificate of'
+                      ' an operator', packet.next_oid, most)
+    if max(packet.packed, packet.collected) > serving.transactions.last_told:
+        raise refused('the pack to adopt is above the last transaction, %s',
+                      tid_text(serving.transactions.last_told))
+    if packet.packed and (master.tables.pending or master.truncations) or (
+            packs and not serving.packing.is_over()):
+        raise Refused(ErrorCode.NOT_READY, 'a pack or another change is in progress')
+
+    def answer() -> None:
+        if peer.connection in master.peers:
+            master.answer(peer, request_id, AdoptFacts.Answer())
+    if packs:
+        ordered(master, peer, 'the copied history was packed up to %s', tid_text(packet.packed))
+        serving.oids.skip(packet.next_oid, lambda: None)    # storages get that before the table
+        serving.orders.write(peer, request_id, serving.packing.adopt(
+            table, packet.packed, packet.collected), AdoptFacts.Answer())
+    else:
+        serving.oids.skip(packet.next_oid, answer)

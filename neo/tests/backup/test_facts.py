@@ -1,0 +1,170 @@
+"""Restores and migrations carry the facts of a history."""
+import os
+from contextlib import closing
+from typing import Any
+
+import pytest
+from ZODB.FileStorage import FileStorage
+from ZODB.utils import u64, z64
+
+from neo.backup.facts import facts_at
+from neo.backup.folder import Folder
+from neo.backup.source import Source
+from neo.client.undo import tid_of
+from neo.cluster.facts import Facts
+from neo.cluster.ids import time_of
+from neo.protocol.limits import OID_MARGIN
+from neo.protocol.packets import SetPackGc
+
+from ..daemons import Cluster
+from ..migrate.test_neomigrate import neomigrate
+from .sites import Site, address, contents, fails, references, succeeds
+
+
+def facts_of(cluster: Cluster) -> Facts:
+    with closing(cluster.client()) as storage:
+        return Source('test', storage).facts.read()
+
+
+def undoable(storage: Any) -> list[int]:
+    return [tid_of(entry['id']) for entry in storage.undoLog(0, 99)]
+
+
+def delete_and_pack(site: Site, backs_up: bool = True) -> tuple[int, int]:
+    """Return the deletion, which is packed, and a transaction after the time of the pack."""
+    site.commit({0: b'root 1 2', 1: b'news'}, {2: b'blob'})
+    deleted = site.commit({0: b'root'})
+    later = site.commit({0: b'later'})
+    if backs_up:
+        site.back_up()
+    site.pack((time_of(deleted) + time_of(later)) / 2)
+    return deleted, later
+
+
+def as_of_2_1(site: Site, **changes: Any) -> None:
+    """Rewrite all files without their facts."""
+    with Folder(str(site.folder)).writing() as folder:
+        for file in list(folder.whole.values()):
+            with folder.new_file() as writer:
+                for frame in folder.frames(file.name):
+                    writer.add_frame(frame)
+                folder.add(writer, file._replace(facts=None, **changes))
+
+
+@pytest.mark.parametrize('backs_up', [True, False])
+def test_a_restored_cluster_has_the_facts_of_its_source(site: Site, backs_up: bool) -> None:
+    deleted, later = delete_and_pack(site, backs_up)
+    site.back_up()
+    site.cluster.ask(SetPackGc(False))
+    assert '0 transactions added' in site.back_up()
+    source, files = facts_of(site.cluster), site.files()
+    site.back_up()
+    assert site.files() == files
+    with Cluster(admin=True) as other:
+        for _ in range(2):
+            succeeds('--restore', site.folder, *address(other))
+        restored, storage = facts_of(other), other.client()
+        assert restored._replace(next_oid=0) == source._replace(next_oid=0)
+        assert undoable(storage) == [later]
+        assert contents(storage, Site.OIDS) == site.contents()
+        assert 'packed up to' in other.ctl('truncate', hex(deleted - 1))[0]
+        other.close_clients()
+        other.kill()
+        other.start()
+        storage = other.client(cache_size=0)
+        assert u64(storage.new_oid()) >= source.next_oid + OID_MARGIN
+        assert 'done' in other.ctl('print', 'pack')[0] and undoable(storage) == [later]
+        if backs_up:                    # only a pack of its own removes anything
+            assert len(storage.history(z64, 9)) == 3
+        storage.pack(time_of(later) + 1, references)
+        assert len(storage.history(z64, 9)) == 1
+
+
+def test_a_point_in_time_before_the_pack_is_not_packed(site: Site) -> None:
+    deleted, later = delete_and_pack(site)
+    site.commit({}, undo=site.commit({0: b'undone'}))
+    site.back_up()
+    expected = site.contents()
+    site.truncate(0)
+    restore = '--restore', site.folder, *address(site.cluster), '--branch', 1
+    succeeds(*restore, '--at', hex(later))
+    assert deleted in undoable(site.storage) and not facts_of(site.cluster).packed
+    with Folder(str(site.folder)).reading() as folder:
+        collection = folder.branches[0].files[1].first
+    succeeds(*restore, '--at', hex(collection))
+    assert deleted < facts_of(site.cluster).packed < later
+    succeeds(*restore)                  # it continues a restore that has packed
+    assert site.contents() == expected
+
+
+def test_a_refused_restore_changes_no_setting(site: Site) -> None:
+    site.commit({0: b'root'})
+    site.cluster.ask(SetPackGc(False))
+    site.back_up()
+    with Cluster() as other:
+        Site(other, site.directory).commit({0: b'other'})
+        assert 'is not empty' in fails('--restore', site.folder, *address(other))
+        assert facts_of(other).collects and facts_of(other).next_oid < OID_MARGIN
+
+
+def test_a_backup_of_2_1_has_the_pack_and_is_continued(site: Site) -> None:
+    def packed() -> int:
+        with Folder(str(site.folder)).reading() as folder:
+            return facts_at(folder, folder.branches[0], folder.branches[0].last).packed
+    deleted, later = delete_and_pack(site)
+    site.back_up()
+    as_of_2_1(site)
+    assert packed() == facts_of(site.cluster).packed
+    as_of_2_1(site, level=1, packed=0)  # as if the pack had begun within a merged file
+    assert packed() > later
+    site.commit({0: b'more'})
+    site.back_up()
+    assert packed() == facts_of(site.cluster).packed
+    assert site.restored() == site.contents()
+
+
+def test_through_a_filestorage_and_back(site: Site) -> None:
+    deleted, later = delete_and_pack(site)
+    site.truncate(u64(site.storage.lastTransaction()))
+    site.cluster.ask(SetPackGc(False))
+    site.back_up()
+    path, blobs = site.directory / 'Data.fs', site.directory / 'blobs'
+    for _ in range(2):
+        status, _, said = neomigrate('-s', site.cluster.masters, '-c', 'test', '-d', path, '-b',
+                                     blobs)
+        assert status == 0 and 'pack-gc false' in said and 'which oids' in said, said
+        assert 'the pack up to' not in said
+    restored = site.directory / 'Restored.fs'
+    assert 'pack-gc false' in succeeds('--restore', site.folder, '--to-filestorage', restored,
+                                       '-b', site.directory / 'restored')
+    for file in path, restored:
+        with closing(FileStorage(str(file), read_only=True)) as storage:
+            assert [it.status for it in storage.iterator()][:3] == ['p', 'p', ' ']
+    with Cluster() as other:
+        for more in (), ('--verify',):
+            status, _, said = neomigrate('-s', restored, '-b', site.directory / 'restored', '-d',
+                                         other.masters, '-c', 'test', *more)
+            assert status == 0, said
+        assert facts_of(other).packed == deleted and undoable(other.client()) == [later]
+
+
+def test_an_older_export_is_told_of_a_later_pack(site: Site) -> None:
+    site.commit({0: b'root'})
+    path = os.fspath(site.directory / 'Data.fs')
+    export = '-s', site.cluster.masters, '-c', 'test', '-d', path
+    assert neomigrate(*export)[0] == 0
+    site.pack()
+    status, _, said = neomigrate(*export)
+    assert status == 0 and 'does not keep the pack up to' in said, said
+
+
+def test_an_oid_that_was_given_out_again_is_not_restored(site: Site) -> None:
+    kept = site.commit({0: b'root'})
+    removed = site.commit({}, {1: b'document', 2: b'document'})
+    site.back_up()
+    site.truncate(kept)
+    site.commit({1: b'order'})
+    restore = '--restore', site.folder, *address(site.cluster), '--at', hex(removed), '--object'
+    assert 'has given oid 0x1 to another object' in fails(*restore, '0x1')
+    for _ in range(2):
+        succeeds(*restore, '0x2')
