@@ -152,6 +152,17 @@ def test_an_unfinished_full_backup_makes_room_for_increments(site: Site) -> None
         disk.close()
 
 
+def test_an_unfinished_full_backup_stays_if_the_old_one_cannot_continue(site: Site) -> None:
+    three_files(site)
+    site.files()[1].unlink()
+    calls = iter([False])
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: next(calls, True))
+    with Folder(str(site.folder)).reading() as folder:
+        copying = Copying(folder, Source('test', site.storage), print, lambda: False)
+        assert copying.unfinished(copying.look()) and not copying.spare_copies(copying.look())
+
+
 def test_a_large_transaction_takes_little_memory(site: Site) -> None:
     site.commit({0: b'root', 3: b'deleted', 4: b'before'})
     records = {oid: b'%8d' % oid * (MiB // 16) for oid in range(68, 3, -1)}

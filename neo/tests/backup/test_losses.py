@@ -33,13 +33,13 @@ def single(tmp_path: Path) -> Iterator[Site]:
         yield Site(cluster, tmp_path)
 
 
-def lose(site: Site, *conditions: str) -> None:
+def lose(site: Site, *conditions: str, by: str = 'DELETE FROM obj') -> None:
     """Delete the records that match the n-th SQL condition from the n-th storage."""
     site.storage.close()
     site.cluster.stop()
     for number, condition in enumerate(conditions, 1):
         with closing(sqlite3.connect(site.cluster.database(number))) as database, database:
-            assert database.execute('DELETE FROM obj WHERE ' + condition).rowcount
+            assert database.execute('%s WHERE %s' % (by, condition)).rowcount
     site.cluster.start()
     site.storage = site.cluster.client(cache_size=0)
 
@@ -81,6 +81,16 @@ def test_a_copy_that_is_down_is_not_waited_for(replicated: Site) -> None:
     site.cluster.kill(site.cluster.storages[0])
     site.back_up()
     assert site.restored() == site.contents()
+
+
+def test_corrupt_records_in_the_packed_range(replicated: Site) -> None:
+    site = replicated
+    site.commit({0: b'root 1 2', 1: b'one', 2: b'two'})
+    site.pack()
+    then = site.contents()
+    lose(site, 'oid = 1', 'oid = 2', by="UPDATE obj SET data = x'00'")
+    site.back_up()
+    assert site.restored() == then
 
 
 def test_a_blob_that_all_copies_lack_is_not_taken_for_packed(replicated: Site) -> None:
