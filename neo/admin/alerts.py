@@ -11,6 +11,7 @@ from ..cluster.partition_table import PartitionTable
 from ..protocol.packets import DescribeCluster
 
 LASTS = 30.0                    # seconds until something is told
+CONFIRMED = 5.0                 # ... if the primary has watched it for a while already
 OVER = 60.0                     # seconds without it until that is told; twice as many each time …
 MOST_OVER = 3600.0              # … that it comes back before it is forgotten
 LAGS = 600.0                    # seconds after which a copy that is not complete is a problem
@@ -18,6 +19,8 @@ LAGS = 600.0                    # seconds after which a copy that is not complet
 # Numbers, with the unit that they have at their present size.
 FIGURES = re.compile(r'\d[\d.,:-]*( (bytes|[KMGT]iB)\b)?')
 EXPECTED = 'filling', 'security'        # what follows from something else, or is wanted
+
+UNREACHABLE = 'unreachable'             # in a key, whoever is named in the text
 
 Key = tuple[str, str]
 
@@ -31,13 +34,15 @@ class Event:
     told: bool = False          # and not that it is over
     times: int = 0              # that it was told
     expected: bool = False      # told beside others only, and then that it is over
+    delay: float = LASTS
 
     def news(self, now: float) -> bool:
         """Is there something to be told?"""
         if self.there and self.expected:
             return False
         over = min(OVER * 2 ** (self.times - 1), MOST_OVER)
-        return self.there != self.told and now - self.changed >= (LASTS if self.there else over)
+        return self.there != self.told and now - self.changed >= (
+            self.delay if self.there else over)
 
 
 class Lags:
@@ -81,6 +86,8 @@ class Alerts:
         for key, text in found.items():
             event = self._events.setdefault(key, Event(text, now, expected=key[0] in EXPECTED))
             event.text = text
+            if key[1] == UNREACHABLE:
+                event.delay = CONFIRMED
             if not event.there:
                 event.there, event.changed = True, now
         for key, event in list(self._events.items()):
@@ -105,11 +112,12 @@ SERVES = health.SERVES, ''
 def problems(description: DescribeCluster.Answer) -> dict[Key, str]:
     """What people have to hear of, in words.  The key remains while numbers in the words change."""
     found: dict[Key, str] = {}
+    cut_off = health.unreachable(description)
     for about, text in health.problems(description):
         if about.isupper():             # the id of a node, of which several things may be wrong
             for part in text.removeprefix(about + ': ').split('; '):
-                found[about, FIGURES.sub('', part)] = (
-                    text if part == text else '%s: %s' % (about, part))
+                what = UNREACHABLE if part == cut_off.get(about) else FIGURES.sub('', part)
+                found[about, what] = text if part == text else '%s: %s' % (about, part)
         else:
             found[about, ''] = text
     return found

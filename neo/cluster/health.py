@@ -2,7 +2,7 @@
 for whoever takes a machine out for maintenance."""
 from ..protocol.limits import FOLLOWER_LAG
 from ..protocol.packets import DescribeCluster
-from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState
+from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach
 from .balance import rows_text
 from .ids import node_order
 from .partition_table import PartitionTable
@@ -16,11 +16,19 @@ MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
 
 
 def check(description: DescribeCluster.Answer) -> tuple[int, str]:
-    """`(status, why)`: OK, WARNING if something needs attention, CRITICAL if it does not serve."""
+    """`(status, why)`: OK, WARNING if something needs attention, CRITICAL if applications cannot
+    commit."""
     wrong = problems(description)
     if not wrong:
         return OK, 'storages running: %d' % summary(description)['storages_running']
-    return (CRITICAL if wrong[0][0] == SERVES else WARNING), '; '.join([text for _, text in wrong])
+    stalled = wrong[0][0] == SERVES or any(
+        node.reach == Reach.BLOCKING for node in description.nodes)
+    return (CRITICAL if stalled else WARNING), '; '.join([text for _, text in wrong])
+
+
+def unreachable(description: DescribeCluster.Answer) -> dict[str, str]:
+    """Return {node id: who cannot reach it, and what to do}."""
+    return {node.id: node.condition.partition('; ')[0] for node in description.nodes if node.reach}
 
 
 def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
@@ -32,7 +40,7 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
     wrong = [(node.id, DOWN % node.id) for node in _missed(description)]
     wrong += [(id, '%s: %s' % (id, text)) for id, text in found['trouble'].items()]
     wrong += [('filling', '%s is catching up' % it['id']) for it in found['filling']
-              if it['state'] == 'RUNNING']
+              if it['state'] == 'RUNNING' and it['id'] not in unreachable(description)]
     if found['lacking']:
         wrong.append(('copies', '%s: fewer copies than are wanted' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0:
@@ -80,6 +88,9 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if any(node.kind == STORAGE for node in down):
         result.append('If a storage is lost for ever, run `neoctl drop` for it, then add another'
                       ' one.')
+    cut_off = unreachable(description)
+    result += ['Make %s reachable at its address%s.' % (
+        id, ', or run `neoctl set primary`' * (id == description.primary)) for id in cut_off]
     if found['storages_pending']:
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:

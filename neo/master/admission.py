@@ -24,6 +24,10 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
     # Of whatever history a storage is: it may be the only way for others to hear of it.
     if packet.kind != MASTER and not master.cluster.is_another(packet, None):
         master.redirection.tell(peer)
+        if packet.kind == CLIENT and master.serving is not None:
+            master.serving.reachability.arrived(packet.identity)
+        elif packet.kind == CLIENT and master.voter.primary is not None:
+            master.redirected_clients.note(peer, packet, master.voter.primary)
     if packet.kind == MASTER:
         master.links.identify(peer, packet, request_id)
     elif packet.kind == STORAGE:

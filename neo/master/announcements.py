@@ -6,7 +6,7 @@ from ..cluster.balance import rows_text
 from ..cluster.ids import LETTERS, utc
 from ..cluster.node import Node, Peer
 from ..protocol.packets import ClusterStateChanged, NodesChanged
-from ..protocol.types import NodeInfo, NodeKind, NodeState, Protection
+from ..protocol.types import NodeInfo, NodeKind, NodeState, Protection, Reach, as_reason
 from .members import KINDS, Members
 from .status import SERVING, Status
 from .storages import Storages
@@ -20,6 +20,7 @@ class Announcements:
         self._node, self._status, self._members = node, status, members
         self._tables, self._storages = tables, storages
         self._masters: list[str] = []       # ids of all, as admins know them
+        self.unreachable: dict[str, tuple[Reach, str]] = {}     # by node id; who cannot reach it
 
     def _is_served(self) -> bool:
         """Does the cluster serve, with a table of this master?"""
@@ -27,6 +28,14 @@ class Announcements:
 
     # -- what is said of a node -----------------------------------------------------------------
     def _info(self, id: str) -> NodeInfo:
+        info = self._plain_info(id)
+        if id not in self.unreachable or info.state == NodeState.DOWN:
+            return info
+        reach, text = self.unreachable[id]
+        condition = '; '.join(filter(None, (text, info.condition)))
+        return info._replace(reach=reach, condition=as_reason(condition))
+
+    def _plain_info(self, id: str) -> NodeInfo:
         kind = KINDS[id[0]]
         if kind == NodeKind.MASTER:
             return self._master_info(id)
@@ -118,6 +127,14 @@ class Announcements:
     def condition_changed(self, peer: Peer) -> None:
         """What is wrong with this node is another thing now: that is for the operator."""
         self._tell_admins(NodesChanged((self._info(peer.id),), ()), peer)
+
+    def set_unreachable(self, id: str, reach: Reach, text: str) -> None:
+        """Notify the admin nodes of who cannot reach this storage, or this master."""
+        before = self.unreachable.pop(id, (Reach.OK, ''))
+        if reach != Reach.OK:
+            self.unreachable[id] = reach, text
+        if (reach, text) != before and (id == self._node.id or id in self._members.joined):
+            self._tell_admins(NodesChanged((self._info(id),), ()))
 
     def _tell_admins(self, packet: NodesChanged, but: Peer | None = None) -> None:
         for admin in self._members.admins.values():

@@ -19,7 +19,7 @@ class Joined:
     __slots__ = ('identity', 'address', 'name', 'topology', 'database', 'session', 'cluster_id',
                  'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled',
                  'condition', 'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful',
-                 'full', 'protection', 'may_be_ahead', 'given', 'locks')
+                 'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
@@ -45,6 +45,7 @@ class Joined:
         self.broken = {}                        # of a storage: (oid, tid) found broken by clients
         self.doubtful = set()                   # rows of which nobody knows which copy is right
         self.full = False                       # a storage had no space, and was left behind
+        self.unreachable = False                # a storage gets no data: see reachability.py
         self.protection = 0                     # Protection, as a storage has told it
         # Of a storage: objects that it gave to clients, and their bytes; how long its locks took.
         self.given = 0, 0

@@ -37,13 +37,14 @@ from .leading.election import CANVASS, Election
 from .leading.fellows import Fellows
 from .leading.hand_over import HAND_OVER, HandOver
 from .leading.links import Links
+from .leading.redirected_clients import RedirectedClients
 from .leading.redirection import Redirection
 from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
 from .quorum import agree, half
-from .serving import (commits, facts, filling, following, orders, outcomes, packing, reports,
-                      retiring, truncation)
+from .serving import (commits, facts, filling, following, orders, outcomes, packing, reachability,
+                      reports, retiring, truncation)
 from .serving.parts import Serving
 from .starting import forcing
 from .starting.creation import Creation
@@ -72,6 +73,7 @@ class Master(Node):
     `vote_timeout` those for one that has voted."""
 
     kind = NodeKind.MASTER
+    verifies_addresses = False          # of storages (serving/address_checks.py); a daemon does
 
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
                  amounts=limits.AMOUNTS, masters=(), store=None,
@@ -116,6 +118,7 @@ class Master(Node):
 
         # Which of several masters leads.
         self.redirection = Redirection(self, status, members, self.voter)
+        self.redirected_clients = RedirectedClients(self)
         self.links = Links(self, state, members, self.voter, on_joined=self.fellow_joined)
         self.election = Election(self, members, tables, self.candidate, start_orders,
                                  self.creation, self.redirection, self.stand)
@@ -283,6 +286,7 @@ class Master(Node):
         serving = self.serving
         if serving is not None:
             serving.filling.holds(peer)
+            serving.reachability.storage_came()
             serving.checking.table_changed()
             self.handle_late(orders.add, serving.orders.take_parked())
             serving.retiring.go_on()
@@ -398,6 +402,7 @@ class Master(Node):
         serving.oids.reserve()
         for peer in tables.holders():
             serving.filling.came(peer)
+        serving.reachability.storage_came()
         serving.checking.table_changed()
         waiting, self.waiting = self.waiting, {}
         self.handle_late(admission.accept_client, waiting.values())
@@ -426,5 +431,5 @@ class Master(Node):
 
     handlers = handler_table(
         activity, backups, candidate, commits, confirmation, conflicts, facts, filling, following,
-        forcing, hand_over, orders, outcomes, outdating, own_vitals, packing, reports, retiring,
-        truncation, vitals, voter)
+        forcing, hand_over, orders, outcomes, outdating, own_vitals, packing, reachability, reports,
+        retiring, truncation, vitals, voter)

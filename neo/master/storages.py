@@ -45,7 +45,9 @@ class Storages:
         """Can it be given rows now?  The last table may still be on its way there, as just after
         another order: that is in force with a majority."""
         peer = self._members.storages.get(id)
-        return peer is not None and not self.is_full(id) and (self.is_ready(id) or (
+        if peer is None or peer.data.unreachable:
+            return False
+        return not self.is_full(id) and (self.is_ready(id) or (
             peer.data.settled and peer.data.held is not None and not peer.silent))
 
     def is_full(self, id: str) -> bool:

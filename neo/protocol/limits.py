@@ -246,6 +246,17 @@ MUTE_TIMEOUT = 2.0
 # Of several, one that keeps a client waiting for a primary may be cut off from all others: another
 # one is asked after so long.
 KEPT_WAITING = 5.0
+# A storage is unreachable when connecting has failed for so long: a restart is announced sooner.
+# The primary waits as long again, to see whether the storage is silent towards everybody.
+UNREACHABLE_AFTER = 3.0
+MAX_FAILURE = 100               # characters that say why
+PROBE_INTERVAL = 15.0           # between verifications of an address: a failure shows within 30 s
+# An excluded storage must be reachable for longer than a new client takes to report the opposite;
+# twice as long after each relapse.
+REACHABLE_FOR = 15.0
+REACHABLE_FOR_MAX = 600.0
+# A client that cannot reach the primary asks the other masters more often than this.
+REDIRECTED_EXPIRY = 20.0
 # A master that has to recover again asks for another term after so long, doubled each time, until
 # the cluster has run for the longest pause: there are 2^20 terms.
 STAND_DELAY = 0.1

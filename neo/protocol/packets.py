@@ -15,8 +15,8 @@ from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checks
                     ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, ProtectionType,
                     Record, RecordPosition, Revision, RowCopy, RowTid, Rows, Session, SlowOperation,
                     Span, Spent, StorageActivity, StorageId, StoredMetadata, StoredRecord, Table,
-                    TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished, Upstream, Uuid,
-                    Vitals)
+                    TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished, Unreached, Upstream,
+                    Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -114,6 +114,30 @@ class ProtectionTold:
     """Who may connect to the sender, and what is wrong with its certificate, if anything is."""
     protection: ProtectionType
     condition: Text
+
+
+# -- reachability (docs/design/reachability.md) -------------------------------------------------
+@packet(code=123, since=3, route='client -> master')
+class CannotReach:
+    """All running storages that the sender cannot reach; replaces its previous report."""
+    storages: List(Unreached, MAX_NODES)
+
+
+@packet(code=124, since=3, route='master -> master')
+class ClientRedirected:
+    """To the primary: this client was sent there a while ago, and still asks the sender."""
+    identity: Uuid
+    name: Label
+    host: Optional(Name)
+
+
+@request(code=125, since=3, route='master -> storage')
+class ProbeStorage:
+    """Connect to this storage at its announced address, and see that it is the one that answers."""
+    storage: StorageId
+
+    class Answer:
+        failure: Optional(Text)     # None: it was reached
 
 
 # -- election, recovery, verification (docs/architecture.md, "Who may serve") ------------------

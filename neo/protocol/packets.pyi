@@ -5,7 +5,7 @@ from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, C
                     Filling, Imported, Lag, Loaded, Member, Metadata, NodeInfo, ObjectSerial,
                     Origin, Pack, Packing, Record, RecordPosition, Revision, RowCopy, RowTid,
                     SlowOperation, Span, Spent, StorageActivity, StoredMetadata, StoredRecord,
-                    Table, TableKey, Type, Undone, Unfinished, Upstream, Vitals)
+                    Table, TableKey, Type, Undone, Unfinished, Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -80,6 +80,19 @@ class ConditionChanged(_Packet):
 class ProtectionTold(_Packet):
     protection: int
     condition: str
+
+class CannotReach(_Packet):
+    storages: tuple[Unreached, ...]
+
+class ClientRedirected(_Packet):
+    identity: bytes
+    name: str
+    host: str | None
+
+class ProbeStorage(_Packet):
+    storage: str
+    class Answer(_Packet):
+        failure: str | None
 
 class RequestTerm(_Packet):
     term: int

@@ -300,6 +300,12 @@ class Protection(IntEnum):
     UNKNOWN, OPEN, TRUSTED, SECRET, ACCEPTS, CONNECTS, TLS = range(7)
 
 
+class Reach(IntEnum):
+    """PARTIAL: some peers cannot reach a node that runs; BLOCKING: so most applications cannot
+    commit."""
+    OK, PARTIAL, BLOCKING = range(3)
+
+
 class CellState(IntEnum):
     UP_TO_DATE, OUT_OF_DATE, FEEDING, CORRUPTED = range(4)
 
@@ -340,6 +346,7 @@ Address = Struct('Address', host=Name, port=_integer('Port', 65535))
 NodeKindType = Enum(NodeKind)
 NodeStateType = Enum(NodeState)
 ProtectionType = Enum(Protection)
+ReachType = Enum(Reach)
 CellStateType = Enum(CellState)
 ClusterStateType = Enum(ClusterState)
 EncodingType = Enum(Encoding)
@@ -391,11 +398,13 @@ that were not `added` have no part in the cluster yet.""",
 NodeInfo = Struct('NodeInfo', """`topology` is the machine of a storage that is there, `condition`
 says in words what is wrong with the node, if anything is, and `database` with what a storage keeps
 its data.  In the rows `broken` it lacks some records, until they are mended.  The `identity` of a
-client is told to storages only: who knows it is that client.""",
+client is told to storages only: who knows it is that client.  Unless `reach` is OK, the first part
+of `condition` says who cannot reach the node.""",
                   id=NodeId, kind=NodeKindType, address=Optional(Address),
                   state=NodeStateType, name=Label, topology=Machine, condition=Text,
                   database=Database, broken=New(Rows, ()), protection=New(ProtectionType, 0),
-                  identity=New(Optional(Uuid), None))
+                  identity=New(Optional(Uuid), None), reach=New(ReachType, 0, since=3))
+Unreached = Struct('Unreached', storage=StorageId, reason=Text)
 Filling = Struct('Filling', """A storage that fills rows: bytes copied by now, and seconds that it
 still takes (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Optional(Count))
 Packing = Struct('Packing', """How far a storage has come with the last pack: thousandths of what it

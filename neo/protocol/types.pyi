@@ -96,6 +96,11 @@ class Protection(IntEnum):
     CONNECTS = 5
     TLS = 6
 
+class Reach(IntEnum):
+    OK = 0
+    PARTIAL = 1
+    BLOCKING = 2
+
 class CellState(IntEnum):
     UP_TO_DATE = 0
     OUT_OF_DATE = 1
@@ -149,6 +154,7 @@ class Address(NamedTuple):
 NodeKindType: Type
 NodeStateType: Type
 ProtectionType: Type
+ReachType: Type
 CellStateType: Type
 ClusterStateType: Type
 EncodingType: Type
@@ -275,12 +281,23 @@ class NodeInfo(NamedTuple):
     broken: tuple[int, ...] = ...
     protection: int = ...
     identity: bytes | None = ...
+    reach: int = ...
     @staticmethod
     def of(value: Any) -> NodeInfo: ...
     @staticmethod
     def of_version(version: int, value: Any) -> NodeInfo: ...
     @staticmethod
     def as_version(version: int, value: NodeInfo) -> Any: ...
+
+class Unreached(NamedTuple):
+    storage: str
+    reason: str
+    @staticmethod
+    def of(value: Any) -> Unreached: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Unreached: ...
+    @staticmethod
+    def as_version(version: int, value: Unreached) -> Any: ...
 
 class Filling(NamedTuple):
     storage: str

@@ -32,11 +32,13 @@ def _state_of(options, read):
 
 def make(options, address):
     store = None if options.state is None else StateFile(options.state)
-    return _state_of(options, lambda: Master(
+    master = _state_of(options, lambda: Master(
         random.Random(), options.cluster, address, name=options.name,
         masters=options.masters if len(options.masters) > 1 else (), store=store,
         partitions=options.partitions, replicas=options.replicas, autostart=options.autostart,
         idle_timeout=options.idle_timeout, vote_timeout=options.vote_timeout))
+    master.verifies_addresses = True
+    return master
 
 
 def main(arguments=None):

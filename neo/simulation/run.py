@@ -126,6 +126,7 @@ class Run:
         self.sim = sim = Simulation(seed, show=show, disk=disk, **options)
         sim.world.trace.note('%s %s' % (options, self.seconds))
         sim.world.restart_after_exit = 1.0
+        sim.verifies_addresses = not options.get('nodes')       # planted bugs lie elsewhere
         self._choose_versions(Random('versions %s' % seed))
         sim.world.slice_rows = rnd.choice([1, 10, SLICE])
         sim.world.network.mean_delay = rnd.choice([.0002, .001, .005])

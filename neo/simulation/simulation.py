@@ -88,6 +88,7 @@ class Simulation:
         self.master_names = ['M%d%s' % (i + 1, site) for i in range(masters)]
         self.masters = [(name.lower(), 10000) for name in self.master_names]
         self.introduced = True          # everybody is given all masters, and not only one
+        self.verifies_addresses = False         # as daemons do; it takes messages and timers
         self.admin = 'a1' + site, 10000
         self._operators = {}            # machine name -> function(process): it has ended
         for name in self.master_names:
@@ -126,10 +127,12 @@ class Simulation:
         self.world.add(Machine(name, (name.lower(), 10000), make_node, disk))
 
     def _master(self, machine, rnd):
-        return self.nodes['master'](rnd, CLUSTER, machine.address, self.partitions, self.replicas,
-                                    self.autostart, machine.name, self.amounts,
-                                    self.masters if len(self.masters) > 1 else (), machine.store,
-                                    LOCK_PATIENCE, LOCK_PATIENCE)   # runs are short
+        master = self.nodes['master'](
+            rnd, CLUSTER, machine.address, self.partitions, self.replicas, self.autostart,
+            machine.name, self.amounts, self.masters if len(self.masters) > 1 else (),
+            machine.store, LOCK_PATIENCE, LOCK_PATIENCE)        # runs are short
+        master.verifies_addresses = self.verifies_addresses
+        return master
 
     def masters_given(self, machine):
         """Those it is started with, each time; of others it has to be told."""

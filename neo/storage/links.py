@@ -1,8 +1,9 @@
 """Connections of a storage to other storages, of which it copies; they end with the term."""
 from ..cluster.context import Context
-from ..cluster.node import Refused, check_announced
+from ..cluster.node import Refused, check_announced, handles
 from ..cluster.seek import BackOff
-from ..protocol.packets import Identify
+from ..protocol.limits import MAX_FAILURE
+from ..protocol.packets import Identify, ProbeStorage
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, NodeState
 from . import serve_clients
 
@@ -17,6 +18,8 @@ class Link(Context):
         self.again = 0.0                # not to be tried before
         self.trouble = 'not connected yet'      # unless it is
         self.back_off = BackOff()
+        self.probes = []                # (Peer, request id) of each ProbeStorage that waits
+        self.wanted = False             # for more than a probe
 
     def answered(self, node, peer, answer):
         if answer.id != self.id or node.filling.sources.links.known.get(self.id) is not self:
@@ -25,7 +28,12 @@ class Link(Context):
             return
         node.accept(peer, NodeKind.STORAGE, self.id)
         self.peer, self.connecting, self.back_off = peer, False, BackOff()
-        node.filling.go_on(node)
+        self.answer_probes(node, None)
+        if self.wanted:
+            node.filling.go_on(node)
+        else:                           # the next probe has to make a new connection
+            node.close(peer)
+            self.peer, self.trouble = None, 'not connected yet'
 
     def refused(self, node, peer, error):
         node.close(peer)
@@ -34,6 +42,13 @@ class Link(Context):
     def failed(self, node, reason):
         self.peer, self.connecting, self.trouble = None, False, reason
         self.again = node.now + self.back_off.next()
+        self.answer_probes(node, reason[:MAX_FAILURE])
+
+    def answer_probes(self, node, failure):
+        probes, self.probes = self.probes, []
+        for master, request_id in probes:
+            if master.connection in node.peers:
+                node.answer(master, request_id, ProbeStorage.Answer(failure))
 
 
 class Links:
@@ -55,6 +70,7 @@ class Links:
         link = self.known.pop(id, None)
         if link is not None:
             self._close(node, link)
+            link.answer_probes(node, 'it is down')
 
     def stop(self, node):
         for id in list(self.known):
@@ -78,14 +94,31 @@ class Links:
         link = self.known.get(id)
         if link is None or link.peer is not None:
             return link and link.peer
-        if not link.connecting and node.now >= link.again and (
-                link.address not in self._connecting):
+        link.wanted = True
+        if node.now >= link.again:
+            self._connect(node, link)
+        return None
+
+    def probe(self, node, id, master, request_id):
+        """Answer a ProbeStorage once it is known whether that storage can be reached."""
+        link = self.known.get(id)
+        if link is None:
+            raise Refused(ErrorCode.NOT_READY, '%s is not announced here' % id)
+        link.probes.append((master, request_id))
+        if link.peer is not None:
+            link.answer_probes(node, 'no answer' if link.peer.silent else None)
+            return
+        self._connect(node, link)
+        if not link.connecting:
+            link.answer_probes(node, 'its address is being tried for another storage')
+
+    # -- connecting -------------------------------------------------------------------------
+    def _connect(self, node, link):
+        if not link.connecting and link.address not in self._connecting:
             link.connecting = True
             self._connecting[link.address] = link
             node.connect(link.address)
-        return None
 
-    # -- connecting -------------------------------------------------------------------------
     def connected(self, node, peer):
         """Is this what was asked for here?"""
         link = self._connecting.pop(peer.address, None)
@@ -122,6 +155,8 @@ class Links:
             raise Refused(ErrorCode.NOT_READY, 'this is a storage, not a master')
         if packet.cluster != node.cluster or packet.cluster_id != state.cluster_id:
             raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is a storage of another cluster')
+        if packet.identity == node.identity:
+            raise Refused(ErrorCode.NOT_READY, 'that address leads back to %s' % node.id)
         if node.phase != ClusterState.RUNNING or packet.term != node.term or (
                 packet.id not in self.known):
             raise Refused(ErrorCode.NOT_READY, '%s is not announced here in term %d' % (
@@ -131,6 +166,13 @@ class Links:
         node.answer(peer, request_id, Identify.Answer(
             node.id, packet.id, state.cluster_id, state.history, node.term, node.session, 0,
             state.partitions))
+
+
+@handles(ProbeStorage, sender=NodeKind.MASTER)
+def probe_storage(node, peer, packet, request_id):
+    if peer is not node.master:
+        raise Refused(ErrorCode.NOT_READY, 'another master is the primary')
+    node.filling.sources.links.probe(node, packet.storage, peer, request_id)
 
 
 class Reader:

@@ -5,8 +5,8 @@ from ..cluster.partition_table import FORGETS, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify, Load
 from ..protocol.types import ClusterState, NodeKind
-from . import (activity, backups, checking, filling, masters, reads, serve_clients, serve_master,
-               shrinking, truncation, undo)
+from . import (activity, backups, checking, filling, links, masters, reads, serve_clients,
+               serve_master, shrinking, truncation, undo)
 from .activity import Activity
 from .blind_writes import BLIND, Blind
 from .conditions import Conditions
@@ -317,5 +317,5 @@ class Storage(Node):
             self.silence.look()
 
     handlers = handler_table(
-        activity, backups, checking, filling, masters, reads, serve_clients, serve_master,
+        activity, backups, checking, filling, links, masters, reads, serve_clients, serve_master,
         shrinking, truncation, undo, vitals)

@@ -9,6 +9,7 @@ from ...cluster.seek import BackOff
 from ...protocol import limits
 from ...protocol.packets import Abort, Ping
 from ...protocol.types import NodeKind, NodeState
+from .unreachable import UnreachableReport
 
 TIMER = 'link '                 # … and the id of a storage
 
@@ -79,6 +80,7 @@ class Links:
         self._links = {}                # id -> Link
         self._orphans = {}              # id -> ttids aborted while it was not connected
         self.mute = {}                  # id -> since when: nothing was heard, and a read has waited
+        self.unreachable = UnreachableReport()
 
     def reach(self, id):
         """The peer to send to, or None."""
@@ -165,12 +167,15 @@ class Links:
         link.name, link.address = info.name, info.address
         link.running = info.address is not None and (
             info.state in (NodeState.RUNNING, NodeState.PENDING))
+        if not link.running:
+            self.unreachable.withdraw(client, info.id)
         self.connect(client, info.id)
 
     def removed(self, client, id, reason):
         link = self._links.pop(id, None)
         if link is not None:
             link.running = False
+            self.unreachable.withdraw(client, id)
             self._lost(client, link, reason)
             for peer in [peer for peer in client.peers.values() if peer.data is link]:
                 client.close(peer)
@@ -187,6 +192,7 @@ class Links:
         link = self._links.get(id)
         if link is not None and link.running and not link.connecting and link.peer is None:
             link.connecting = True
+            self.unreachable.connecting(client, id)
             client.connect(link.address)
 
     def _connecting_to(self, address):
@@ -214,6 +220,7 @@ class Links:
         client.accept(peer, NodeKind.STORAGE, link.id)
         link.connecting, link.trouble, link.back_off = False, None, BackOff()
         link.peer, link.session, link.late = peer, answer.session, False
+        self.unreachable.withdraw(client, link.id)
         orphans = self._orphans.pop(link.id, None)
         if orphans:
             link.abort(client, orphans)
@@ -229,6 +236,8 @@ class Links:
             link.trouble = reason
             client.log('no connection to %s; trying again', link.describe(),
                        level=logging.WARNING)
+        if link.running:
+            self.unreachable.failed(client, link.id, reason)
         self._lost(client, link, reason)
 
     def _lost(self, client, link, reason):

@@ -3,6 +3,7 @@
 Each part keeps its own state, and is given the client with each call:
 
     primary.py, links.py        the connections, to the primary and to the storages
+    unreachable.py              ... and which of these fail, for the primary
     operation.py                what an application has asked for
     wait_timeout.py             what has not ended, and for how long it waits
     id_blocks.py                ids taken ahead
@@ -172,6 +173,14 @@ class ClientNode(Node):
                 primary.lost(self, 'the connection was lost: %s' % reason)
         else:
             self.links.lost(self, peer, reason)
+
+    def silent(self, peer):
+        if peer.kind == NodeKind.STORAGE and peer.data.running:
+            self.links.unreachable.report(self, peer.data.id, 'no answer')
+
+    def heard_again(self, peer):
+        if peer.kind == NodeKind.STORAGE:
+            self.links.unreachable.withdraw(self, peer.data.id)
 
     def timer(self, name):
         if name == LATE:

@@ -37,10 +37,12 @@ class Cell:
 class Filling:
     """Of one term, while the cluster serves."""
 
-    def __init__(self, node, tables, transactions, oids, checking, departures, kept_cells):
+    def __init__(self, node, tables, transactions, oids, checking, departures, kept_cells,
+                 is_barred):
         self._node, self._tables = node, tables
         self._transactions, self._oids = transactions, oids
         self._checking, self._departures, self._kept_cells = checking, departures, kept_cells
+        self._is_barred = is_barred     # of a Peer: it is not known to be reachable
         self._table = tables.in_force   # that was looked at last
         # (row, storage) -> (TableKey, when): not yet written to by all, who are waited for until
         # then.
@@ -135,6 +137,8 @@ class Filling:
         if not peer.data.holds(self._tables.in_force):
             return                      # it would not know what that is about
         self._late.pop(peer, None)
+        if self._is_barred(peer):
+            return                      # until `resume`
         transactions = self._transactions
         told = transactions.last_told
         orders = {}                     # since -> rows
@@ -149,6 +153,12 @@ class Filling:
         for since, rows in orders.items():
             self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(rows)), since, told,
                                        self._oids.reserved_up_to))
+
+    def resume(self):
+        """Continue with the storages that are no longer barred."""
+        for peer in self.storages():
+            self._order(peer)
+        self._write()
 
     def missed(self, rows, storages, key, first, tid):
         """A transaction writes in these rows, with tids from `first` to `tid`; `storages` have
@@ -213,9 +223,11 @@ class Filling:
         if self._tables.pending:
             return
         held, kept_cells = self._checking.held_rows(), self._kept_cells
-        ready = [cell for cell in self._ready if cell[0] not in held]
+        barred = {peer.id for peer in self._cells if self._is_barred(peer)} if self._ready else ()
+        ready = [cell for cell in self._ready if cell[0] not in held and cell[1] not in barred]
         if ready or kept_cells.may_go():
-            self._ready = {cell: None for cell in self._ready if cell[0] in held}
+            self._ready = {cell: None for cell in self._ready
+                           if cell[0] in held or cell[1] in barred}
             newest, departures = self._tables.newest, self._departures
             departures.filled(ready)
             going = departures.out_of_date(newest)

@@ -132,9 +132,13 @@ def add(master, peer, packet, request_id):
         if id not in waiting:
             raise refused('%s belongs to the cluster already' if storages.belongs(id)
                           else 'there is no storage %s: only one that runs can be added', id)
-    if not all(storages.is_ready(id) for id in ids):
+    checks, joined = master.serving.reachability.checks, master.members.storages
+    if not all(storages.is_ready(id) and not checks.is_open(joined[id]) for id in ids):
         master.serving.orders.park(peer, packet, request_id)
         return
+    for id in ids:
+        if checks.has_failed(joined[id]) or joined[id].data.unreachable:
+            raise refused('%s cannot be added: %s', id, master.announcements.unreachable[id][1])
     master.members.set_added(ids, True)
     ordered(master, peer, '%s %s added', ', '.join(ids), 'is' if len(ids) == 1 else 'are')
 

@@ -6,6 +6,7 @@ from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..leading import voting_masters
 from ..leading.confirmation import Confirmation
 from ..past_cells import BEFORE_ALL
+from . import orders
 from .blocking_clients import IDLE, BlockingClients
 from .checking import CHECK, MEND, Checking
 from .clock import Clock
@@ -20,6 +21,7 @@ from .oids import Oids
 from .outcomes import Outcomes
 from .packing import PACK, Packing
 from .pending_orders import PendingOrders
+from .reachability import REACH, Reachability
 from .retiring import Retiring
 from .transactions import Finishing, Transactions
 from .truncation import Truncation
@@ -52,6 +54,10 @@ class Serving:
                                         master.vote_timeout, self._has_nothing_older)
 
         # Copies.
+        self.reachability = Reachability(
+            node, members, tables, storages, announcements, master.verifies_addresses,
+            may_exclude=lambda: master.phase == ClusterState.RUNNING and not master.hand_over.begun,
+            on_change=self._reachability_changed)
         self.departures = Departures(tables)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
                                is_filling=lambda: self.filling.goes_on())
@@ -60,7 +66,7 @@ class Serving:
         self.last_copies = LastCopies(members, tables, storages, self.checking, self.departures)
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
         self.filling = Filling(node, tables, transactions, self.oids, self.checking,
-                               self.departures, self.kept_cells)
+                               self.departures, self.kept_cells, self.reachability.bars)
 
         # Orders.
         self.orders = PendingOrders(node, tables)
@@ -74,7 +80,12 @@ class Serving:
 
         self.timers = {
             IDLE: self._look_at_clients, FILL: self.filling.taken, PACK: self.packing.go_on,
-            CHECK: self.checking.timer, MEND: self.checking.mend}
+            CHECK: self.checking.timer, MEND: self.checking.mend, REACH: self.reachability.timer}
+
+    def _reachability_changed(self) -> None:
+        self.filling.resume()
+        self._master.handle_late(orders.add, self.orders.take_parked())
+        self.retiring.go_on()
 
     def _look_at_clients(self) -> None:
         self.blocking.look(self.kept_cells.waits_for(), self.packing.waits_for(),
@@ -131,6 +142,7 @@ class Serving:
         self._is_over = True
         self.transactions.give_up()
         self.confirmation.give_up()
+        self.reachability.give_up()
         self.checking.give_up()
         self.orders.give_up()
         self.following.give_up()

@@ -1,0 +1,241 @@
+"""Nodes that run and cannot be reached: what is reported, and when the cluster does without."""
+import pytest
+
+from neo.admin.alerts import Alerts
+from neo.cluster import health
+from neo.protocol.packets import AddStorages, DescribeCluster, SetPrimary
+from neo.protocol.versions import NEO_2_1, OLDEST
+from neo.simulation.disk import Disk
+from neo.simulation.simulation import Simulation
+
+from .clusters import Neoctl, letters
+
+CLIENTS = 'C1', 'C2', 'C3'
+
+
+def cluster(previous=(), **options):
+    """Start a cluster in which the nodes named in `previous` speak the protocol of NEO 2.1."""
+    lines = []
+    sim = Simulation(**dict(storages=3, replicas=1, partitions=3, clients=3) | options,
+                     show=lines.append)
+    sim.verifies_addresses, sim.lines = True, lines
+    for name in previous:
+        sim.world.machines[name].versions = OLDEST, NEO_2_1
+    sim.start()
+    sim.neoctl = Neoctl(sim)
+    sim.wait(commit(sim, 'C1'))
+    sim.run_for(2)
+    return sim
+
+
+def commit(sim, client):
+    return sim.commit(client, o0=1, o1=1, o2=1)
+
+
+def commits(sim, client):
+    sim.run_for(.5)                     # for the invalidations of the previous commit
+    outcome = commit(sim, client)
+    sim.wait(outcome)
+    return outcome.error is None
+
+
+def check(sim):
+    return health.check(sim.neoctl.ask(DescribeCluster()))
+
+
+def logged(sim, text):
+    return [line for line in sim.lines if ' logs: ' in line and text in line]
+
+
+def cut(sim, sources, target, how='both', undo=False):
+    change = sim.world.network.mend if undo else sim.world.network.cut
+    for source in sources:
+        if how != 'from':
+            change(source, target)
+        if how != 'to':
+            change(target, source)
+
+
+def recovers(sim, seconds=40):
+    sim.run_for(seconds)
+    assert 'O' not in letters(sim) and check(sim)[0] == health.OK
+    assert commits(sim, 'C1')
+    sim.run_for(2)
+    assert not sim.judge()
+
+
+def stays_unchanged(sim, seconds=100):
+    key = sim.primary().tables.newest.key
+    sim.run_for(seconds)
+    return sim.primary().tables.newest.key == key
+
+
+@pytest.mark.parametrize('how', ['to', 'from', 'both'])
+def test_the_cluster_continues_without_a_storage_that_no_client_reaches(how):
+    sim = cluster()
+    cut(sim, CLIENTS, 'S3', how)
+    waiting = [commit(sim, client) for client in CLIENTS]
+    assert sim.run_for(12, lambda: 'O' in letters(sim))
+    sim.wait(*waiting, seconds=5)
+    assert all(commits(sim, client) for client in CLIENTS)
+    status, text = check(sim)
+    assert status == health.WARNING and 'S3: unreachable at s3:10000 from C' in text
+    assert '`bind`' in text and 'catching up' not in text
+    assert stays_unchanged(sim) and len(logged(sim, 'continuing without')) == 1
+    cut(sim, CLIENTS, 'S3', how, undo=True)
+    recovers(sim)
+    assert logged(sim, 'reachable again')
+
+
+@pytest.mark.parametrize('how', ['to', 'from', 'both'])
+def test_one_badly_connected_client_is_reported_and_degrades_nothing(how):
+    sim = cluster()
+    cut(sim, ['C2'], 'S3', how)
+    assert stays_unchanged(sim, 15)
+    status, text = check(sim)
+    assert status == health.WARNING
+    assert 'S3: unreachable at s3:10000 from %s (' % sim.world.node('C2').id in text
+    assert 'on their machines' in text
+    assert stays_unchanged(sim) and commits(sim, 'C1')
+    cut(sim, ['C2'], 'S3', how, undo=True)
+    recovers(sim)
+
+
+def test_the_only_client_is_not_believed_alone():
+    sim = cluster(clients=1)
+    cut(sim, ['C1'], 'S3')
+    assert stays_unchanged(sim, 15)
+    status, text = check(sim)
+    assert status == health.CRITICAL and '`neoctl kill S3`' in text
+    cut(sim, ['S1', 'S2'], 'S3')
+    assert sim.run_for(20, lambda: 'O' in letters(sim)) and commits(sim, 'C1')
+
+
+def test_many_clients_of_one_machine_count_once():
+    sim = cluster()
+    for name, host in zip(CLIENTS, ('one', 'one', 'two')):
+        sim.primary().members.clients[sim.world.node(name).id].address = host, 1
+    cut(sim, ['C1', 'C2'], 'S3')
+    assert stays_unchanged(sim) and check(sim)[0] == health.WARNING
+
+
+@pytest.mark.parametrize('replicas, targets', [(0, ['S3']), (1, ['S2', 'S3'])])
+def test_the_last_copy_stays_and_monitoring_is_critical(replicas, targets):
+    sim = cluster(replicas=replicas)
+    alerts, sent = Alerts(), []
+    for target in targets:
+        cut(sim, CLIENTS, target)
+    for _ in range(12):
+        assert stays_unchanged(sim, 2)
+        sent.append(alerts.look(sim.world.now, sim.neoctl.ask(DescribeCluster())))
+    status, text = check(sim)
+    assert status == health.CRITICAL and 'Applications cannot commit' in text
+    assert 'neoctl kill' not in text
+    alert, = filter(None, sent)
+    assert 'CRITICAL' in alert and 'S3: unreachable' in alert
+
+
+def test_a_storage_that_answers_nobody_is_not_called_unreachable():
+    sim = cluster(replicas=0)
+    sim.freeze('S3')
+    sim.run_for(15)
+    sim.thaw('S3')
+    recovers(sim, 10)
+    assert not logged(sim, 'unreachable at')
+
+
+def test_each_relapse_doubles_the_wait():
+    sim = cluster()
+    waits = []
+    for _ in range(3):
+        cut(sim, CLIENTS, 'S3')
+        assert sim.run_for(20, lambda: 'O' in letters(sim))
+        cut(sim, CLIENTS, 'S3', undo=True)
+        began = sim.world.now
+        assert sim.run_for(100, lambda: 'O' not in letters(sim))
+        waits.append(sim.world.now - began)
+    assert [round(wait / 15) for wait in waits] == [1, 2, 4]
+
+
+def test_an_excluded_storage_stays_excluded_across_its_restart():
+    sim = cluster()
+    cut(sim, CLIENTS, 'S3')
+    assert sim.run_for(20, lambda: 'O' in letters(sim))
+    sim.kill('S3')
+    sim.run_for(30)
+    sim.restart('S3')
+    assert stays_unchanged(sim) and commits(sim, 'C1')
+
+
+def test_a_storage_that_returns_unreachable_does_not_become_readable():
+    sim = cluster()
+    sim.kill('S3')
+    assert commits(sim, 'C1') or commits(sim, 'C1')
+    sim.world.network.refusing.add('S3')
+    sim.restart('S3')
+    assert stays_unchanged(sim) and commits(sim, 'C1')
+    sim.world.network.refusing.clear()
+    recovers(sim)
+
+
+@pytest.mark.parametrize('leads_to', ['nothing', 'S1'])
+def test_an_unreachable_storage_is_not_added(leads_to):
+    sim = cluster(storages=1, replicas=0)
+    sim._add('S2', sim._storage, Disk(sim.world.rnd))
+    listeners = sim.world.network.listeners
+    listeners['s2', 10000] = sim.world.machines.get(leads_to)
+    sim.world.start('S2')
+    sim.run_for(.5)
+    refusal = sim.neoctl.refused(AddStorages(()))
+    assert 'S2 cannot be added: unreachable at s2:10000 from ' in refusal and '`bind`' in refusal
+    listeners['s2', 10000] = sim.world.machines['S2']
+    sim.run_for(25)
+    sim.neoctl.ask(AddStorages(()))
+
+
+def test_a_cut_between_two_storages_is_reported_without_any_client():
+    sim = cluster()
+    sim.kill(*CLIENTS)
+    cut(sim, ['S1'], 'S3')
+    assert stays_unchanged(sim, 25)
+    status, text = check(sim)
+    assert status == health.WARNING and 'S3: unreachable at s3:10000 from S1 (' in text
+
+
+@pytest.mark.parametrize('clients, status', [(['C1'], health.WARNING), (CLIENTS, health.CRITICAL)])
+@pytest.mark.parametrize('how', ['to', 'from'])
+def test_clients_that_cannot_reach_the_primary_are_reported(clients, status, how):
+    sim = cluster(masters=3, stateful=('M1', 'M2', 'M3'), previous=['C1'])
+    primary = sim.primary()
+    cut(sim, clients, primary.name, how)
+    sim.run_for(25)
+    for _ in range(10):
+        found, text = check(sim)
+        assert found == status and '%s: unreachable at' % primary.id in text
+        assert '`neoctl set primary`' in text
+        sim.run_for(5)
+    sim.neoctl.ask(SetPrimary(None, True))
+    recovers(sim)
+
+
+def test_a_failover_reports_no_unreachable_primary():
+    sim = cluster(masters=3, stateful=('M1', 'M2', 'M3'))
+    sim.world.kill(sim.primary().name, silently=True)
+    sim.run_for(60)
+    assert commits(sim, 'C1') and not logged(sim, 'unreachable at')
+
+
+@pytest.mark.parametrize('previous', [['S3', 'C3', 'A1'], ['S1', 'S2']])
+def test_nodes_of_the_previous_release_take_part(previous):
+    sim = cluster(previous)
+    cut(sim, CLIENTS, 'S3')
+    assert sim.run_for(20, lambda: 'O' in letters(sim))
+    assert commits(sim, 'C3') and 'S3: unreachable' in check(sim)[1]
+    cut(sim, CLIENTS, 'S3', undo=True)
+    recovers(sim)
+
+
+def test_clients_of_the_previous_release_are_presumed_to_be_connected():
+    sim = cluster(['C2', 'C3'])
+    cut(sim, ['C1'], 'S3')
+    assert stays_unchanged(sim)
