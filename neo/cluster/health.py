@@ -90,7 +90,8 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
                       ' one.')
     cut_off = unreachable(description)
     result += ['Make %s reachable at its address%s.' % (
-        id, ', or run `neoctl set primary`' * (id == description.primary)) for id in cut_off]
+        id, ', or move the primary with `neoctl set primary`' * (id == description.primary))
+        for id in cut_off]
     if found['storages_pending']:
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:

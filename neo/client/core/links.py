@@ -139,6 +139,11 @@ class Links:
             return False
         return True
 
+    def is_troubled(self, id):
+        """Is this storage disconnected or silent?"""
+        peer = self.reach(id)
+        return peer is None or peer.silent
+
     def describe(self, ids):
         return ', '.join(self._links[id].describe() if id in self._links else id for id in ids)
 

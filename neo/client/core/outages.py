@@ -62,6 +62,27 @@ def is_held(client: Any, transaction: Any) -> bool:
         for row in set(touched(transaction)))
 
 
+def hold_back(client: Any, transaction: Any) -> bool:
+    """Decide whether a vote waits before it asks any storage, because it needs one that is
+    unreachable.  Its locks on the others would stall well connected clients meanwhile."""
+    if transaction.importing is not None or not any(
+            id in transaction.parts and needs(transaction, id, client.table)
+            for id in client.links.unreachable.reported):
+        return False
+    for part in transaction.parts.values():
+        part.reach(client)              # so that only the unreachable one counts as missing
+    return True
+
+
+def resume_vote(client: Any, transaction: Any) -> None:
+    """Ask for the votes that were held back, if the reason is gone."""
+    if transaction.held_back and transaction.state == VOTING and transaction.error is None and (
+            not hold_back(client, transaction)):
+        transaction.held_back = False
+        for part in transaction.parts.values():
+            part.vote(client)
+
+
 def be_patient(client: Any, transaction: Any, parts: Any, seconds: float) -> None:
     """… with these for so long from now on, unless that has begun already."""
     for part in parts:
@@ -136,6 +157,7 @@ def table_changed(client: Any, transaction: Any, former: PartitionTable) -> None
                     and not needs(transaction, part.storage, client.table)):
                 drop(client, transaction, part)
         transaction.tell_conflicts(client)
+        resume_vote(client, transaction)
 
 
 def part_refused(client: Any, transaction: Any, part: Any, peer: Any, error: Any) -> None:
@@ -160,6 +182,7 @@ def suspend(client: Any, transaction: Any, part: Any, trouble: TransactionFailed
 def look(client: Any, transaction: Any) -> None:
     """Now and then, while it waits: for those who are silent, or can't be reached, it does not as
     long as they may be so, where the cluster can leave them behind."""
+    resume_vote(client, transaction)
     table = client.table
     silent = [part for part in transaction.parts.values() if not part.voted and (
         can_go_on_without(transaction, part.storage, table) if part.peer is None
@@ -178,6 +201,7 @@ def storage_found(client: Any, transaction: Any, link: Any) -> None:
     part = transaction.parts.get(link.id)
     if part is None or not transaction.waits_for_storages():
         return
+    resume_vote(client, transaction)
     if part.peer is None:
         if transaction.state == VOTING:
             part.vote(client)

@@ -64,6 +64,11 @@ class Part(Context):
                     client.send(self.peer, MayBeAhead())
         return self.peer
 
+    def is_cut_off(self):
+        """Is the storage disconnected or silent, with its vote still missing?"""
+        return not self.voted and (
+            self.peer is None or self.trouble is not None or self.peer.silent)
+
     def take(self, amounts):
         """All that was not sent, as `[(records, checks, size)]`: more than one if the storage was
         not connected for a while, as a packet has a limit."""

@@ -43,7 +43,11 @@ class Slow:
         where = '%.2f s to store%s and vote' % (before, size)
         if transaction.without:
             where += ', without ' + ', '.join(transaction.without)
-        if storage is not None:
+        cut_off = [id for id, part in transaction.parts.items()
+                   if part.is_cut_off() and client.links.is_troubled(id)]
+        if finish is None and cut_off:
+            where += ', no answer from ' + ', '.join(cut_off)
+        elif storage is not None:
             where += ', %s last' % storage + _parts(
                 before, (voting or NOTHING)._replace(lock=waited), behind,
                 bool(transaction.without or transaction.waited))

@@ -60,8 +60,10 @@ class Waiting(Operation):
 
     def waits_for(self, client: Any) -> str:
         transaction = self.transaction
+        parts = transaction.parts.values()
         return self.lacks(client) or 'waiting for %s in transaction %#x' % (client.links.describe(
-            [part.storage for part in transaction.parts.values() if part.asked or part.unacked])
+            [part.storage for part in parts if part.is_cut_off()]
+            or [part.storage for part in parts if part.asked or part.unacked])
             or 'an earlier import', transaction.ttid)
 
     def expired(self, client: Any) -> None:

@@ -26,6 +26,7 @@ class Transaction:
         self.table = routing.table      # routes all of it, once it `is_routed`
         self.is_routed = False          # has it written anything, or is to undo something?
         self.undoes = False
+        self.held_back = False          # its vote waits for a storage that is unreachable
         self.began = self.worked = 0.0  # when that was, and when it did something last
         self.imposed = imposed          # its tid, if that is not for the primary to choose
         self.state = OPEN
@@ -203,9 +204,11 @@ class Transaction:
         if self.state != VOTING:        # else its thread was interrupted, and votes again
             self.become(VOTING)
         operation = self.wait(client, internal)
+        self.held_back = bool(client.links.unreachable.reported) and outages.hold_back(client, self)
         for part in self.parts.values():
             if part.trouble is None:
-                part.vote(client)
+                if not self.held_back:
+                    part.vote(client)
             elif not part.voted and outages.must_wait_for(client, self, part):
                 outages.be_patient(client, self, [part], limits.SUSPENSION)
         # A vote that has waited for what was resolved has been answered already.

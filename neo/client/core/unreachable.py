@@ -11,7 +11,7 @@ class UnreachableReport:
 
     def __init__(self) -> None:
         self._failing_since: dict[str, float] = {}      # by storage id
-        self._reported: dict[str, str] = {}             # storage id -> reason
+        self.reported: dict[str, str] = {}              # storage id -> reason
 
     def connecting(self, client: Any, id: str) -> None:
         self._failing_since.setdefault(id, client.now)
@@ -21,17 +21,17 @@ class UnreachableReport:
             self.report(client, id, reason)
 
     def report(self, client: Any, id: str, reason: str) -> None:
-        if self._reported.get(id) != reason:
-            self._reported[id] = reason
+        if self.reported.get(id) != reason:
+            self.reported[id] = reason
             self._send(client)
 
     def withdraw(self, client: Any, id: str) -> None:
         """The storage answers again, or the primary knows that it is down."""
         self._failing_since.pop(id, None)
-        if self._reported.pop(id, None) is not None:
+        if self.reported.pop(id, None) is not None:
             self._send(client)
 
     def _send(self, client: Any) -> None:
         client.report(CannotReach(tuple([
             Unreached(id, reason[:limits.MAX_FAILURE])
-            for id, reason in self._reported.items()][:limits.MAX_NODES])))
+            for id, reason in self.reported.items()][:limits.MAX_NODES])))

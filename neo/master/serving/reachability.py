@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from ...cluster.addresses import readable
 from ...cluster.node import Node, Peer, handles
+from ...cluster.roles import READER
 from ...protocol import limits
 from ...protocol.packets import CannotReach, ClientRedirected
 from ...protocol.types import ClusterState, NodeKind, Reach
@@ -38,6 +39,7 @@ class Stranded(NamedTuple):
     """A client that reaches another master, and not this one."""
     name: str
     host: str | None
+    master: str                 # id of one that it reaches
     seen: float
 
 
@@ -76,6 +78,10 @@ class Reachability:
         return (peer in self._barred or self.checks.is_open(peer)
                 or exclusion is not None and exclusion.held)
 
+    def separates(self, client: Peer, storage: Peer) -> bool:
+        """Has this client reported that it cannot reach this storage?"""
+        return storage.id in self._complaints.get(client, ())
+
     def give_up(self) -> None:
         """End with the term, whose reports no longer count."""
         self._is_over = True
@@ -101,11 +107,11 @@ class Reachability:
         if len(self._arrived) > limits.MAX_CLIENTS:
             del self._arrived[next(iter(self._arrived))]
 
-    def redirected(self, packet: ClientRedirected) -> None:
+    def redirected(self, master: Peer, packet: ClientRedirected) -> None:
         now, arrived = self._node.now, self._arrived.get(packet.identity)
         if (arrived is None or now - arrived >= limits.CONNECT_TIMEOUT) and (
                 packet.identity in self._stranded or len(self._stranded) < limits.MAX_CLIENTS):
-            self._stranded[packet.identity] = Stranded(packet.name, packet.host, now)
+            self._stranded[packet.identity] = Stranded(packet.name, packet.host, master.id, now)
             self._review_soon()
 
     # -- what follows from it -------------------------------------------------------------------
@@ -129,12 +135,16 @@ class Reachability:
             return
         self._expire()
         self.checks.advance()
-        clients = [peer for peer in self._members.clients.values() if not peer.silent]
+        clients = [peer for peer in self._members.clients.values()
+                   if not peer.silent and peer.role != READER]
         storages = list(self._members.storages.values())
         cut_off = {peer: self._cut_off_from(peer) for peer in storages}
-        by_most = [peer for peer in storages if self._is_lost_to_most(peer, cut_off[peer], clients)]
+        # A read-only certificate must not be able to take a copy out of service.
+        writers = {peer: {client for client in cut_off[peer] if client.role != READER}
+                   for peer in storages}
+        by_most = [peer for peer in storages if self._is_lost_to_most(peer, writers[peer], clients)]
         self._exclude([peer for peer in by_most
-                       if len(cut_off[peer]) + self.checks.has_failed(peer) > 1], by_most)
+                       if len(writers[peer]) + self.checks.has_failed(peer) > 1], by_most)
         self._release(by_most, bool(clients))
         self._barred = {peer for peer in storages if peer in by_most or self.checks.has_failed(peer)
                         and not self._has_clients(peer, clients)}
@@ -284,10 +294,11 @@ class Reachability:
             [_machine(peer) for peer in clients if peer.data.identity not in stranded])
         return Reach.BLOCKING if by_most else Reach.PARTIAL, (
             'unreachable at %s from %s, which reached another master. %s cannot commit. Check'
-            ' firewalls and routes to the primary, or move it: `neoctl set primary`' % (
+            ' firewalls and routes to the primary, or move it: `neoctl set primary %s`' % (
                 readable(self._node.address),
                 _some(sorted(it.name or it.host or 'a client' for it in stranded.values())),
-                'Applications' if by_most else 'These clients'))
+                'Applications' if by_most else 'These clients',
+                min(it.master for it in stranded.values())))
 
     def _report(self, id: str, reach: Reach, text: str) -> None:
         node = self._node
@@ -332,4 +343,4 @@ def cannot_reach(master: Any, peer: Peer, packet: CannotReach, request_id: int) 
 @handles(ClientRedirected, sender=NodeKind.MASTER)
 def client_redirected(master: Any, peer: Peer, packet: ClientRedirected, request_id: int) -> None:
     if master.phase == ClusterState.RUNNING:
-        master.serving.reachability.redirected(packet)
+        master.serving.reachability.redirected(peer, packet)

@@ -120,6 +120,7 @@ def test_who_was_filled_since_is_done_without_if_the_old_copy_is_there(trouble, 
         two.refuses(Vote, ErrorCode.FULL)
     elif trouble == 'silent':
         only_hears(c, one, seconds=6)
+        c.master.hears(CannotReach, storages=(('S2', 'no answer'),))
         assert not vote.done
         only_hears(c, one, seconds=2)
     else:

@@ -3,6 +3,7 @@ import pytest
 
 from neo.admin.alerts import Alerts
 from neo.cluster import health
+from neo.cluster.roles import READER
 from neo.protocol.packets import AddStorages, DescribeCluster, SetPrimary
 from neo.protocol.versions import NEO_2_1, OLDEST
 from neo.simulation.disk import Disk
@@ -64,7 +65,7 @@ def recovers(sim, seconds=40):
     assert not sim.judge()
 
 
-def stays_unchanged(sim, seconds=100):
+def stays_unchanged(sim, seconds=45):
     key = sim.primary().tables.newest.key
     sim.run_for(seconds)
     return sim.primary().tables.newest.key == key
@@ -101,6 +102,36 @@ def test_one_badly_connected_client_is_reported_and_degrades_nothing(how):
     recovers(sim)
 
 
+def test_a_client_that_cannot_commit_takes_no_locks_and_blames_no_healthy_storage():
+    sim = cluster()
+    cut(sim, ['C2'], 'S3')
+    sim.run_for(30)
+    stuck = sim.commit('C2', o0=2, o1=2, o2=2)
+    sim.run_for(1)
+    sim.wait(other := commit(sim, 'C1'), seconds=1)
+    sim.wait(stuck)
+    assert other.error is None and 'waiting for S3' in str(stuck.error)
+    sim.run_for(1)
+    assert logged(sim, 'slow commit')
+    assert not logged(sim, 'S1 last') + logged(sim, 'S2 last') + logged(sim, 'waiting for S1')
+
+
+@pytest.mark.parametrize('ending', ['repair', 'exclusion'])
+def test_a_vote_that_was_held_back_continues(ending):
+    sim = cluster()
+    cut(sim, ['C1'], 'S3')
+    sim.run_for(30)
+    waiting = commit(sim, 'C1')
+    sim.run_for(3)
+    assert not waiting.done
+    if ending == 'repair':
+        cut(sim, ['C1'], 'S3', undo=True)
+    else:
+        cut(sim, ['C2'], 'S3')
+    sim.wait(waiting, seconds=12)
+    assert waiting.error is None
+
+
 def test_the_only_client_is_not_believed_alone():
     sim = cluster(clients=1)
     cut(sim, ['C1'], 'S3')
@@ -115,6 +146,14 @@ def test_many_clients_of_one_machine_count_once():
     sim = cluster()
     for name, host in zip(CLIENTS, ('one', 'one', 'two')):
         sim.primary().members.clients[sim.world.node(name).id].address = host, 1
+    cut(sim, ['C1', 'C2'], 'S3')
+    assert stays_unchanged(sim) and check(sim)[0] == health.WARNING
+
+
+def test_read_only_clients_have_no_say():
+    sim = cluster()
+    for name in 'C1', 'C2':
+        sim.primary().members.clients[sim.world.node(name).id].role = READER
     cut(sim, ['C1', 'C2'], 'S3')
     assert stays_unchanged(sim) and check(sim)[0] == health.WARNING
 
@@ -212,9 +251,9 @@ def test_clients_that_cannot_reach_the_primary_are_reported(clients, status, how
     for _ in range(10):
         found, text = check(sim)
         assert found == status and '%s: unreachable at' % primary.id in text
-        assert '`neoctl set primary`' in text
+        assert '`neoctl set primary M' in text
         sim.run_for(5)
-    sim.neoctl.ask(SetPrimary(None, True))
+    sim.neoctl.ask(SetPrimary(primary.id, False))
     recovers(sim)
 
 

@@ -1,0 +1,36 @@
+"""A firewall between the applications and one storage, with real processes."""
+from contextlib import closing
+
+import pytest
+import ZODB
+from persistent.mapping import PersistentMapping
+
+from neo.client.exception import NEOStorageError
+
+from ..daemons import Cluster, wait_for
+from ..network import Network, NoNetwork
+
+
+def commits(db):
+    try:
+        with db.transaction() as connection:
+            connection.root()['pages'] = [PersistentMapping() for _ in range(24)]
+    except NEOStorageError:
+        return False
+    return True
+
+
+def test_applications_continue_without_a_storage_behind_a_firewall():
+    try:
+        network = Network(2)
+    except NoNetwork as error:
+        pytest.skip(str(error))
+    with closing(network), Cluster(storages=2, replicas=1, admin=True, network=network) as cluster:
+        db = ZODB.DB(cluster.client())
+        cluster.client()                # the second witness
+        assert commits(db)
+        network.cut([(network.operator, network.hosts[1])])
+        cluster.wait_log(cluster.master, 'which most applications cannot reach')
+        wait_for(lambda: commits(db), 'a commit')
+        text, status = cluster.ctl('print', 'summary', '--check')
+        assert status == 1 and 'unreachable at %s:' % network.hosts[1].host in text
