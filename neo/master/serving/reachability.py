@@ -144,7 +144,7 @@ class Reachability:
                    for peer in storages}
         by_most = [peer for peer in storages if self._is_lost_to_most(peer, writers[peer], clients)]
         self._exclude([peer for peer in by_most
-                       if len(writers[peer]) + self.checks.has_failed(peer) > 1], by_most)
+                       if _processes(writers[peer]) + self.checks.has_failed(peer) > 1], by_most)
         self._release(by_most, bool(clients))
         self._barred = {peer for peer in storages if peer in by_most or self.checks.has_failed(peer)
                         and not self._has_clients(peer, clients)}
@@ -314,6 +314,11 @@ class Reachability:
 
 def _machine(client: Peer) -> Any:
     return client.host or client
+
+
+def _processes(clients: Iterable[Peer]) -> int:
+    """Count their processes: one may have several clients, which have the same name."""
+    return len({(client.data.name or client, client.host) for client in clients})
 
 
 def _is_majority(cut_off: Iterable[Any], connected: Iterable[Any]) -> bool:

@@ -4,7 +4,7 @@ import pytest
 from ...client.exception import TransactionFailed
 from ...cluster.partition_table import PartitionTable
 from ...protocol import limits
-from ...protocol.packets import Abort, Conflict, Error, Ping, Store, TableChanged, Vote
+from ...protocol.packets import Abort, CannotReach, Conflict, Error, Ping, Store, TableChanged, Vote
 from ...protocol.types import ErrorCode
 from .conversation import (BIG, METADATA, OUT, UP, Conversation, begun, finishes, one_is_filled,
                            only_hears, record)

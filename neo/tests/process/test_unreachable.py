@@ -1,4 +1,6 @@
 """A firewall between the applications and one storage, with real processes."""
+import signal
+import sys
 from contextlib import closing
 
 import pytest
@@ -6,9 +8,17 @@ import ZODB
 from persistent.mapping import PersistentMapping
 
 from neo.client.exception import NEOStorageError
+from neo.client.Storage import Storage
 
 from ..daemons import Cluster, wait_for
 from ..network import Network, NoNetwork
+
+
+def main(arguments=None):
+    """Stay connected, as a second application process."""
+    masters, name = arguments or sys.argv[1:]
+    with closing(Storage(master_nodes=masters, name=name)):
+        signal.pause()
 
 
 def commits(db):
@@ -27,7 +37,8 @@ def test_applications_continue_without_a_storage_behind_a_firewall():
         pytest.skip(str(error))
     with closing(network), Cluster(storages=2, replicas=1, admin=True, network=network) as cluster:
         db = ZODB.DB(cluster.client())
-        cluster.client()                # the second witness
+        cluster.process('witness', __name__, cluster.masters, cluster.name)
+        cluster.wait_log(cluster.master, 'C2 (')
         assert commits(db)
         network.cut([(network.operator, network.hosts[1])])
         cluster.wait_log(cluster.master, 'which most applications cannot reach')
