@@ -5,6 +5,7 @@
     status, announcements                 what is told to whom
     activity, vitals                      figures for the status page
     conflicts                             on which objects clients conflict
+    acknowledged                          which commits the databases must hold
     backups                               when the last one was made
     tables, past_cells                    the partition tables on their way, in force, and before
     outdating                             which cells are out of date, and why
@@ -25,7 +26,9 @@ from ..cluster.node import Node, handler_table
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import ClusterState, NodeKind
-from . import activity, admission, backups, conflicts, disconnections, outdating, vitals
+from . import (acknowledged, activity, admission, backups, conflicts, disconnections, outdating,
+               vitals)
+from .acknowledged import SHARE, Acknowledged
 from .activity import Activity
 from .announcements import Announcements
 from .backups import Backups
@@ -98,6 +101,7 @@ class Master(Node):
         self.activity = Activity(self, members)
         self.conflicts = ConflictHistory()
         self.backups = Backups(self, members)
+        self.acknowledged = Acknowledged(self, members)
         self.vitals = AllVitals(self, members)
         tables.learn()
         members.name_masters()
@@ -111,10 +115,12 @@ class Master(Node):
         start_orders = self.start_orders = StartOrders(self, status)
         self.creation = Creation(
             self, status, self.cluster, members, start_orders, partitions, replicas, autostart)
-        self.verification = Verification(self, status, members, tables, start_orders, self.serve)
+        self.verification = Verification(
+            self, status, members, tables, start_orders, self.acknowledged, self.serve)
         self.recovery = Recovery(
             self, status, members, tables, self.candidate, start_orders, self.creation,
-            Forcing(self, state, members, tables, start_orders), self.verification)
+            Forcing(self, state, members, tables, start_orders, self.acknowledged),
+            self.verification, self.acknowledged)
 
         # Which of several masters leads.
         self.redirection = Redirection(self, status, members, self.voter)
@@ -134,7 +140,8 @@ class Master(Node):
         self._timers = {
             STAND: self._stand_again, PATIENCE: self._look_at_term, GRACE: self.recovery.consider,
             CANVASS: self.election.timer, PENDING: self._look_at_pending, REMIND: status.remind,
-            HAND_OVER: self.hand_over.timer, STOP: self.stopping.timer}
+            HAND_OVER: self.hand_over.timer, STOP: self.stopping.timer,
+            SHARE: self.acknowledged.share}
 
     # -- as a node ------------------------------------------------------------------------------
     def starting(self):
@@ -256,6 +263,7 @@ class Master(Node):
     # -- who has come -----------------------------------------------------------------------------
     def fellow_joined(self, peer):
         self.announcements.masters_changed()
+        self.acknowledged.send_to(peer)
         self.joined(peer)
 
     def joined(self, peer):
@@ -274,6 +282,7 @@ class Master(Node):
         else:
             self.tables.write_to(peer)
         if self.serving is not None:
+            self.acknowledged.share_soon()
             self.serving.confirmation.renew()
             self.serving.settle_masters()
 
@@ -419,6 +428,7 @@ class Master(Node):
         if serving is not None:
             self.handle_late(orders.add, serving.orders.take_parked())
             serving.give_up()
+            self.acknowledged.next_oid = serving.oids.next
         clients = list(self.members.clients.values())
         for peer in clients:
             self.members.leave(peer)
@@ -430,6 +440,7 @@ class Master(Node):
         self.hand_over.end_term()
 
     handlers = handler_table(
+        acknowledged,
         activity, backups, candidate, commits, confirmation, conflicts, facts, filling, following,
         forcing, hand_over, orders, outcomes, outdating, own_vitals, packing, reachability, reports,
         retiring, truncation, vitals, voter)

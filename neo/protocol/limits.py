@@ -268,6 +268,7 @@ CANVASS_DELAY_MAX = 1.0
 CANDIDATE_TIME = 5.0            # a candidate that is not elected after so long lets others stand
 PENDING_TIME = 5.0              # a table is not in force: of several masters, the primary recovers
 ABSENT_GRACE = 3.0              # a cluster that could start waits so long for who is away
+SHARE_ACKNOWLEDGED = 1.0        # peer masters learn of a commit within this
 LAZY_COMMIT = 1.0               # changes that nobody waits for reach the disk within this
 CLIENT_PATIENCE = 8.0           # a client that blocks others and gives no sign of life may be busy
 LOCK_PATIENCE = 30.0            # a client that blocks others and stays silent is dropped

@@ -167,6 +167,15 @@ class RequestTerm:
         broken: New(List(RecordPosition), ())
 
 
+@packet(code=121, since=3, route='master -> master')
+class TidsAcknowledged:
+    """The last acknowledged commit of each partition in this timeline, as far as the sender knows.
+    The receiver keeps it in memory, and as primary serves no databases that lack it."""
+    history: Uuid
+    tids: List(RowTid, MAX_PARTITIONS)
+    serving: Bool                   # the sender is the primary: this replaces what was known
+
+
 @request(code=11, route='master -> storage, master -> master')
 class WriteTable:
     """Keep this as the newest table; durable before the answer."""

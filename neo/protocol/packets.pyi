@@ -112,6 +112,11 @@ class RequestTerm(_Packet):
         copies: Copies
         broken: tuple[RecordPosition, ...] = ...
 
+class TidsAcknowledged(_Packet):
+    history: bytes
+    tids: tuple[RowTid, ...]
+    serving: bool
+
 class WriteTable(_Packet):
     cluster_id: bytes
     history: bytes

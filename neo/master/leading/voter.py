@@ -99,6 +99,7 @@ def request_term(master, peer, packet, request_id):
             away and ', without %s so far' % ', '.join(away) or ''))
         master.voter.obey(peer)
         state.put(term=packet.term, candidate=packet.candidate)
+        master.acknowledged.send_to(peer)
     master.durable()
     master.answer(peer, request_id, RequestTerm.Answer(
         granted, state.term, state.table, state.in_force, state.members, 0, 0, (), (),
@@ -159,6 +160,7 @@ def cluster_state_changed(master, peer, packet, request_id):
         master.stopping.follow()
     elif packet.state == ClusterState.VERIFYING:
         master.voter.elected()
+        master.redirection.send_on()    # only the elected master knows what the cluster waits for
     elif packet.state == ClusterState.RECOVERING:
         master.voter.doubt()
         # Since when is said of here.

@@ -96,7 +96,7 @@ def finish(master, peer, packet, request_id):
         voted = {storage.id for storage in storages}
         serving.filling.missed(written, voted, packet.table, first, last)
     packet = Lock(ttid, first, last, tuple(sorted(written)))
-    transaction.asked = master.now
+    transaction.asked, transaction.rows = master.now, packet.rows
     transaction.missed_by = partial(serving.filling.missed_by, written, first, last)
     for storage in storages:
         master.ask(storage, packet, transaction)

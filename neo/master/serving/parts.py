@@ -130,6 +130,8 @@ class Serving:
         """These transactions have ended."""
         for transaction in ended:
             if not self._is_over:       # else one of them has led to a recovery
+                if transaction.refusal is None:
+                    self._master.acknowledged.add(transaction.rows, transaction.tid)
                 self.commits.tell(transaction)
         if ended and not self._is_over:
             self.filling.told()

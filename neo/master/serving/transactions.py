@@ -21,7 +21,7 @@ class Finishing(Context):
     locks."""
 
     __slots__ = ('_transactions', 'ttid', 'tid', 'changes', 'client', 'request_id', 'storages',
-                 'waiting', 'refusal', 'asked', 'missed_by', 'slowest', 'took', 'spent')
+                 'waiting', 'refusal', 'asked', 'missed_by', 'slowest', 'took', 'spent', 'rows')
 
     def __init__(self, transactions: 'Transactions', ttid: int, changes: Changes, client: Peer,
                  request_id: int, storages: list[Peer]) -> None:
@@ -29,6 +29,7 @@ class Finishing(Context):
         self.changes = changes              # what to tell other clients …
         self.tid = changes[-1][0]           # … and the last one of them, for an import
         self.client, self.request_id = client, request_id
+        self.rows: tuple[int, ...] = ()     # the partitions that it writes to
         self.storages = storages            # that voted
         self.waiting = set(storages)        # of them
         self.refusal: tuple[Peer, Error] | None = None      # of one that has not voted so

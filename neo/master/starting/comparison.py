@@ -12,7 +12,8 @@ from ...cluster.cuts import as_of_now, binding, is_removed, kept_below, made, si
 
 Missing = namedtuple('Missing', 'row tid knows holders')
 Missing.__doc__ = """No readable cell of `row` has transaction `tid`, of which the storages `knows`
-know that it was told; `holders` are [(storage, last tid it knows of there)]."""
+know that it was told (none: only masters do); `holders` are [(storage, last tid it knows of
+there)]."""
 
 
 def locked_by(state):
@@ -20,14 +21,15 @@ def locked_by(state):
     return {it.ttid: it for it in state.unfinished if it.tid is not None}
 
 
-def compare(table, states):
+def compare(table, states, acknowledged=None):
     """`(behind, missing)`: the readable cells, (row, storage), that are to be out of date before
     anything is settled or served, and the Missing.  Storages without `states` are not looked at.
-    What a start was forced without is missed by nobody."""
+    What a start was forced without is missed by nobody.  `acknowledged` is {row: tid}, as the
+    masters remember it."""
     now = {id: Now(table, states[id]) for id in table.readers() if id in states}
     told = {id: state.told for id, state in now.items()}
     kept, behind, missing = binding(table.cuts), [], []
-    for row, expected in sorted(last_told(told).items()):
+    for row, expected in sorted(last_told({**told, None: acknowledged or {}}).items()):
         present = [id for id in table.readable[row] if id in told]
         enough = kept_below(kept, expected)
         holds = {id: now[id].holds(row, expected) for id in present}

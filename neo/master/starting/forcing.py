@@ -23,6 +23,7 @@ from ...protocol.limits import MAX_NODES
 from ...protocol.packets import ForceStart, PlanForcedStart
 from ...protocol.types import (MAX_TID, CellState, ClusterState, Cut, Dispute, ErrorCode, NodeKind,
                                RecordPosition, Table)
+from ..acknowledged import Acknowledged, Tids
 from ..announcements import ordered
 from ..leading.state import State
 from ..members import Members
@@ -73,14 +74,18 @@ def force(master: Any, peer: Peer, packet: ForceStart | PlanForcedStart, request
 class Forcing:
 
     def __init__(self, node: Node, state: State, members: Members, tables: Tables,
-                 orders: StartOrders) -> None:
-        self._node, self._state = node, state
+                 orders: StartOrders, acknowledged: Acknowledged) -> None:
+        self._node, self._state, self._acknowledged = node, state, acknowledged
         self._members, self._tables, self._orders = members, tables, orders
+
+    def _expected(self) -> Tids:
+        table = self._tables.newest
+        return self._acknowledged.in_timeline_of(table, self._tables.history_of(table))
 
     def tell(self, states: States) -> None:
         """What would be lost, to who has only asked."""
         try:
-            losses = Plan(self._members, self._tables, states).text()
+            losses = Plan(self._members, self._tables, states, self._expected()).text()
         except Refused as refusal:
             self._orders.refuse_forced(str(refusal))
         else:
@@ -92,8 +97,9 @@ class Forcing:
         """`(table, behind)`, the cells of it that lack something, or None: it can't be done, as the
         operator has heard."""
         node, members, former = self._node, self._members, self._tables.newest
+        expected = self._expected()
         try:
-            plan = Plan(members, self._tables, states)
+            plan = Plan(members, self._tables, states, expected)
         except Refused as refusal:
             node.log('%s', refusal, level=logging.WARNING)
             self._orders.refuse_forced(str(refusal))
@@ -102,13 +108,14 @@ class Forcing:
         self._orders.forced.losses = plan.text()
         for id in states:
             members.enlist(members.storages[id])
-        last = max([cut.last for cut in former.cuts] + [_last(state) for state in states.values()])
+        last = max([cut.last for cut in former.cuts] + [_last(state) for state in states.values()]
+                   + [*expected.values()])
         cut = Cut(self._tables.history_of(former), node.rnd.randbytes(16),
                   MAX_TID if plan.tid is None else plan.tid, 0 if plan.tid is None else last,
                   tuple(sorted(peer.data.identity for peer in members.obedient()))
                   + (self._state.identity,))
         table = former.forced(term, plan.rows, members.enlist_masters(), cut, plan.disputes)
-        behind, _ = comparison.compare(former.cut(cut), states)
+        behind, _ = comparison.compare(former.cut(cut), states, expected)
         node.log('the start of the cluster is forced: %s', plan.text(), level=logging.WARNING)
         return table, behind
 
@@ -123,7 +130,7 @@ class Plan:
     """`rows` of the table to be; all above `tid` is removed, or nothing (None).  Raises Refused if
     there is nothing that could be started."""
 
-    def __init__(self, members: Members, tables: Tables, states: States) -> None:
+    def __init__(self, members: Members, tables: Tables, states: States, expected: Tids) -> None:
         self._members, table = members, tables.newest
         reason = waiting_for(members, tables, states)
         if reason:
@@ -140,7 +147,8 @@ class Plan:
         # A row that is read from an older copy, or lacks what clients have seen, takes all others
         # back with it: else some transactions would be there in a part only.
         self.stale = sorted(older)
-        missing = comparison.compare(table, states)[1]
+        missing = comparison.compare(table, states, expected)[1]
+        self.forgotten = max([it.tid for it in missing if not it.knows], default=0)
         gone = [it.row for it in missing if not any(tid for _, tid in it.holders)]
         if gone:
             raise _gone(members, table, states, gone)
@@ -183,6 +191,9 @@ class Plan:
             texts.append('%s %s left out: transactions that are only there are lost' % (
                 ', '.join(map(self._members.describe, self.away)),
                 'is' if len(self.away) == 1 else 'are'))
+        if self.forgotten:
+            texts.append('a database went back in time: acknowledged transactions up to %s are'
+                         ' lost' % tid_text(self.forgotten))
         if self.tid is not None:
             texts.append('transactions after %s are removed%s' % (
                 tid_text(self.tid), self.stale and ': no later copy is connected of %s'

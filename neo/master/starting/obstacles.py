@@ -48,9 +48,12 @@ def missing_text(members: Members, missing: list[comparison.Missing]) -> str:
     """What is in no copy that is there, and who knew of it."""
     describe = members.describe
     texts = ['transaction %s in row %d, known by %s (%s)' % (
-        tid_text(it.tid), it.row, ', '.join(map(describe, it.knows)),
+        tid_text(it.tid), it.row, ', '.join(map(describe, it.knows)) or 'the primary',
         ', '.join('%s has the row up to %s' % (describe(id), tid_text(tid))
                   for id, tid in it.holders)) for it in missing[:SHOWN]]
     if len(missing) > SHOWN:
         texts.append('and likewise in %d more rows' % (len(missing) - SHOWN))
+    if not all(it.knows for it in missing):
+        texts.insert(0, 'a database went back in time. Put the newest one back, or see what is lost'
+                     ' with `neoctl start --force -n`')
     return 'committed data is missing from every copy that is connected: ' + '; '.join(texts)

@@ -18,6 +18,7 @@ from ...cluster.node import Node
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged
 from ...protocol.types import ClusterState
+from ..acknowledged import Acknowledged
 from ..leading.candidate import Candidate
 from ..members import Members
 from ..quorum import all_of
@@ -37,9 +38,9 @@ class Recovery:
 
     def __init__(self, node: Node, status: Status, members: Members, tables: Tables,
                  candidate: Candidate, orders: StartOrders, creation: Creation, forcing: Forcing,
-                 verification: Verification) -> None:
+                 verification: Verification, acknowledged: Acknowledged) -> None:
         self._node, self._status, self._members, self._tables = node, status, members, tables
-        self._candidate, self._orders = candidate, orders
+        self._candidate, self._orders, self._acknowledged = candidate, orders, acknowledged
         self._creation, self._forcing, self._verification = creation, forcing, verification
 
     def consider(self) -> None:
@@ -89,7 +90,8 @@ class Recovery:
         if what is None:
             for id in states:
                 members.enlist(members.storages[id])
-            behind, missing = comparison.compare(table, states)
+            behind, missing = comparison.compare(table, states, self._acknowledged.in_timeline_of(
+                table, self._tables.history_of(table)))
             if not missing:
                 self._tables.write(table.rewritten(term), lambda: self._verification.begin(
                     absent, behind, states))

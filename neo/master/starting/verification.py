@@ -18,7 +18,8 @@ from ...cluster.balance import rows_text
 from ...cluster.ids import node_order, tid_text
 from ...cluster.node import Node, Peer
 from ...protocol.packets import Error, FindTransactions, Settle, Unlock
-from ...protocol.types import ClusterState, Span, Unfinished
+from ...protocol.types import ClusterState, RowTid, Span, Unfinished
+from ..acknowledged import Acknowledged
 from ..members import Members
 from ..round import Obedience, Poll, Round
 from ..status import Status
@@ -35,9 +36,11 @@ class Verification:
     """Of the present term; it ends with `serve(last told tid, last given tid, next oid)`."""
 
     def __init__(self, node: Node, status: Status, members: Members, tables: Tables,
-                 orders: StartOrders, serve: Callable[[int, int, int], None]) -> None:
+                 orders: StartOrders, acknowledged: Acknowledged,
+                 serve: Callable[[int, int, int], None]) -> None:
         self._node, self._status, self._members = node, status, members
         self._tables, self._orders, self._serve = tables, orders, serve
+        self._acknowledged = acknowledged
         self._states: dict[str, Any] = {}       # what the storages said when they granted it
         self.locked: list[comparison.Locked] = []
         self._keep: tuple[Unfinished, ...] | None = None    # of these, once that is known
@@ -137,8 +140,22 @@ class Verification:
         next_oid = max(state.oid_mark for state in states)
         if any(cuts.forced(cuts.since(made, state.history)) for state in states):
             next_oid += FORCED_OIDS
+        self._remember(kept)
         self.locked, self._states = [], {}
-        self._serve(last_told, last_given, next_oid)
+        self._serve(last_told, last_given, max(next_oid, self._acknowledged.next_oid))
+
+    def _remember(self, kept: set[int]) -> None:
+        """Record what the readable cells hold now; `kept` are the ttids that were finished."""
+        table = self._tables.in_force
+        states = [self._states[id] for id in table.readers() if id in self._states]
+        tids = []
+        for state in states:
+            finished = [RowTid(row, it.tid) for it in comparison.locked_by(state).values()
+                        if it.ttid in kept for row in it.rows]
+            tids += [RowTid(it.row, tid) for it in [*state.told, *finished]
+                     for tid in there(table.cuts, state.history, [it.tid])]
+        self._acknowledged.begin(self._tables.history_of(table), tids)
+        self._acknowledged.share_soon()
 
     def settle_late(self, peer: Peer) -> bool:
         """`peer` has the table in force, and none of its cells is readable: whatever it has
