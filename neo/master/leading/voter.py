@@ -98,8 +98,8 @@ def request_term(master, peer, packet, request_id):
             members.describe(peer.id), packet.term,
             away and ', without %s so far' % ', '.join(away) or ''))
         master.voter.obey(peer)
-        state.put(term=packet.term, candidate=packet.candidate)
         master.acknowledged.send_to(peer)
+        state.put(term=packet.term, candidate=packet.candidate)
     master.durable()
     master.answer(peer, request_id, RequestTerm.Answer(
         granted, state.term, state.table, state.in_force, state.members, 0, 0, (), (),

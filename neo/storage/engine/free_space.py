@@ -5,6 +5,7 @@ database, of which some is given back to the file system when a commit would not
 promise costs no system call, as long as that file is large enough.
 """
 import os
+from contextlib import suppress
 
 from ...protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from .interface import Space
@@ -36,7 +37,12 @@ class Reserve:
 
     def close(self):
         os.close(self._descriptor)
-        os.unlink(self.path)
+        with suppress(FileNotFoundError):
+            os.unlink(self.path)
+
+    def release_all(self):
+        """Give the whole reserve back to the file system."""
+        self._resize(0)
 
     # -- promises -------------------------------------------------------------------------
     def promise(self, ttid, size, count, frees):

@@ -3,10 +3,12 @@
 The choices made here are explained in docs/design/databases.md.
 """
 import errno
+import logging
 import os
 import sqlite3
 import tempfile
-from contextlib import suppress
+from contextlib import closing, suppress
+from functools import partial
 from itertools import chain
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
@@ -18,7 +20,9 @@ from .free_space import Reserve
 from .guard import guard
 from .interface import LARGE_COMMIT, EngineError
 from .sql import SqlEngine
+from .sqlite_files import Files, left_behind, sync_folder
 
+LOGGER = logging.getLogger(__name__)
 APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
 PAGE_SIZE = 8 * KiB
 # SQLite's unit: pages, or KiB if negative.
@@ -142,7 +146,7 @@ class SqliteEngine(SqlEngine):
     def __init__(self, database, reserve=FREE_SPACE_RESERVE):
         super().__init__()
         self.path, settings = parse(database)
-        self._connection = self._space = None
+        self._connection = self._space = self._files = None
         self._large_log = 0                 # bytes that large commits have added since a checkpoint
         try:
             if not (os.path.exists(self.path) and os.path.getsize(self.path)):
@@ -156,6 +160,11 @@ class SqliteEngine(SqlEngine):
                 sql.add_inline, sql.pend_inline, sql.add_metadata)}
             self._space = Reserve(self.path, self._unused, reserve)
             self._read_state()
+            self._files = Files(self.path, settings['journal_mode'] == 'WAL',
+                                partial(_version_of, self.path))
+            for name in left_behind(self.path):
+                LOGGER.warning('%s was set aside when %s was replaced while in use, and may have'
+                               ' later commits. Delete it once nobody needs it', name, self.path)
         except BaseException as error:
             self.close()
             if isinstance(error, (sqlite3.Error, OSError)):
@@ -167,6 +176,15 @@ class SqliteEngine(SqlEngine):
         return 'SQLite %s' % sqlite3.sqlite_version
 
     def close(self):
+        try:
+            self._check_files()
+        except EngineError as error:
+            LOGGER.error('%s', error)
+        except OSError as error:
+            LOGGER.error('%s', _explain(self.path, error))
+        if self._files is not None:
+            self._files.close()
+            self._files = None
         if self._space is not None:
             # First, so that it is not that of another process, and there is room for the log.
             self._space.close()
@@ -174,8 +192,34 @@ class SqliteEngine(SqlEngine):
         if self._connection is not None:
             self._connection.close()    # what was not committed is rolled back
 
+    def _check_files(self):
+        """Raise EngineError if a restart would not find the next commit."""
+        if self._files is None or self._files.are_intact():
+            return
+        files, self._files = self._files, None
+        try:
+            self._space.release_all()
+            self._failed = files.save(self._move_log, self.gets_on)
+        except (sqlite3.Error, OSError) as error:
+            self._failed = ('%s or its write-ahead log was removed or replaced while in use, and'
+                            ' could not be saved: %s' % (self.path, error))
+        finally:
+            files.close()
+        raise EngineError(self._failed)
+
+    def _move_log(self):
+        self._undo()
+        self._execute('PRAGMA wal_checkpoint(TRUNCATE)').fetchall()
+
+    def space(self):
+        """Also check the files: an idle storage commits nothing."""
+        self._check_files()
+        return super().space()
+
     def _failure(self, error):
         """What to raise for an error after which nothing is certain."""
+        with suppress(OSError):
+            self._check_files()         # which may be the cause
         explained = _explain(self.path, error)
         if getattr(error, 'sqlite_errorcode', None) == sqlite3.SQLITE_FULL:
             space = self._space.space()
@@ -210,7 +254,7 @@ class SqliteEngine(SqlEngine):
         if not self._unused():
             if not self._changed:
                 # The file ends there only when the log has been copied to it.
-                self._execute('PRAGMA wal_checkpoint(PASSIVE)').fetchall()
+                self._empty_log()
             return self._changed
         if not self._space.is_covered():
             return False
@@ -224,7 +268,7 @@ class SqliteEngine(SqlEngine):
         self._execute('BEGIN IMMEDIATE')
 
     def _end(self):
-        self._execute('COMMIT')
+        self._write_files('COMMIT')
         if self._space.turn > LARGE_COMMIT:
             self._large_log += self._space.turn
             if self._large_log > LARGE_LOG_MOST:
@@ -236,8 +280,17 @@ class SqliteEngine(SqlEngine):
             self._empty_log()
 
     def _empty_log(self):
-        self._execute('PRAGMA wal_checkpoint(PASSIVE)')
+        self._write_files('PRAGMA wal_checkpoint(PASSIVE)')
         self._large_log = 0
+
+    def _write_files(self, statement):
+        """Execute a statement that may run a checkpoint."""
+        self._check_files()
+        try:
+            return self._execute(statement).fetchall()
+        finally:
+            if self._files is not None:
+                self._files.written()
 
     def _size(self):
         return (self._execute('PRAGMA page_count').fetchone()[0]
@@ -294,7 +347,7 @@ def _renew_log(path):
         connection.close()
         with suppress(FileNotFoundError):
             os.unlink(path + '-shm')
-    _sync_folder(os.path.dirname(path))
+    sync_folder(os.path.dirname(path))
 
 
 def _renew_log_anyway(path):
@@ -350,6 +403,15 @@ def _ids(path):
         connection.close()
 
 
+def _version_of(path):
+    """Return the number of the last journal entry in the file without its log, or None."""
+    try:
+        with closing(sqlite3.connect(_uri(path, 'ro&immutable=1'), uri=True)) as connection:
+            return connection.execute('SELECT MAX(number) FROM lock_journal').fetchone()
+    except sqlite3.Error:
+        return None
+
+
 def _check_ids(path, application_id, version):
     if application_id != APPLICATION_ID:
         raise EngineError('%s is not a database of NEO, but of another application' % path)
@@ -365,6 +427,10 @@ def _create(path):
         # SQLite would apply it to the new database.
         if os.path.exists(log) and os.path.getsize(log):
             raise EngineError('%s exists without its database: put that back' % log)
+    for aside in left_behind(path):
+        raise EngineError('%s was removed or overwritten while in use, and %s is what was left. Put'
+                          ' a database there, or delete that file to start with an empty one'
+                          % (path, aside))
     descriptor, new = tempfile.mkstemp('.new', name + '.', folder)     # its mode is 0600
     os.close(descriptor)
     try:
@@ -389,15 +455,7 @@ def _create(path):
             pass                    # another process was faster: it will be found in use
     finally:
         os.unlink(new)
-    _sync_folder(folder)
-
-
-def _sync_folder(folder):
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    sync_folder(folder)
 
 
 # -- as an adapter, see __init__.py -----------------------------------------------------------

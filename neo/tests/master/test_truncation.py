@@ -45,9 +45,13 @@ def ordered(talk, storages, admin, tid, last=None):
     return packet.table
 
 
-def recovered(talk, storages, written, last_tid, history, told=()):
+def told(tid):
+    return RowTid(0, tid), RowTid(1, tid)
+
+
+def recovered(talk, storages, written, last_tid, history):
     for storage in storages:
-        grant(storage, table=written, last_tid=last_tid, told=told, history=history,
+        grant(storage, table=written, last_tid=last_tid, told=told(last_tid), history=history,
               members=talk.node.members.written())
     for storage in storages:
         write(storage)
@@ -70,7 +74,7 @@ def test_a_table_is_in_force_before_anything_is_removed():
     assert written.cuts == (Cut(history, written.cuts[0].history, tids[0], tids[1], (), 1, 0),)
     assert talk.node.phase == RECOVERING and not client.open
     assert not any(storage.hears(RemoveAbove) for storage in storages)
-    recovered(talk, storages, written, tids[1], history, (RowTid(0, tids[1]),))
+    recovered(talk, storages, written, tids[1], history)
     for storage in storages:
         assert not admin.hears(Truncate.Answer) and talk.node.phase != RUNNING
         assert storage.reply(RemoveAbove, tids[0]) == RemoveAbove(written.cuts[0].history, *tids)
@@ -157,7 +161,7 @@ def test_what_is_in_finish_is_settled_and_removed():
     it = Unfinished(packets[0].ttid, tid, tid, packets[0].rows)
     for storage in storages:
         grant(storage, table=written, last_tid=tid, unfinished=(it,), history=history,
-              members=talk.node.members.written())
+              told=told(tids[1]), members=talk.node.members.written())
     for storage in storages:
         write(storage)
     for storage in storages:
@@ -295,7 +299,8 @@ def test_an_order_that_was_sent_is_done_unless_others_have_led_since(overtaken):
         storage.leave()                 # they have not written it
     assert talk.node.phase == RECOVERING and not admin.hears(Truncate.Answer)
     known = before._replace(term=9) if overtaken else before
-    again = [back(talk, storage, history, table=known, last_tid=tids[1]) for storage in storages]
+    again = [back(talk, storage, history, table=known, last_tid=tids[1], told=told(tids[1]))
+             for storage in storages]
     for storage in again:
         write(storage)
     for storage in again:
@@ -327,7 +332,7 @@ def removed(former=()):
         else:
             storage.reply(FindLast, tids[0])
     written = [write(storage) for storage in storages][0].table
-    recovered(talk, storages, written, tids[2], history, (RowTid(0, tids[2]),))
+    recovered(talk, storages, written, tids[2], history)
     for storage in storages:
         storage.reply(RemoveAbove, tids[0])
     assert talk.node.phase == RUNNING
