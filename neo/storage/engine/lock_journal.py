@@ -52,6 +52,11 @@ class LockJournal:
             if tid > told.get(row, -1):
                 told[row] = tid
 
+    @property
+    def number(self):
+        """Return the number of the last entry, or None."""
+        return self._number
+
     def lock(self, locked):
         self.locked[locked.ttid] = locked
         self.changes.append((LOCKED, *locked))

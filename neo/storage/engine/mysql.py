@@ -26,6 +26,13 @@ LOGGER = logging.getLogger(__name__)
 ENGINES = 'InnoDB', 'RocksDB'
 SPACE_TABLES = mysql_space.TABLE, mysql_probe.TABLE     # they have nothing but space
 AVERAGE = 1024          # bytes of a record, before any was read
+# Fails with WRONG_VALUE if the last entry of the journal is gone, and else changes nothing.  Unlike
+# a query, it needs no round trip of its own, and keeps the statements behind it from running.
+IS_CURRENT = ('SET SESSION completion_type ='
+              ' IF(EXISTS(SELECT 1 FROM lock_journal WHERE number = %s), 0, 99)')
+WRONG_VALUE = 1231
+REPLACED = ('%s lacks the last commit of this storage: it was restored while in use, or a proxy has'
+            ' switched to a server that lags')
 
 
 class MysqlEngine(SqlEngine):
@@ -67,7 +74,8 @@ class MysqlEngine(SqlEngine):
 
     def _failure(self, error):
         """What to raise for an error after which nothing is certain."""
-        explained = self._server.explain(error)
+        explained = (EngineError(REPLACED % self.path) if error.args[:1] == (WRONG_VALUE,)
+                     else self._server.explain(error))
         self._failed = str(explained)
         return explained
 
@@ -108,6 +116,12 @@ class MysqlEngine(SqlEngine):
     def _begin(self):
         self._space.make_room()         # files grow long before the commit
         self._server.write('BEGIN')
+        self._check_current()
+
+    def _check_current(self):
+        """Make the next round trip fail if the database went back in time."""
+        if self._locks.number is not None:
+            self._server.write(IS_CURRENT, (self._locks.number,))
 
     def _end(self):
         self._server.execute('COMMIT')
@@ -221,6 +235,7 @@ class MysqlEngine(SqlEngine):
 
     def space(self):
         """The server hears that somebody is here, too."""
+        self._check_current()
         self._server.execute('DO 0')
         self._space.look()
         return super().space()

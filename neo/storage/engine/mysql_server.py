@@ -9,6 +9,7 @@ import logging
 import os
 import pwd
 import re
+import ssl
 import time
 from base64 import b64encode
 from collections import namedtuple
@@ -38,6 +39,8 @@ OWN_SETTINGS = {'MariaDB': 'max_statement_time = 0, join_cache_level = 2',
                 'MySQL': 'max_execution_time = 0, information_schema_stats_expiry = 0'}
 # Errors of a server that is not there yet.
 ABSENT = {1040, 1053, 2002, 2003, 2005, 2006, 2013}
+TLS_ERROR = 2026
+NO_TLS = 'SSL is required, but the server does not support it'
 DENIED = {1044, 1142}                   # the second one if a right for tables is missing
 # Errors of a full disk: the first one if there is no space for the undo log.  Others tell it with
 # the words of the system.
@@ -142,8 +145,7 @@ def _options(address, driver, timeout):
         options['password'] = address.password.encode()     # it would take the text for latin1
         options['client_flag'] = driver.constants.CLIENT.MULTI_STATEMENTS
         if tls:
-            options.update({'ssl_' + key: value for key, value in tls.items()},
-                           ssl_verify_cert=True, ssl_verify_identity=True)
+            options['ssl'] = _tls_context(tls)
     elif tls:
         options.update(ssl=tls, ssl_mode='VERIFY_IDENTITY')
     return options
@@ -157,6 +159,32 @@ def _tls_files(settings):
         if not os.access(path, os.R_OK):
             raise EngineError("--database: ssl-%s: %s can't be read" % (key, path))
     return files
+
+
+def _tls_context(files):
+    """Return the context for PyMySQL, whose own checks differ from version to version."""
+    try:
+        context = ssl.create_default_context(cafile=files.get('ca'))
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT     # as before Python 3.13
+        if 'cert' in files:
+            context.load_cert_chain(files['cert'], files.get('key'))
+    except OSError as error:
+        raise EngineError('--database: cannot load %s: %s' % (', '.join(files.values()), error))
+    return context
+
+
+def _connector(driver, options):
+    """Return the function that connects.  Before 1.2, PyMySQL logs in without TLS if the server, or
+    somebody in between, does not offer it."""
+    if driver.__name__ != 'pymysql' or 'ssl' not in options:
+        return driver.connect
+
+    class Connection(driver.connections.Connection):
+        def _request_authentication(self):
+            if not self.server_capabilities & driver.constants.CLIENT.SSL:
+                raise driver.OperationalError(TLS_ERROR, NO_TLS)
+            super()._request_authentication()
+    return Connection
 
 
 class Rows(tuple):
@@ -221,7 +249,7 @@ class Server:
         told = False
         while True:
             try:
-                return self._driver.connect(**options)
+                return _connector(self._driver, options)(**options)
             except self.Error as error:
                 if _code(error) not in ABSENT or time.monotonic() + RETRY > deadline:
                     raise self.explain(error) from error

@@ -11,8 +11,10 @@ import socket
 import time
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 from ...protocol.limits import FREE_SPACE_RESERVE, SPACE_BACK, SPACE_LOW, KiB, MiB
+from . import mysql_probe
 from .free_space import FILE_ROW
 from .interface import EngineError, Space
 from .mysql_dialect import COMMENT
@@ -32,7 +34,11 @@ EMPTY = 'TRUNCATE TABLE ' + TABLE
 FILL = ('INSERT INTO %s (f0) WITH RECURSIVE numbers AS (SELECT 1 AS n UNION ALL SELECT n + 1'
         " FROM numbers WHERE n < %%d) SELECT '' FROM numbers" % TABLE)
 SIZE = ('SELECT data_length FROM information_schema.tables'
-        " WHERE table_schema = DATABASE() AND table_name = '%s'" % TABLE)
+        " WHERE table_schema = DATABASE() AND table_name = '%s' AND engine = 'MyISAM'" % TABLE)
+# A server without MyISAM silently takes InnoDB, also when it loads a dump.
+OTHER_ENGINE = ('SELECT engine FROM information_schema.tables WHERE table_schema = DATABASE()'
+                " AND table_name = '%s' AND engine <> '%s'")
+DROP = 'DROP TABLE IF EXISTS '
 
 KEPT = 2 * FREE_SPACE_RESERVE       # bytes that the table has when it is complete
 STEP = 16 * MiB         # it grows by this much at a time, which takes up to 0.1 s
@@ -111,9 +117,9 @@ class Promises:
 
 class ServerReserve(Promises):
     """On a `disk` with this name, where the table has `size` bytes.  `execute` is for statements
-    that are no part of a commit, and raises EngineError."""
+    that are no part of a commit, returns the rows of the last one, and raises EngineError."""
 
-    def __init__(self, name: str, disk: Disk, size: int, execute: Callable[..., None]) -> None:
+    def __init__(self, name: str, disk: Disk, size: int, execute: Callable[..., Any]) -> None:
         super().__init__()
         self._name, self._disk, self._size, self._execute = name, disk, size, execute
         self._can_grow = True
@@ -160,12 +166,19 @@ class ServerReserve(Promises):
         if self._can_grow and missing > 0 and self._left() > missing + 2 * MARGIN:
             rows = min(missing, STEP) // ROW + 1
             try:
-                # It can be emptied, too.
-                self._execute(*[] if self._size else [CREATE, EMPTY], FILL % rows)
+                if not self._size:
+                    self._create()
+                self._execute(FILL % rows)
                 self._size += rows * ROW
             except EngineError as error:
                 LOGGER.warning('%s; no space is kept in reserve', error)
                 self._can_grow = False
+
+    def _create(self) -> None:
+        """Create the table, and check that it can be emptied."""
+        if self._execute(CREATE, EMPTY, OTHER_ENGINE % (TABLE, 'MyISAM')):
+            self._execute(DROP + TABLE)
+            raise EngineError('%s: the server does not allow the engine MyISAM' % self._name)
 
     def space(self) -> Space | None:
         self._floor = max(self._floor, self._tried())
@@ -180,7 +193,7 @@ class ProbedReserve(ServerReserve):
     as long as to write them: so what it has found is used up before it is asked again."""
 
     def __init__(self, name: str, probe: Callable[[int], int], size: int,
-                 execute: Callable[..., None], now: Callable[[], float] = time.monotonic) -> None:
+                 execute: Callable[..., Any], now: Callable[[], float] = time.monotonic) -> None:
         self._probe, self._now, self._size = probe, now, size
         self._known = 0                 # bytes that are free at least, unless others took them
         # What the last probe has found, if that was all; and since when probes find so little.
@@ -305,12 +318,25 @@ def _told(server: Server) -> Disk | None:
     return found and Told(server, found)
 
 
+def _drop_substitutes(server: Server) -> None:
+    """Drop tables that hold only space, if the server has given them another engine."""
+    for table, wanted in (TABLE, 'MyISAM'), (mysql_probe.TABLE, mysql_probe.ENGINES[server.kind]):
+        for engine, in server.execute(OTHER_ENGINE % (table, wanted)):
+            LOGGER.warning('%s: dropping the table %s, which holds no data and has the engine %s'
+                           ' instead of %s', server.name, table, engine, wanted)
+            try:
+                server.execute(DROP + table)
+            except server.Error as error:
+                LOGGER.warning('%s', server.explain(error))
+
+
 def space_of(server: Server, address: Address, answered: Callable[[], None]) -> Promises:
     """For the database of `server`, which has this address.  Long work calls `answered`."""
     host, folder = server.execute('SELECT @@hostname, @@datadir').fetchone()
     is_here = host == socket.gethostname() and os.path.isdir(folder)
     name = folder if is_here else '%s:%s' % (host, folder)
     disk = partial(_seen, folder) if is_here else _told(server)
+    _drop_substitutes(server)
     found = server.execute(SIZE).fetchone()
     size, execute = found[0] or 0 if found else 0, partial(_execute, address)
     if disk is not None:
@@ -326,12 +352,11 @@ def space_of(server: Server, address: Address, answered: Callable[[], None]) -> 
     return Promises()
 
 
-def _execute(address: Address, *statements: str) -> None:
+def _execute(address: Address, *statements: str) -> Any:
     """On another connection."""
     server = Server(address)
     try:
-        for statement in statements:
-            server.execute(statement)
+        return [server.execute(statement) for statement in statements][-1]
     except server.Error as error:
         raise server.explain(error) from error
     finally:

@@ -119,7 +119,8 @@ class Files:
             name = path + RESCUED + stamp
             self._rescue(name, gets_on)
         return ('%s was %s while in use. All commits are in %s. To continue with them: stop the'
-                ' storage, delete %s-wal, and move that file to %s' % (path, what, name, path, path))
+                ' storage, delete %s-wal, and move that file to %s'
+                % (path, what, name, path, path))
 
     def _rescue(self, name: str, gets_on: Callable[[], None]) -> None:
         """Copy the file that has no name.  It ceases to exist with this process, so wait if the

@@ -3,6 +3,7 @@ import os
 import pwd
 import signal
 import subprocess
+from contextlib import closing
 from importlib import metadata as packages
 from itertools import product
 from pathlib import Path
@@ -16,7 +17,7 @@ from neo.protocol.checksum import checksum
 from neo.protocol.limits import MiB
 from neo.protocol.types import MAX_ID, Pack
 from neo.storage import engine as adapters
-from neo.storage.engine import mysql_server, schema
+from neo.storage.engine import mysql_probe, mysql_server, mysql_space, schema
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.mysql import MysqlEngine
 from neo.storage.engine.mysql_server import describe, parse
@@ -460,6 +461,53 @@ def test_an_old_server():
     with MariaDB('--version=10.5.9-MariaDB') as server:
         with pytest.raises(EngineError, match='is MariaDB 10.5.9, and must be 10.6 or later'):
             MysqlEngine(server.database())
+
+
+@pytest.mark.parametrize('driver', mysql_server.DRIVERS)
+def test_no_login_at_a_server_without_tls(server, database, driver):
+    """A login would fail with another error: this user does not exist."""
+    with pytest.raises(EngineError, match='SSL is required, but the server does not support it'):
+        MysqlEngine('nobody:secret@%s?driver=%s&ssl-ca=/etc/ssl/certs/ca-certificates.crt' % (
+            database.partition('@')[2], driver))
+
+
+@pytest.mark.parametrize('driver', mysql_server.DRIVERS)
+@pytest.mark.parametrize('idle', [False, True])
+def test_a_database_that_goes_back_under_its_connection(server, database, driver, idle):
+    use = 'USE ' + parse(database).name
+    with closing(MysqlEngine('%s?driver=%s' % (database, driver))) as engine:
+        for tid in 1, 2:
+            add(engine, tid, tid, [metadata(tid)], [record(tid)])
+            engine.commit()
+        server.execute(use, 'DELETE FROM lock_journal ORDER BY number DESC LIMIT 1', 'COMMIT')
+        before = server.execute(use, 'SELECT COUNT(*) FROM obj')
+        with pytest.raises(EngineError, match='lacks the last commit of this storage'):
+            if idle:
+                engine.space()
+            else:
+                add(engine, 3, 3, [metadata(3)], [record(3)])
+                engine.commit()
+    assert server.execute(use, 'SELECT COUNT(*) FROM obj') == before
+
+
+def test_a_server_without_myisam(caplog):
+    """It keeps no reserve, and one that an earlier release has left in InnoDB goes."""
+    with MariaDB('--loose-disabled-storage-engines=MyISAM') as server:      # an option of MySQL
+        if 'MariaDB' in server.execute('SELECT VERSION()')[0][0]:
+            server.execute('SET GLOBAL enforce_storage_engine = InnoDB')
+        database = server.database()
+        use = 'USE ' + parse(database).name
+        MysqlEngine(database).close()
+        server.execute(use, "SET sql_mode = ''", mysql_space.CREATE, mysql_space.FILL % 3,
+                       mysql_probe.CREATE % 'InnoDB', 'COMMIT')
+        assert server.execute(use, "SHOW TABLE STATUS LIKE 'reserve'")[0][1] == 'InnoDB'
+        with closing(MysqlEngine(database)) as engine:
+            for tid in range(1, 4):
+                assert engine.space().free > 0
+                assert {('reserve',), ('probe',)}.isdisjoint(server.execute(use, 'SHOW TABLES'))
+                add(engine, tid, tid, [metadata(tid)], [record(tid)])
+                engine.commit()
+    assert caplog.text.count('does not allow the engine MyISAM; no space is kept in reserve') == 1
 
 
 def test_an_encrypted_connection(tmp_path):

@@ -13,6 +13,7 @@ import ZODB
 from ...local.mariadb import PLUGINS, MariaDB
 from ...local.ports import Port
 from ...local.process import ROOT
+from ...storage.engine.schema import TABLES
 from ..daemons import Cluster, wait_for
 from ..pages import text
 from .copies import check_copies, stop, wait_complete
@@ -60,6 +61,29 @@ def test_a_server_is_lost(server, tmp_path, number, name):
         assert add(cluster.client(), 1) == 2 * COMMITS + 1
         stop(cluster)
         check_copies(cluster)
+
+
+def test_a_server_that_went_back_in_time(server):
+    """As after a failover to a replica that lags: only the operator may accept the loss."""
+    with Cluster(1, databases=[server.new_database()], admin=True) as cluster:
+        cluster.wait_running()
+        storage = cluster.client()
+        add(storage, 5)
+        cluster.storages[0].kill()
+        server.execute('CREATE DATABASE replica', *[
+            'CREATE TABLE replica.%s AS SELECT * FROM neo1.%s' % (name, name) for name in TABLES])
+        cluster.storages[0].start()
+        assert add(storage, 5) == 10
+        cluster.storages[0].kill()
+        server.execute(*[statement % dict(name=name) for name in TABLES for statement in (
+            'DELETE FROM neo1.%(name)s', 'INSERT INTO neo1.%(name)s SELECT * FROM replica.%(name)s'
+        )], 'COMMIT')
+        cluster.storages[0].start()
+        wait_for(lambda: 'went back in time' in cluster.ctl('print', 'summary')[0])
+        assert cluster.ctl('start')[1] != 0
+        assert cluster.ctl('start', '--force')[1] == 0
+        # The last commit before the copy may have been in doubt there.
+        wait_for(lambda: add(storage, 0) in (4, 5))
 
 
 def test_only_a_server(server):
