@@ -465,8 +465,9 @@ def test_an_old_server():
 
 @pytest.mark.parametrize('driver', mysql_server.DRIVERS)
 def test_no_login_at_a_server_without_tls(server, database, driver):
-    """A login would fail with another error: this user does not exist."""
-    with pytest.raises(EngineError, match='SSL is required, but the server does not support it'):
+    """A login would fail with another error: this user does not exist.  MySQL always offers TLS,
+    with a certificate of its own."""
+    with pytest.raises(EngineError, match='required, but the server does not support|self-signed'):
         MysqlEngine('nobody:secret@%s?driver=%s&ssl-ca=/etc/ssl/certs/ca-certificates.crt' % (
             database.partition('@')[2], driver))
 

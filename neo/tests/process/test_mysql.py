@@ -79,11 +79,11 @@ def test_a_server_that_went_back_in_time(server):
             'DELETE FROM neo1.%(name)s', 'INSERT INTO neo1.%(name)s SELECT * FROM replica.%(name)s'
         )], 'COMMIT')
         cluster.storages[0].start()
-        wait_for(lambda: 'went back in time' in cluster.ctl('print', 'summary')[0])
+        wait_for(lambda: 'went back in time' in cluster.ctl('print', 'summary')[0], 'the reason')
         assert cluster.ctl('start')[1] != 0
         assert cluster.ctl('start', '--force')[1] == 0
         # The last commit before the copy may have been in doubt there.
-        wait_for(lambda: add(storage, 0) in (4, 5))
+        wait_for(lambda: add(storage, 0) in (4, 5), 'the older state')
 
 
 def test_only_a_server(server):
