@@ -77,7 +77,7 @@ class Acknowledged:
         for timeline, tids in self._timelines.items():
             if tids:
                 self._node.send(peer, TidsAcknowledged(
-                    timeline, [RowTid(*item) for item in sorted(tids.items())],
+                    timeline, tuple(RowTid(*item) for item in sorted(tids.items())),
                     self._node.phase in SERVING))
 
 

@@ -5,6 +5,7 @@ the server goes away, or an error leaves anything uncertain, the engine can't be
 process ends, and the next one finds what was committed (docs/design/databases.md).
 """
 import logging
+import time
 from hashlib import sha256
 from json import dumps
 
@@ -31,6 +32,7 @@ AVERAGE = 1024          # bytes of a record, before any was read
 IS_CURRENT = ('SET SESSION completion_type ='
               ' IF(EXISTS(SELECT 1 FROM lock_journal WHERE number = %s), 0, 99)')
 WRONG_VALUE = 1231
+CHECK_INTERVAL = 0.1    # seconds: a restore or a failover takes longer, and most commits skip it
 REPLACED = ('%s lacks the last commit of this storage: it was restored while in use, or a proxy has'
             ' switched to a server that lags')
 
@@ -43,6 +45,7 @@ class MysqlEngine(SqlEngine):
         super().__init__()
         self._average, self._fitted = AVERAGE, 100
         self._recent = Recent()
+        self._check_at = 0.0
         address = parse(database)
         self._server = server = Server(address, wait, lambda: self.gets_on())
         self.path, self.Error = server.name, server.Error
@@ -120,7 +123,9 @@ class MysqlEngine(SqlEngine):
 
     def _check_current(self):
         """Make the next round trip fail if the database went back in time."""
-        if self._locks.number is not None:
+        now = time.monotonic()
+        if now >= self._check_at and self._locks.number is not None:
+            self._check_at = now + CHECK_INTERVAL
             self._server.write(IS_CURRENT, (self._locks.number,))
 
     def _end(self):

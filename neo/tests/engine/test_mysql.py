@@ -3,6 +3,7 @@ import os
 import pwd
 import signal
 import subprocess
+import time
 from contextlib import closing
 from importlib import metadata as packages
 from itertools import product
@@ -482,6 +483,7 @@ def test_a_database_that_goes_back_under_its_connection(server, database, driver
             engine.commit()
         server.execute(use, 'DELETE FROM lock_journal ORDER BY number DESC LIMIT 1', 'COMMIT')
         before = server.execute(use, 'SELECT COUNT(*) FROM obj')
+        wait_for(lambda: time.monotonic() >= engine._check_at, 'the next check')
         with pytest.raises(EngineError, match='lacks the last commit of this storage'):
             if idle:
                 engine.space()

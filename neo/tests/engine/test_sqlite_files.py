@@ -142,7 +142,7 @@ def test_harmless_changes_and_checkpoints(path: Path, engine: Any) -> None:
 def test_a_rescue_waits_until_it_is_possible(path: Path, engine: Any, caplog: Any) -> None:
     shutil.rmtree(path.parent)
     path.parent.touch()
-    engine.gets_on = lambda: path.parent.is_file() and path.parent.unlink()
+    engine.gets_on = lambda: path.parent.unlink() if path.parent.is_file() else None
     with pytest.raises(EngineError, match='All commits are in'):
         engine.space()
     assert 'cannot be saved' in caplog.text

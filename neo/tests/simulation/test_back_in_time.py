@@ -43,11 +43,15 @@ def check_waits(sim: Any) -> None:
     assert 'a database went back in time' in masters(sim)[primary(sim)].reason
 
 
+def answer(order: Any) -> str:
+    return order.ctl.result.message
+
+
 def check_forced(sim: Any) -> None:
     before = masters(sim)[primary(sim)].tables.history
-    assert 'went back in time' in Order(sim, PlanForcedStart, 'O2').ctl.result.message
+    assert 'went back in time' in answer(Order(sim, PlanForcedStart, 'O2'))
     check_waits(sim)
-    assert 'went back in time' in Order(sim).ctl.result.message
+    assert 'went back in time' in answer(Order(sim))
     goes_on(sim, 1)
     assert masters(sim)[primary(sim)].tables.history != before
     # The consent lasts.
