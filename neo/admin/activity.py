@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from ..cluster.activity import INTERVAL, NONE, all_since, quantile, since
 from ..cluster.ids import utc
+from ..protocol.limits import SLOW_OF_ALL
 from ..protocol.packets import DescribeActivity
 from ..protocol.types import Durations, SlowOperation, StorageActivity, Vitals
 
@@ -30,6 +31,7 @@ class Sample(NamedTuple):
     written: int
     storages: tuple[StorageActivity, ...]
     downtime: float             # seconds for which the cluster did not serve
+    slow: tuple[SlowOperation, ...] = ()        # also commits that failed, which are not counted
 
     def figures(self) -> Data:
         return {'time': round(self.time), **rates([self]), **times([self]),
@@ -45,6 +47,7 @@ class Activity:
         self._samples: deque[Sample] = deque(maxlen=int(KEPT / INTERVAL))
         self._figures: deque[Data] = deque(maxlen=self._samples.maxlen)     # of each
         self._vitals: dict[str | None, list[Vitals]] = {}       # by id, of one process, in order
+        self._unsampled: list[SlowOperation] = []               # that are in no sample yet
         self._down_since: float | None = None                   # None: the cluster serves
         self._downtime = 0.0                                    # that is in no sample yet
 
@@ -95,6 +98,11 @@ class Activity:
     def heard(self, now: float, answer: DescribeActivity.Answer) -> None:
         before, self.latest = self.latest, answer
         seconds, self._heard = now - self._heard, now
+        if self._samples:
+            # A client that nobody has asked for long reports old ones, too.
+            self._unsampled += [it for it in answer.slow if it not in self._slow
+                                and it.time > self._samples[-1].time - RATES_OVER]
+            del self._unsampled[:-SLOW_OF_ALL]
         self._slow = answer.slow or self._slow
         if before is not None and 0 < seconds <= GAP:
             former = {it.storage: it for it in before.storages}
@@ -103,7 +111,8 @@ class Activity:
                 all_since(before.reads, answer.reads), since(before.conflicts, answer.conflicts),
                 since(before.written, answer.written),
                 tuple([_storage_since(former[it.storage], it) for it in answer.storages
-                       if it.storage in former]), self._take_downtime(now)))
+                       if it.storage in former]), self._take_downtime(now), tuple(self._unsampled)))
+            self._unsampled = []
 
     def _last(self, seconds: float) -> list[Sample]:
         return [sample for sample in self._samples if sample.time > self._heard - seconds]
@@ -152,8 +161,12 @@ def rates(samples: list[Sample]) -> Data:
 def times(samples: list[Sample]) -> Data:
     """Seconds within which half of all was done, 99 %, and all; None: there was nothing."""
     parts = {**PERCENTILES, 'max': 1.0}         # a stall delays too few to move a percentile
-    return {**_quantiles('commit', [sample.commits for sample in samples], parts),
-            **_quantiles('read', [sample.reads for sample in samples], parts)}
+    found = {**_quantiles('commit', [sample.commits for sample in samples], parts),
+             **_quantiles('read', [sample.reads for sample in samples], parts)}
+    for slow in [it for sample in samples for it in sample.slow]:
+        name = 'commit_max' if slow.oid is None else 'read_max'
+        found[name] = max(found[name] or 0, short(slow.microseconds / 1e6))
+    return found
 
 
 def _storage(id: str, lately: list[Sample], longer: list[Sample]) -> Data:

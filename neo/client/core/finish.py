@@ -140,6 +140,12 @@ class Finishing(Operation):
                 client.activity.commits.add(transaction.took + seconds)
                 if transaction.took + seconds >= client.slow.after:
                     client.slow.commit(client, transaction, seconds, *self.slowest)
+        elif transaction is not None and not self.internal:
+            seconds = client.now - self.since
+            if transaction.took + seconds >= client.slow.after:
+                client.slow.commit(client, transaction, seconds, failure=(
+                    'outcome unknown' if isinstance(self.error, OutcomeUnknown) else
+                    'not committed'))
         if self.internal:
             transaction.importing.finish_ended(client, self)
 

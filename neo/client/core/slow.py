@@ -32,10 +32,11 @@ class Slow:
         return latest
 
     def commit(self, client: Any, transaction: Any, finish: float | None = None,
-               slowest: str | None = None, lock: float = 0.0, spent: Spent | None = None) -> None:
+               slowest: str | None = None, lock: float = 0.0, spent: Spent | None = None,
+               failure: str = '') -> None:
         """`finish` are the seconds since that was sent; None: it was not, and never will be.  To
         make it durable, the storage that was the `slowest` took `lock` seconds, and has `spent`
-        them so; None: nobody has said so."""
+        them so; None: nobody has said so.  `failure` says how a failed finish ended."""
         before = transaction.took
         size = ' %.1f MB' % (transaction.size / MB) if transaction.size >= MB else ''
         storage, voting = transaction.last_vote
@@ -54,6 +55,8 @@ class Slow:
         where += '; not committed' if finish is None else '; %.2f s to finish' % finish
         if slowest is not None:
             where += ', %.2f s of it on %s' % (lock, slowest) + _parts(lock, spent)
+        if failure:
+            where += '; ' + failure
         _, user, description, _ = transaction.metadata
         self._add(client, 'commit', SlowOperation(
             client.now, '', int((before + (finish or 0)) * 1e6), None, '', as_label(user),

@@ -78,6 +78,7 @@ def test_the_charts_show_the_downtime_after_a_primary_froze(offset: int) -> None
     write(sim, 4 * INTERVAL)
     # The admin node may find the next primary later than the client does.
     assert 3 < stall - 2 < activity.now()['downtime'] < stall + INTERVAL
+    assert stall - .5 < activity.now()['commit_max'] < 2 * stall    # also if that commit failed
 
 
 def test_the_next_primary_counts_the_commit_that_waited_for_it() -> None:
