@@ -43,12 +43,13 @@ class ClusterFacts:
                 dropped.append('the setting `pack-gc false`: %s' % error)
         return dropped
 
-    def adopt_pack(self, facts: Facts) -> list[str]:
+    def adopt_pack(self, facts: Facts, after: int = 0) -> list[str]:
         """Adopt the pack of the source of a complete copy.  Return what the cluster cannot adopt.
+        An earlier call has covered the transactions up to `after`.
         """
         facts = facts.up_to(self._access.run(Client.sync))
         packed = max(facts.packed, self._packed_elsewhere(
-            max(facts.packed, self._history.table().packed)))
+            max(after, facts.packed, self._history.table().packed)))
         if not packed:
             return []
         if not self._run(Adopt, Facts(packed, facts.collected)):

@@ -30,6 +30,7 @@ class NEOSide(StorageSide):
         if future:                      # transactions may be far ahead of the clock
             storage._imports.future = True
         self._unavailable = unavailable
+        self._adopted = 0               # the last transaction when it last adopted a pack
 
     def survey(self, update):
         """There are no ids that a cluster did not take, but maybe blobs for which the destination
@@ -51,7 +52,11 @@ class NEOSide(StorageSide):
         return self._insist(ClusterFacts.adopt_settings, facts)
 
     def adopt_pack(self, facts):
-        return self._insist(ClusterFacts.adopt_pack, facts)
+        last = self.last_tid()
+        dropped = self._insist(ClusterFacts.adopt_pack, facts, self._adopted)
+        if not dropped:
+            self._adopted = last
+        return dropped
 
     def _insist(self, method, *arguments):
         while True:

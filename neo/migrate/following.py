@@ -43,6 +43,8 @@ class Following:
         while not stop():
             try:
                 behind = self.catch_up() if has_caught_up else self._insist()
+                if not has_caught_up:
+                    migration.finish()  # the long part of that, while applications still run
             except Differ:
                 raise
             except Interrupted:

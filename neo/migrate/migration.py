@@ -97,6 +97,7 @@ class Migration:
         self._batches = []      # Copied
         self.dropped = []       # the facts that the destination does not keep, in words
         self._facts = Facts()   # of the source
+        self._carries = False   # `carry_facts` was called
         self._adopts = False    # the destination is yet to adopt their settings
         self._packed = 0        # how far the destination counts as packed
 
@@ -106,11 +107,14 @@ class Migration:
 
     def carry_facts(self):
         """Copy the facts of the history as well.  Call this first, and `finish` last."""
+        self._carries = True
         self._facts, self._adopts = self.source.facts(), True
         self._packed = self.destination.facts().packed
 
     def finish(self):
-        """Have the complete copy adopt the facts of its source."""
+        """Have the complete copy adopt the facts of its source.  More can be copied afterwards."""
+        if not self._carries:
+            return
         source, destination = self.source, self.destination
         facts = source.facts()
         if facts.packed > max(self._facts.packed, self.last):
@@ -120,6 +124,7 @@ class Migration:
         if self.last:
             self.dropped = [*destination.adopt_settings(facts),
                             *destination.adopt_pack(facts.up_to(self.last))]
+        self._packed = destination.facts().packed
         if source.branch_points():
             self.dropped.append('the branch points of %s: where it was truncated, or its start was'
                                 ' forced' % source.name)

@@ -127,6 +127,9 @@ class PackSlices:
 
     def slice(self, amount):
         node = self._node
+        if not self.pack.tid:           # adopted from the source of a copy: nothing goes
+            self._end()
+            return
         try:
             next, removed, oids = node.engine.pack(
                 self._after, self.pack, node.partitions, self._rows,

@@ -244,7 +244,11 @@ class Follower:
             try:
                 self._set(here, upstream._replace(whole=None), pack=pack)
             except TransactionFailed:
-                return True             # the one before it is still running
+                # The previous pack is still running.  Deletions of the new one must not be shown
+                # while an undo here could still refer to their objects.
+                if upstream.whole is not None or pack.tid <= here.pack.tid:
+                    return True
+                self._set(here, upstream._replace(whole=here.last))
         else:
             return True
         return False

@@ -21,6 +21,7 @@ from neo.scripts import neoadmin, neoctl
 from .. import pages
 from ..daemons import Cluster, wait_for
 from .test_tls import files
+from .test_truncate import on_a_terminal
 
 PAGE = 'second-site.md'
 LARGE = os.urandom(3_000_000)
@@ -146,6 +147,10 @@ def test_there_and_back(tmp_path: Path) -> None:
         assert content(second) == wanted
 
         assert 'Only this cluster has 1 transaction,' in next_command()
+        status, asked = on_a_terminal(
+            paris.cluster, b'no\n', *['--%s=%s' % it for it in files(paris.folder, 'node').items()],
+            'set', 'cluster', 'STARTING_BACKUP')
+        assert status == 1 and 'has 1 transaction,' in asked and 'nothing was changed' in asked
         said = next_command()
         assert 'Only this cluster had 1 transaction,' in said
         kept = Path(said.rpartition(' kept in ')[2])

@@ -296,6 +296,21 @@ def test_a_truncation_to_just_after_the_time_of_a_pack(sites: TwoSites, switches
     assert described(b).last_tid == a.tids[-1] > kept
 
 
+def test_a_pack_that_has_to_wait_hides_what_follows_it(sites: TwoSites) -> None:
+    a, b = sites.a, sites.b
+    b.order(START)
+    sites.run_for(2)
+    b.sim.freeze('C1b')                 # the first pack waits for this client
+    for tid in a.tids[-5], a.tids[-1]:
+        a.sim.wait(a.do(a.pack(tid)))
+        sites.run_for(1)
+    shown = a.tids[-1]
+    write(a, 1)
+    assert described(b).last_tid == shown < b.sim.primary().serving.transactions.last_told
+    b.sim.thaw('C1b')
+    assert sites.judge() == []
+
+
 def test_a_takeover_gives_out_no_oid_of_the_upstream(sites: TwoSites) -> None:
     a, b = sites.a, sites.b
     for old, new in (a, b), (b, a):
