@@ -357,7 +357,7 @@ class Commits:
             try:
                 return _Finish(self._access, pending, own).run()
             except StoreAgain as error:
-                # It was not sent; or it brings its tid, and has not been committed.
+                # It was not sent, or the next primary says that it was not committed.
                 pending.begin_again(error)
                 # ZODB knows which objects were resolved by the vote that it had: none is any more.
                 for conflict in pending.run(Client.vote, pending.metadata):

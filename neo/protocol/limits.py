@@ -273,6 +273,7 @@ LAZY_COMMIT = 1.0               # changes that nobody waits for reach the disk w
 CLIENT_PATIENCE = 8.0           # a client that blocks others and gives no sign of life may be busy
 LOCK_PATIENCE = 30.0            # a client that blocks others and stays silent is dropped
 VOTE_TIMEOUT = 600              # a voted transaction may be idle for so long while it blocks others
+REVOTE_PATIENCE = 15.0          # a voted transaction that is begun again waits so long for locks
 REMIND = 5.0                    # a daemon says again what it waits for after so long …
 REMIND_MAX = 600.0              # … twice as long each time, up to this
 # Lines of the log in REMIND_MAX about who can't say who it is: many who are set up wrongly may say

@@ -338,6 +338,8 @@ class Vote:
     checks: List(ObjectSerial, CHECKS_AT_ONCE)
     oids: List(Oid)
     transactions: List(Metadata)
+    # The ttids that it had under former primaries, whose reserved locks it takes over.
+    formers: New(List(Ttid, MAX_OPEN), (), since=3)
 
     class Answer:
         ttid: Ttid
@@ -373,6 +375,16 @@ class GaveWay:
     """
     ttid: Ttid
     round: Count                    # of the answers that count from here: 1, then 2…
+
+
+@request(code=117, route='storage -> client', since=3)
+class HasVoted:
+    """The locks of these transactions, which voted here under a former primary, are reserved.  The
+    answer names those that the client will begin again; the locks of the others are released."""
+    ttids: List(Ttid)
+
+    class Answer:
+        ttids: List(Ttid)
 
 
 @packet(code=27, route='client -> storage')

@@ -202,6 +202,7 @@ class Vote(_Packet):
     checks: tuple[ObjectSerial, ...]
     oids: tuple[int, ...]
     transactions: tuple[Metadata, ...]
+    formers: tuple[int, ...] = ...
     class Answer(_Packet):
         ttid: int
         round: int
@@ -222,6 +223,11 @@ class GiveWay(_Packet):
 class GaveWay(_Packet):
     ttid: int
     round: int
+
+class HasVoted(_Packet):
+    ttids: tuple[int, ...]
+    class Answer(_Packet):
+        ttids: tuple[int, ...]
 
 class Abort(_Packet):
     ttids: tuple[int, ...]

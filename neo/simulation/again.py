@@ -7,10 +7,14 @@ from typing import Any
 from ..client.core.begin_again import BeginAgain
 from ..client.core.client import to_repeat
 from ..client.exception import StoreAgain
+from ..protocol.limits import CLIENT_PATIENCE, LOCK_PATIENCE
+from ..protocol.packets import HasVoted
 from . import application, history
 
 
 class Work(application.Work):
+
+    pause_after_vote = 0.0              # seconds in which other databases vote
 
     def ask(self, function: Callable[..., Any], *arguments: Any) -> Generator[Any, Any, Any]:
         while True:
@@ -20,14 +24,39 @@ class Work(application.Work):
                 yield from self._begin_again()
 
     def finish(self) -> Generator[Any, Any, Any]:
+        is_intact = self._watch_vote()
+        if self.pause_after_vote:
+            yield from self.pause(self.pause_after_vote)
         while True:
             try:
                 return (yield from super().finish())
-            except StoreAgain:         # it was not sent
+            except StoreAgain:         # it was not sent, or not committed
                 yield from self._begin_again()
                 # ZODB knows which objects were resolved by the vote that it had.
                 if (yield from self.conflicts()):
+                    if is_intact():
+                        self.application.world.violation(
+                            '%s had voted, and has lost its locks with the primary' % self.attempt)
                     raise application.GaveUp from None
+
+    def _watch_vote(self) -> Callable[[], bool]:
+        """A vote is a promise.  Returns a function that tells whether nothing has happened since
+        that may break it: only masters have stopped or crashed."""
+        world = self.application.world
+        voted: Any = self.transaction
+        since, rows = world.now, voted.table.readable
+        storages = {machine: machine.process for machine in world.machines.values()
+                    if machine.name[0] == 'S'}
+        is_promised = voted.imposed is None and voted.error is None and all(
+            [part.peer.knows(HasVoted) for part in voted.parts.values()])
+
+        def is_intact() -> bool:
+            return (is_promised and world.now - since < CLIENT_PATIENCE
+                    and rows == self.client.table.readable
+                    and all([machine.process is process for machine, process in storages.items()])
+                    and all([machine.disturbed is None or machine.disturbed < since - LOCK_PATIENCE
+                             for machine in world.machines.values()]))
+        return is_intact
 
     def _begin_again(self) -> Generator[Any, Any, None]:
         """… with all that was written."""

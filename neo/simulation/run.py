@@ -474,7 +474,7 @@ class Run:
                          node.engine.changed and 'changes that never reach its disk')
             elif name[0] == 'C':
                 there = (node.operations.unfinished, node.transactions, node.outcomes.finishing,
-                         node.imports.queue)
+                         node.imports.queue, node.promises.open)
             elif name[0] == 'M':
                 serving = node.serving
                 there = ((serving.transactions.finishing, serving.outcomes,

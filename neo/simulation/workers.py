@@ -111,6 +111,8 @@ class Workers:
             yield from self._synchronize(application)
         workload = rnd.choice(workloads)
         work = Work(application, workload.kind, workload.resolve, self.clumsy)
+        if self.calm.began is None and work.attempt.number % 10 == 0:
+            work.pause_after_vote = self.think
         try:
             yield from self._told(work.attempt, self._timed(work, workload.transact(work, rnd)))
         except (NoObject, NoRevision) as error:

@@ -8,7 +8,7 @@ from ..cluster.node import Refused, refused
 from ..protocol.checksum import checksum
 from ..protocol.types import CHUNKS, MAX_TID, ErrorCode
 from .conditions import look
-from .transaction import OPEN
+from .transaction import OPEN, RESERVED
 
 
 def not_here(node, row):
@@ -22,6 +22,8 @@ def too_high(oid, most):
 def own(node, peer, ttid):
     """The transaction of this client that is still open, or None."""
     txn = node.transactions.by_ttid.get(ttid)
+    if txn is not None and txn.state is RESERVED:
+        raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x is of another term' % ttid)
     if txn is not None:
         if txn.client is not peer.data:
             # One of them has made up the ttid, and the other one is to get another one.

@@ -19,6 +19,7 @@ from .mending import MEND, Mending
 from .moved_rows import LEFTOVERS, MovedRows
 from .pack_slices import PACK, PackSlices
 from .preparing import PREPARE, Preparing
+from .reservations import Reservations
 from .serve_master import CLEAN
 from .silent_clients import SILENCE, Silence
 from .state import State
@@ -66,6 +67,7 @@ class Storage(Node):
         self.retired = frozenset()
         self.writable = frozenset()     # the readable ones, those that are being filled, and these
         self.transactions = Transactions(engine, amounts)
+        self.reservations = Reservations(self)
         self.preparing = Preparing(self)
         self.conditions = Conditions(self)
         self.space = Space(self)
@@ -203,6 +205,7 @@ class Storage(Node):
         self.packing.stop()
         self.preparing.stop()
         self.draining, self.drain_request = False, None
+        self.reservations.term_ends()
         self.transactions.reset()
         self.tidy()
         if self.engine.changed:

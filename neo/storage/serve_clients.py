@@ -8,7 +8,7 @@ from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, May
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
 from . import claims
 from .read_ahead import told_at_once
-from .transaction import OPEN, VOTER, VOTING, WRITER
+from .transaction import OPEN, RESERVED, SUCCESSOR, VOTER, VOTING, WRITER
 
 CLIENT = NodeKind.CLIENT
 RUNNING = ClusterState.RUNNING
@@ -18,7 +18,7 @@ class Client:
     """A client that the primary has announced; the `data` of its Peer."""
 
     __slots__ = ('id', 'identity', 'peer', 'transactions', 'locked', 'described', 'parked',
-                 'reported', 'may_be_ahead', 'in_background')
+                 'reported', 'may_be_ahead', 'in_background', 'reserves')
 
     def __init__(self, id, identity):
         self.id = id
@@ -31,6 +31,7 @@ class Client:
         self.reported = False       # as silent, to the primary
         self.may_be_ahead = False   # what it imports: see MayBeAhead
         self.in_background = False  # its last scan was: no time has to be left to it
+        self.reserves = False       # the locks of its votes outlast the primary
 
 
 def number(id):
@@ -82,6 +83,7 @@ def admit(node, peer, packet, request_id):
     node.answer(peer, request_id, Identify.Answer(
         node.id, client.id, state.cluster_id, state.history, node.term, node.session, 0,
         state.partitions))
+    node.reservations.admitted(client)
     return True
 
 
@@ -206,7 +208,9 @@ def vote(node, peer, packet, request_id):
     size, described = claims.stores(node, peer, txn, packet), claims.vote(node, peer, txn, packet)
     if size or described or packet.records or packet.transactions:
         node.space.promise(packet.ttid, size + described, packet.records, packet.transactions)
-    txn = keep(node, peer, packet, txn, VOTER)
+    txn = keep(node, peer, packet, txn, SUCCESSOR if packet.formers else VOTER)
+    if packet.formers:
+        node.reservations.release(peer.data, packet.formers)
     node.transactions.vote(txn, request_id, packet.transactions, described)
     tell(node)
 
@@ -215,7 +219,8 @@ def vote(node, peer, packet, request_id):
 def gave_way(node, peer, packet, request_id):
     txn = node.transactions.by_ttid.get(packet.ttid)
     # Else it has ended meanwhile, or never was what the client thinks.
-    if txn is not None and txn.client is peer.data and txn.tid is None and packet.round > txn.round:
+    if txn is not None and txn.client is peer.data and txn.tid is None and (
+            packet.round > txn.round and txn.state is not RESERVED):
         txn.heard = node.now
         node.transactions.give_way(txn, packet.round)
         tell(node)

@@ -205,6 +205,7 @@ def settle(node, peer, packet, request_id):
     transactions = node.transactions
     if transactions.kept and node.preparing.busy:
         raise Refused(ErrorCode.NOT_READY, 'unfinished transactions are being settled already')
+    node.reservations.committed([kept.ttid for kept in packet.keep])
     left = transactions.settle(packet.keep, node.state.partitions)
     node.tidy()
 
@@ -298,6 +299,7 @@ def cluster_state_changed(node, peer, packet, request_id):
             node.exit(0, 'it was dropped from the cluster')
         elif node.phase != RUNNING:
             node.transactions.drop_kept()
+            node.reservations.term_begins()
             node.filling.serves(node)
             node.phase = RUNNING
             node.conditions.tell()      # what other copies lack is to be asked anew

@@ -6,11 +6,11 @@ class TransactionState(IntEnum):
     """OPEN: stores may come.  VOTING: it is voted as soon as all is granted and no conflict is
     left.  VOTED: it can be locked; nothing of that is on the disk.  LOCKING: it has its tid, and
     what it wrote is put into the history, in slices.  LOCKED: it is in the history, and others may
-    not know of it yet."""
-    OPEN, VOTING, VOTED, LOCKING, LOCKED, ENDED = range(6)
+    not know of it yet.  RESERVED: it voted under a former primary, and has only its locks left."""
+    OPEN, VOTING, VOTED, LOCKING, LOCKED, ENDED, RESERVED = range(7)
 
 
-OPEN, VOTING, VOTED, LOCKING, LOCKED, ENDED = TransactionState
+OPEN, VOTING, VOTED, LOCKING, LOCKED, ENDED, RESERVED = TransactionState
 MAY_BECOME = (
     (VOTING, ENDED),
     (VOTED, ENDED),
@@ -18,6 +18,7 @@ MAY_BECOME = (
     (VOTED, LOCKED, ENDED),             # VOTED: the primary is lost
     (ENDED,),
     (),
+    (ENDED,),
 )
 
 
@@ -25,8 +26,8 @@ NONE = frozenset()
 
 # The rank of a transaction among those that want a lock is one of these plus its ttid.  Only a
 # transaction that has asked for its vote may keep others waiting: see "Giving way" in
-# docs/design/transactions.md.
-VOTER, WRITER = 0, 1 << 64
+# docs/design/transactions.md.  A successor takes over the locks of a reservation.
+RESERVATION, SUCCESSOR, VOTER, WRITER = -2 << 64, -1 << 64, 0, 1 << 64
 
 
 class Transaction:

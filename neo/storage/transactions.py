@@ -10,7 +10,7 @@ from ..protocol.types import Unfinished
 from .conflicts import CurrentTids
 from .engine.interface import BrokenData
 from .locks import Locks
-from .transaction import ENDED, LOCKED, LOCKING, OPEN, VOTED, VOTING, Transaction
+from .transaction import ENDED, LOCKED, LOCKING, OPEN, RESERVED, VOTED, VOTING, Transaction
 
 NONE = -1                       # a serial that is never current
 RECORD_OVERHEAD = 100           # bytes, roughly: what a record takes beside its data
@@ -52,7 +52,7 @@ class Transactions:
                 txn.become(VOTED)
             if txn.state is VOTED:
                 self.kept[txn.ttid] = txn
-            elif txn.state is not LOCKED:
+            elif txn.state not in (LOCKED, RESERVED):
                 self.engine.forget(txn.ttid)
         for txn in self.kept.values():
             if txn.state is LOCKING:
@@ -118,6 +118,12 @@ class Transactions:
         for ttid in self.kept:
             self.engine.forget(ttid)
         self.kept.clear()
+
+    def reserve(self, txn):
+        """Give a Reservation its locks.  Nobody else has them, as it held them before."""
+        self.by_ttid[txn.ttid] = txn
+        for oid in txn.oids():
+            self.locks.take(oid, txn, oid not in txn.writes)
 
     def unlock_settled(self, ttid):
         """Returns whether there was one."""
@@ -263,7 +269,8 @@ class Transactions:
     def forget(self, txn):
         """Drop one that is not locked."""
         assert txn.state is not LOCKED
-        self.engine.forget(txn.ttid)
+        if txn.state is not RESERVED:
+            self.engine.forget(txn.ttid)
         self._end(txn)
 
     def begin_lock(self, txn, first, tid, rows):
@@ -329,7 +336,9 @@ class Transactions:
         new = rows.difference(self.blind[1]) if self.blind else rows
         self.doubted |= new
         for txn in self.by_ttid.values() if new else ():
-            txn.blind = txn.blind.union(new.intersection([oid % partitions for oid in txn.oids()]))
+            if txn.state is not RESERVED:
+                txn.blind = txn.blind.union(
+                    new.intersection([oid % partitions for oid in txn.oids()]))
         self.blind = (partitions, rows) if rows else None
         self.current = CurrentTids(self.engine, self.amounts.current_tids)
         for txn in [txn for txn in self.by_ttid.values() if txn.conflicts]:

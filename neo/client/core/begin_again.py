@@ -9,7 +9,7 @@ from typing import Any
 
 from ..exception import PrimaryLost, StoreAgain, TransactionFailed
 from .states import FINISHING
-from .transaction_waits import Begin
+from .transaction_waits import Begin, patience
 
 TIMES = 10                      # that it is begun, if one primary after another is lost
 
@@ -18,6 +18,7 @@ def primary_lost(client: Any, reason: str) -> None:
     """All that are open end here, and may go on under the next one."""
     error = PrimaryLost('the primary was lost: %s' % reason, client.outcomes.era)
     for transaction in list(client.transactions.values()):
+        client.promises.primary_lost(client, transaction)
         if transaction.state < FINISHING:
             (transaction.importing or transaction).fail(client, error)
 
@@ -30,6 +31,8 @@ class BeginAgain(Begin):
     def __init__(self, former: Any) -> None:
         super().__init__(former.imposed)
         self.former = former
+        if former.promise is not None and isinstance(former.error, StoreAgain):
+            former.promise.holder = self
 
     def resume(self, client: Any) -> None:
         if client.can_begin():
@@ -40,6 +43,9 @@ class BeginAgain(Begin):
                 return
         super().resume(client)
         if self.done and self.error is None:
+            promise = self.former.promise
+            if promise is not None:
+                self.result.promise, promise.holder = promise, self.result
             self.result.took += self.former.took
             self.result.took_to_conflict = self.former.took_to_conflict
             if self.former.is_routed:
@@ -50,6 +56,11 @@ class BeginAgain(Begin):
     def finished(self, client: Any) -> None:
         if self.error is None:
             client.activity.retries += 1
+        else:
+            client.promises.end(client, self.former.promise, self)
+
+    def patience(self, client: Any) -> float:
+        return patience(client, self.former)
 
 
 def _fault(client: Any, former: Any) -> str | None:

@@ -271,6 +271,8 @@ class Client(ClientNode):
                 self.slow.commit(self, transaction)
             transaction.abort(self)
             self.forget_transaction(transaction)
+        transaction.abandoned = True
+        self.promises.end(self, transaction.promise, transaction)
         return DONE
 
     def abort_begun(self, beginning):

@@ -114,11 +114,11 @@ class Finishing(Operation):
             transaction.ballots(client), imports), self)
 
     def not_committed(self, client):
-        """The primary was lost before.  A copy, which brings its tids, may be begun again: nobody
-        above would do so."""
+        """The primary was lost before.  It can never be committed under this ttid, so it may be
+        begun again."""
         message = 'the primary was lost before it committed this transaction'
         transaction = self.transaction
-        if transaction is not None and (transaction.imports or transaction.imposed is not None):
+        if transaction is not None:
             transaction.error = PrimaryLost(message, self.era)
             self.fail(client, transaction.error)
         else:
@@ -130,6 +130,8 @@ class Finishing(Operation):
         if self.transaction is not None:
             self.transaction.become(ENDED)
             client.forget_transaction(self.transaction)
+            if self.transaction.error is None:
+                client.promises.end(client, self.transaction.promise, self.transaction)
 
     def finished(self, client):
         transaction = self.transaction

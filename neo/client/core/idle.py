@@ -12,7 +12,7 @@ from ...cluster.partition_table import PartitionTable
 from ...protocol.limits import MAX_OPEN
 from ...protocol.packets import EndIdle, UndosTaken
 from ...protocol.types import NodeKind
-from ..exception import PrimaryLost, TransactionFailed
+from ..exception import PrimaryLost, StoreAgain, TransactionFailed
 from .states import FINISHING, VOTED
 from .transactions import Transaction
 
@@ -21,7 +21,11 @@ from .transactions import Transaction
 def end_idle(client: Any, peer: Any, packet: EndIdle, request_id: int) -> None:
     wanted = [transaction for transaction in client.transactions.values()
               if is_waited_for(transaction, packet)]
-    ended = [transaction for transaction in wanted if transaction.error is not None
+    wanted += [promise.holder for promise in client.promises.open
+               if isinstance(promise.holder, Transaction) and promise.holder not in wanted
+               and promise.holder.state != FINISHING
+               and not set(promise.ttids).isdisjoint(packet.blocking)]
+    ended = [transaction for transaction in wanted if has_failed(transaction)
              or 0 < timeout_of(transaction, packet) <= transaction.idle(client)]
     del ended[MAX_OPEN:]                # the others are asked about again
     for transaction in ended:
@@ -34,10 +38,20 @@ def end_idle(client: Any, peer: Any, packet: EndIdle, request_id: int) -> None:
             left.ttid, int(left.idle(client)), max(0, int(client.now - left.began))))))
 
 
+def has_voted(transaction: Transaction) -> bool:
+    return transaction.state == VOTED or transaction.promise is not None
+
+
+def has_failed(transaction: Transaction) -> bool:
+    """A transaction that had voted goes on under the next primary."""
+    return transaction.error is not None and not (
+        transaction.promise is not None and isinstance(transaction.error, StoreAgain))
+
+
 def timeout_of(transaction: Transaction, packet: EndIdle) -> int:
     """Seconds for which it may be idle; 0: no limit.  Once it has voted, another database may have
     committed its part."""
-    if transaction.state != VOTED:
+    if not has_voted(transaction):
         return packet.timeout
     return packet.timeout and packet.vote_timeout and max(packet.timeout, packet.vote_timeout)
 
@@ -62,12 +76,13 @@ def is_waited_for(transaction: Transaction, packet: EndIdle) -> bool:
 
 
 def end(client: Any, transaction: Transaction) -> None:
-    error = transaction.error or TransactionFailed(
+    error = transaction.error if has_failed(transaction) else TransactionFailed(
         'the transaction was idle for %.0f s while others waited for it (see `%s-timeout`)'
-        % (transaction.idle(client), 'vote' if transaction.state == VOTED else 'idle'))
+        % (transaction.idle(client), 'vote' if has_voted(transaction) else 'idle'))
     client.log('transaction %#x is aborted: %s', transaction.ttid, error, level=logging.WARNING)
     if transaction.importing is not None:
         transaction.importing.fail(client, error)       # and those that follow it
     else:
         transaction.fail(client, error)
+        transaction.error = error       # in place of a StoreAgain: it must not be begun again
         client.abort(transaction)

@@ -17,6 +17,7 @@ Each part keeps its own state, and is given the client with each call:
     transactions.py, part.py    transactions, up to the vote;  states.py: how far they are
     transaction_waits.py        what an application waits for in them
     outages.py, begin_again.py  … when storages fail, and when the primary does
+    promises.py                 … after their vote
     import_batch.py             many that exist already, committed as one
     batching.py                 … made of those that come one by one
     idle.py                     those whose application does nothing
@@ -37,7 +38,7 @@ from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind
 from . import (activity, begin_again, catching_up, finish, id_blocks, idle, links, outages,
-               pack_orders, primary, transactions)
+               pack_orders, primary, promises, transactions)
 from .activity import Activity
 from .ahead import Ahead
 from .batching import Batching
@@ -50,6 +51,7 @@ from .invalidations import Invalidations
 from .legacy import legacy_of
 from .links import Links
 from .operation import Operation
+from .promises import Promises
 from .slow import Slow
 from .transactions import Transaction
 from .wait_timeout import LATE, RETRY, Operations
@@ -62,7 +64,7 @@ class ClientNode(Node):
     """`masters` are (host, port), `name` is what the operator reads of this process."""
 
     kind = NodeKind.CLIENT
-    handlers = handler_table(primary, transactions, finish, idle, pack_orders, activity)
+    handlers = handler_table(primary, promises, transactions, finish, idle, pack_orders, activity)
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='', around=0,
@@ -96,6 +98,7 @@ class ClientNode(Node):
         self.oids = id_blocks.oids(amounts.oids_ahead)
         self.links, self.operations, self.outcomes, self.imports = (
             Links(), Operations(), Outcomes(), ImportQueue())
+        self.promises = Promises()
         self.restoring = Batching()
         self.activity, self.slow = Activity(), Slow(slow_after)
         self.conflicts = ConflictReports()

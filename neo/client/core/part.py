@@ -137,9 +137,10 @@ class Part(Context):
                 *first, (records, checks, _) = self.take(client.amounts)
                 for batch in first:
                     self._store(client, *batch)
+                promise = self.transaction.promise
                 client.ask(peer, Vote(
                     self.transaction.ttid, records, checks, tuple(sorted(self.oids)),
-                    tuple(self.metadata)), self)
+                    tuple(self.metadata), () if promise is None else promise.ttids), self)
 
     def give_way(self, client):
         self.round += 1

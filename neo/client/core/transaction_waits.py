@@ -1,9 +1,17 @@
 """What the application waits for in a transaction: its begin, room to store more, and the votes."""
 from typing import Any
 
-from ..exception import ClusterUnavailable
+from ...protocol import limits
+from ..exception import ClusterUnavailable, TransactionFailed
 from . import outages
 from .operation import Operation
+from .states import VOTING
+
+
+def patience(client: Any, transaction: Any) -> float:
+    """Seconds for which it waits for the cluster.  After its vote, that is as long as in
+    *finish*."""
+    return max(client.wait_timeout, 0 if transaction.promise is None else limits.OUTCOME_TIMEOUT)
 
 
 class Begin(Operation):
@@ -32,18 +40,34 @@ class Waiting(Operation):
     patience with storages that are not there, a transaction has as much as any other operation,
     in all."""
 
-    __slots__ = 'transaction', 'internal'
+    __slots__ = 'transaction', 'internal', '_reached'
 
     def __init__(self, transaction: Any, internal: bool = False) -> None:
         super().__init__()
         self.transaction = transaction
         self.internal = internal
+        self._reached: float | None = None      # since when all its storages are connected
 
     def _missing(self) -> list[str]:
         return [part.storage for part in self.transaction.parts.values() if part.peer is None]
 
     def look(self, client: Any) -> None:
         outages.look(client, self.transaction)
+        if self.transaction.promise is not None and self.transaction.state == VOTING:
+            self._look_at_second_vote(client)
+
+    def _look_at_second_vote(self, client: Any) -> None:
+        """It waits for a lock only if a storage has lost its reservation.  Whoever has taken that
+        lock may be waiting for this transaction in another database."""
+        if self._reached is None or self._missing():
+            self._reached = client.now
+        elif client.now - self._reached >= limits.REVOTE_PATIENCE:
+            self.transaction.fail(client, TransactionFailed(
+                'the vote was lost in a failure, and could not be repeated in %.0f s: %s'
+                % (limits.REVOTE_PATIENCE, self.waits_for(client))))
+
+    def patience(self, client: Any) -> float:
+        return patience(client, self.transaction)
 
     def counts(self, client: Any) -> bool:
         return bool(self._missing())

@@ -9,7 +9,7 @@ from ...cluster.node import handles
 from ...protocol import limits
 from ...protocol.packets import Conflict, DoesWait, GiveWay
 from ...protocol.types import Ballot, Metadata, NodeKind, ObjectSerial
-from ..exception import NEOStorageError, StoreAgain, TransactionFailed
+from ..exception import NEOStorageError, PrimaryLost, StoreAgain, TransactionFailed
 from . import outages
 from .loads import keep
 from .operation import DONE, succeeded
@@ -31,6 +31,8 @@ class Transaction:
         self.imposed = imposed          # its tid, if that is not for the primary to choose
         self.state = OPEN
         self.error = None               # why it can't be committed
+        self.promise = None             # a Promise, if it had voted when a primary was lost
+        self.abandoned = False          # the application has called abort
         self.parts = {}                 # storage -> Part
         self.without = ()               # storages that have failed, and are not needed
         self.records = {}               # oid -> record, as it was stored last
@@ -317,6 +319,9 @@ class Transaction:
     def abort(self, client):
         self.fail(client, TransactionFailed('aborted'))
         self.become(ENDED)
+        if isinstance(self.error, PrimaryLost) and self.promise is not None and (
+                self.promise.holder is not self):
+            return                      # it is begun again, and storages keep its locks for that
         for part in self.parts.values():
             if part.peer is not None:
                 # After a lost connection too: what was voted is kept until this is told.

@@ -100,9 +100,8 @@ def test_what_was_in_finish_is_not_begun_again() -> None:
     assert type(c.do('attempt', BeginAgain(transaction)).error) is TransactionFailed
 
 
-@pytest.mark.parametrize('imposed, error', [(None, TransactionFailed), (20, PrimaryLost)])
-def test_what_was_in_finish_and_is_not_committed(imposed: int | None, error: type) -> None:
-    """Who commits a copy has nobody above who tries it again."""
+@pytest.mark.parametrize('imposed', [None, 20])
+def test_what_was_in_finish_and_is_not_committed(imposed: int | None) -> None:
     c = Conversation()
     storage, = c.up()
     former = c.do('begin', imposed).result
@@ -115,12 +114,9 @@ def test_what_was_in_finish_and_is_not_committed(imposed: int | None, error: typ
     c.gives_ids()
     _, answer = c.master.hears(WhatBecameOf)
     answer(WhatBecameOf.Answer(former.ttid, None))
-    assert type(finishing.error) is error
+    assert type(finishing.error) is PrimaryLost
     again = c.do('attempt', BeginAgain(former))
-    if imposed is None:
-        assert type(again.error) is TransactionFailed
-    else:
-        assert again.result.imposed == imposed
+    assert again.result.imposed == imposed
 
 
 @pytest.mark.parametrize('change, reason', [

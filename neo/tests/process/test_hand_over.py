@@ -153,13 +153,18 @@ def test_what_was_voted_goes_on_under_the_next_primary(cluster: LocalCluster, db
     complete(cluster)
 
 
+def lose_votes(cluster: LocalCluster) -> None:
+    """Storages keep them in memory."""
+    cluster.kill(primary(cluster), *cluster.storages)
+    complete(cluster)
+
+
 def test_a_conflict_after_the_vote_may_be_tried_again(cluster: LocalCluster, db: ZODB.DB) -> None:
     complete(cluster)
     manager, connection = open_transaction(db, 'first')
 
     def overtake() -> None:
-        primary(cluster).kill()
-        # It is another client: to the cluster the one above has gone with its primary.
+        lose_votes(cluster)
         other = ZODB.DB(Storage(master_nodes=cluster.masters, name=cluster.name))
         with other.transaction() as connection:
             connection.root()['open'] = 'second'
@@ -188,7 +193,7 @@ def test_what_was_only_checked_is_compared_again_after_the_vote(
     root['written']['value'] = 'second'
 
     def overtake() -> None:
-        primary(cluster).kill()
+        lose_votes(cluster)
         other = ZODB.DB(Storage(master_nodes=cluster.masters, name=cluster.name))
         with other.transaction() as connection:
             connection.root()['read' if changed else 'other']['value'] = 'second'

@@ -33,7 +33,8 @@ def test_a_conflict_after_the_vote_is_not_resolved() -> None:
         yield from work.change(0, 1)
         yield from work.begin()
         yield from work.vote(work.transaction)
-        sim.kill(primary(sim))
+        sim.kill(primary(sim), 'S1', 'S2')      # the vote is lost with the storages
+        sim.restart('S1', 'S2')
         yield 3
         try:
             yield from work.finish()

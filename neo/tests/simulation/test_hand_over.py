@@ -133,7 +133,8 @@ def test_one_that_somebody_else_has_overtaken_conflicts() -> None:
         yield from work.change(0, 1)
         yield from work.begin()
         yield from work.vote(work.transaction)
-        sim.kill(primary(sim))
+        sim.kill(primary(sim), 'S1', 'S2')      # the vote is lost with the storages
+        sim.restart('S1', 'S2')
         yield 3
         return (yield from work.commit())
     outcome = sim.do('C1', commit())

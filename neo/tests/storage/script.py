@@ -4,13 +4,15 @@ import random
 from neo.cluster import events
 from neo.cluster.ids import first_ttid
 from neo.protocol.checksum import checksum
-from neo.protocol.packets import (Abort, ClusterStateChanged, Error, GaveWay, Identify, Load, Lock,
-                                  NodesChanged, RequestTerm, Settle, Store, TableInForce, Unlock,
-                                  Vote, WriteTable)
+from neo.protocol.limits import CLIENT_PATIENCE
+from neo.protocol.packets import (Abort, ClusterStateChanged, Error, GaveWay, HasVoted, Identify,
+                                  Load, Lock, NodesChanged, RequestTerm, Settle, Store,
+                                  TableInForce, Unlock, Vote, WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, Metadata, NodeInfo,
                                 NodeKind, NodeState, Record, Table, Unfinished)
 from neo.storage.engine.memory import MemoryEngine
 from neo.storage.node import Storage
+from neo.storage.reservations import UNCLAIMED
 
 from ..script import driven
 
@@ -198,6 +200,8 @@ class Script(driven.Driven):
             self.announce(id)
         party = self.knock(id, term)
         self.session = party.take(Identify.Answer).session
+        if any(type(packet) is HasVoted for packet, _ in party.heard):
+            party.say(HasVoted.Answer(()), party.pop(HasVoted)[1])
         return party
 
     def commit(self, client, master, ttid, tid, *records):
@@ -219,6 +223,8 @@ class Script(driven.Driven):
     def nothing_left(self):
         """Is there no transaction, no lock and nothing parked, once the background is done?"""
         node = self.node
+        if UNCLAIMED in self.timers:
+            self.wait(CLIENT_PATIENCE)
         self.slices()
         return not (node.transactions.by_ttid or node.transactions.locks.held or node.parked
                     or node.transactions.locks.contended or node.transactions.locked

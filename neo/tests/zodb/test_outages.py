@@ -138,3 +138,20 @@ def test_an_error_after_the_vote_need_not_be_retried(cluster, retry, error):
     assert isinstance(caught.value, TransientError) == retry
     with pytest.raises(ConflictError):          # before the vote, nothing changes
         commit(storage, (z64, tid, b'3'))
+
+
+def test_a_vote_outlasts_a_crash_of_the_primary(cluster):
+    storage, other = cluster.client(), cluster.client()
+    tid = commit(storage, (z64, z64, b'0'))
+    txn = begin(storage, (z64, tid, b'1'))
+    storage.tpc_vote(txn)
+    cluster.master.kill()
+    cluster.start()
+    retried(other.sync)
+    with ThreadPoolExecutor(1) as pool:
+        late = pool.submit(commit, other, (z64, tid, b'2'))
+        retried(commit, other, (other.new_oid(), z64, b'new'))
+        tid = storage.tpc_finish(txn)
+        with pytest.raises(ConflictError):
+            late.result(60)
+    assert load_current(storage, z64) == (b'1', tid)

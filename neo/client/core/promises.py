@@ -1,0 +1,64 @@
+"""Transactions that had voted when the primary was lost (docs/design/transactions.md, "A vote is a
+promise").
+
+Storages reserve their locks (neo/storage/reservations.py) until the transaction that is begun in
+their place votes, or until the promise ends.
+"""
+from typing import Any
+
+from ...cluster.node import handles
+from ...protocol.packets import HasVoted
+from ...protocol.types import NodeKind
+from .states import FINISHING, VOTED
+
+
+class Promise:
+    """Passed on from a transaction to its BeginAgain, and from that to the next transaction."""
+
+    __slots__ = 'holder', 'era', 'ttids', 'claimed'
+
+    def __init__(self, holder: Any, era: int) -> None:
+        self.holder, self.era = holder, era
+        self.ttids: tuple[int, ...] = ()        # under which storages may have reserved locks
+        self.claimed: dict[tuple[str, int], None] = {}      # (storage, ttid) of those that have
+
+
+class Promises:
+
+    def __init__(self) -> None:
+        self.open: dict[Promise, None] = {}     # an ordered set
+
+    def primary_lost(self, client: Any, transaction: Any) -> None:
+        """Call this before the transaction fails."""
+        if transaction.error is not None or transaction.abandoned:
+            return
+        if transaction.promise is None:
+            if transaction.state not in (VOTED, FINISHING) or (
+                    transaction.imposed is not None or transaction.importing is not None):
+                return
+            transaction.promise = Promise(transaction, client.outcomes.era)
+            self.open[transaction.promise] = None
+        promise = transaction.promise
+        # An older storage would not let the successor go first, and all must agree on the order.
+        if transaction.ttid not in promise.ttids and all(
+                part.peer is None or part.peer.knows(HasVoted)
+                for part in transaction.parts.values()):
+            promise.ttids += transaction.ttid,
+
+    def end(self, client: Any, promise: Promise | None, holder: Any) -> None:
+        """Release what is still reserved, unless `holder` has passed the promise on."""
+        if promise is not None and promise.holder is holder and promise in self.open:
+            del self.open[promise]
+            for storage, ttid in promise.claimed:
+                client.links.abort(client, storage, ttid)
+
+
+@handles(HasVoted, sender=NodeKind.STORAGE)
+def asked_what_has_voted(client: Any, peer: Any, packet: HasVoted, request_id: int) -> None:
+    asked, needed = set(packet.ttids), []
+    for promise in client.promises.open:
+        for ttid in promise.ttids:
+            if ttid in asked and promise.era == client.outcomes.era:
+                promise.claimed[peer.id, ttid] = None
+                needed.append(ttid)
+    client.answer(peer, request_id, HasVoted.Answer(tuple(needed)))
