@@ -7,6 +7,7 @@ from contextlib import suppress
 from functools import partial
 
 from ZODB.blob import BlobFile
+from ZODB.POSException import POSKeyError
 
 from ..protocol.checksum import checksum
 from ..protocol.limits import BLOB_CHUNK
@@ -15,8 +16,9 @@ from ..runtime.locks import reentrant_lock
 from . import blob_record
 from .blob_dir import discard
 from .core.client import Client
-from .exception import BrokenData, NEOStorageError
+from .exception import BrokenData, NEOStorageError, TimelineChanged
 from .ids import oid_to_read, oid_to_write, serial_to_read, serial_to_write
+from .snapshots import CHANGED
 
 ATTEMPTS = 10           # to open a file that others remove
 
@@ -80,10 +82,16 @@ class Blobs:
         oid, tid = oid_to_read(oid), serial_to_read(oid, serial)
         place = self.place(oid, tid)
         if not self.folder.is_known(place):
+            era = self._access.delivery.snapshots.era
             # Several threads may want it at once, or a signal handler that has come in between.
             with self._turns.setdefault((os.getpid(), place), reentrant_lock()):
                 if not self.folder.is_known(place):
-                    self._fetch(oid, tid, place)
+                    try:
+                        self._fetch(oid, tid, place)
+                    except (POSKeyError, BrokenData) as error:
+                        if self._access.core.outcomes.era != era:
+                            raise TimelineChanged(CHANGED) from error
+                        raise
         return place
 
     def place(self, oid, tid):

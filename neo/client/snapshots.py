@@ -14,6 +14,8 @@ from .exception import TimelineChanged
 
 GUARDED = 'tpc_vote', 'loadSerial', 'loadBlob', 'openCommittedBlobFile'     # they get no `_start`
 WRAPPERS = 8                    # how many may lie between the storage and ZODB
+CHANGED = ('the cluster was truncated, restored or force-started after this transaction began:'
+           ' abort the transaction and retry it')
 
 
 class Snapshots:
@@ -38,9 +40,7 @@ class Snapshots:
     def check(self, start: bytes) -> None:
         """Raise TimelineChanged if this snapshot is stale."""
         if id(start) in self._stale:
-            raise TimelineChanged(
-                'the cluster was truncated, restored or force-started after this transaction'
-                ' began: abort the transaction and retry it')
+            raise TimelineChanged(CHANGED)
 
     def _guarded(self, instance: Any, method: Callable[..., Any]) -> Callable[..., Any]:
         def guarded(*args: Any, **options: Any) -> Any:

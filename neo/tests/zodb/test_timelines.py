@@ -1,4 +1,5 @@
 """A transaction that is open across a truncation never mixes two timelines."""
+import os
 from collections.abc import Iterator
 from typing import Any
 
@@ -85,3 +86,21 @@ def test_a_restart_fails_no_transaction(site: Site) -> None:
     root['links']['document'] = root['folder']['document']
     request.transaction_manager.commit()
     assert request.root()['links']._p_serial == site.db.lastTransaction()
+
+
+def test_a_blob_load_fails_before_zodb_is_notified(site: Site) -> None:
+    """So does one that was waiting for the cluster during the truncation."""
+    request = site.begin()
+    blob = request.root()['file']
+    blob._p_activate()
+    os.unlink(blob.committed())
+    delivery = site.storage._access.delivery
+    delivery.pause(60)
+    assert site.cluster.ctl('truncate', '-y', '0x' + site.good.hex())[1] == 0
+    wait_for(lambda: site.storage.lastTransaction() == site.good, 'the client reconnects')
+    try:
+        for load in blob.open, blob.committed:
+            with pytest.raises(TimelineChanged):
+                load()
+    finally:
+        delivery.go_on()
