@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from ..client import blob_record
-from ..client.all_copies import AllCopies
+from ..client.all_copies import AllCopies, is_dangling
 from ..client.core.client import Client
 from ..client.core.scans import RowsRead
 from ..client.exception import BrokenData, NoObject, NoRevision
@@ -98,11 +98,19 @@ class Source:
         oids = without_chunks(oids)
         yield TRANSACTION, tid, status, user, description, extension, oids
         missing = set(oids)
-        for oid, _, encoding, expected, stored, data_tid in records:
+        for record in records:
+            oid, _, encoding, expected, stored, data_tid = record
             if oid >= CHUNKS:
                 continue                # the deletion of a part of a blob
             if stored is None and encoding == REMOVED_BY_PACK:
                 continue
+            if is_dangling(record):
+                packed = self.look().packed     # a pack may have removed a deletion there
+                if (data_tid or 0) > packed:
+                    raise BrokenData('the data of object %#x of transaction %#018x is missing: run'
+                                     ' `neoctl check`' % (oid, tid))
+                if tid <= packed:
+                    continue
             missing.discard(oid)
             if stored is None:
                 yield RECORD, oid, None, None

@@ -39,7 +39,7 @@ class AllCopies:
         """Yield the `records` of a transaction, then those of its `oids` that only other copies
         have.  `with_chunks` also looks for the chunks of its blobs."""
         if tid <= self._packed or not self._is_replicated:
-            yield from records
+            yield from map(self._followed, records)
             return
         wanted, known = set(oids), set()        # known: found, or looked for in all copies
         while True:
@@ -47,12 +47,28 @@ class AllCopies:
                 known.add(record.oid)
                 if with_chunks:
                     wanted.update(_new_chunks(record))
-                yield record
+                yield self._followed(record)
             wanted -= known
             if not wanted:
                 return
             known |= wanted
             records, wanted = self._find(tid, wanted), set()
+
+    def _followed(self, record: StoredRecord) -> StoredRecord:
+        """Look in all copies for the data of an undo, or for the deletion that it points to: a
+        FileStorage can have such pointers.  Without either, the result points to what is missing.
+        """
+        if not is_dangling(record):
+            return record
+        tid: int | None = record.tid
+        while tid is not None:
+            found = next(self._find(tid, {record.oid}), None)
+            if found is None:
+                return record._replace(data_tid=tid)
+            if found.data is not None:
+                return found._replace(tid=record.tid, data_tid=record.data_tid)
+            tid = found.data_tid
+        return record._replace(data_tid=None)
 
     def _find(self, tid: int, oids: set[int]) -> Iterator[StoredRecord]:
         partitions = {oid % len(self._readable) for oid in oids}
@@ -67,9 +83,14 @@ class AllCopies:
         for _, copies in groupby(merge(*scans, key=PLACE), PLACE):
             best, *others = copies
             for other in others:
-                if other != best and checksum(best.data) != best.checksum:
+                if other != best and (is_dangling(best) or checksum(best.data) != best.checksum):
                     best = other
             yield best
+
+
+def is_dangling(record: StoredRecord) -> bool:
+    """Return whether this undo points to no data on its storage.  It looks like a deletion."""
+    return record.data is None and record.data_tid is not None
 
 
 def _new_chunks(record: StoredRecord) -> Iterable[int]:

@@ -1,6 +1,7 @@
 """A record that a storage has lost without a trace is not mistaken for a pack."""
 import pickle
 import sqlite3
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -71,6 +72,41 @@ def test_backups_and_standbys_ask_the_other_copy(replicated: Site, packed: bool)
         last = site.cluster.describe().last_tid
         wait_for(lambda: standby.describe().last_tid == last, 'the standby has everything')
         assert contents(standby.client(read_only=True), Site.OIDS) == then
+
+
+@pytest.mark.parametrize('packed', [False, True])
+def test_an_undo_whose_data_is_lost_is_no_deletion(replicated: Site, packed: bool) -> None:
+    """An undo only points to an earlier revision.  Each storage loses that of another object."""
+    site = replicated
+    first = site.commit({0: b'root 1 2', 1: PICKLE, 2: PICKLE})
+    site.commit({}, undo=site.commit({1: b'changed', 2: b'changed'}))
+    then = site.contents()
+    lose(site, 'oid = 1 AND tid = %d' % first, 'oid = 2 AND tid = %d' % first)
+    if packed:
+        site.storage.pack(time.time() + 1, None, gc=False)
+    site.back_up()
+    assert site.restored() == then
+
+
+def test_an_undo_whose_data_all_copies_lack_fails_the_backup(single: Site) -> None:
+    site = single
+    first = site.commit({0: b'root 1', 1: b'one'})
+    changed = site.commit({1: b'changed'})
+    site.back_up()
+    site.commit({}, undo=changed)
+    lose(site, 'oid = 1 AND tid = %d' % first)
+    assert 'the data of object 0x1 of' in fails(site.folder, *address(site.cluster))
+
+
+def test_an_imported_undo_may_point_to_a_deletion(single: Site) -> None:
+    """A FileStorage has one after a creation is undone, redone and undone again."""
+    site = single
+    tid = site.commit({0: b'root', 1: b'one'})
+    list(site.storage.import_transactions([
+        [(tid + step, ' ', b'', b'', b'', [(1, data, data_tid)], {})] for step, data, data_tid in [
+            (1, None, None), (2, b'one', tid), (3, None, tid + 1)]]))
+    site.back_up()
+    assert site.restored() == site.contents()
 
 
 def test_a_copy_that_is_down_is_not_waited_for(replicated: Site) -> None:
