@@ -69,6 +69,8 @@ def hold_back(client: Any, transaction: Any) -> bool:
             id in transaction.parts and needs(transaction, id, client.table)
             for id in client.links.unreachable.reported):
         return False
+    if any(part.asked or part.voted for part in transaction.parts.values()):
+        return False                    # it has locks already, and resolved records must get there
     for part in transaction.parts.values():
         part.reach(client)              # so that only the unreachable one counts as missing
     return True

@@ -138,7 +138,8 @@ def add(master, peer, packet, request_id):
         return
     for id in ids:
         if checks.has_failed(joined[id]) or joined[id].data.unreachable:
-            raise refused('%s cannot be added: %s', id, master.announcements.unreachable[id][1])
+            raise refused('%s cannot be added: %s', id,
+                          master.serving.reachability.describe(joined[id]))
     master.members.set_added(ids, True)
     ordered(master, peer, '%s %s added', ', '.join(ids), 'is' if len(ids) == 1 else 'are')
 

@@ -17,7 +17,7 @@ from ...protocol import limits
 from ...protocol.packets import OrderPack, PackAdvanced, PackProgress, SetPackGc
 from ...protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind, Pack
 from ...protocol.types import Packing as Progress
-from ...protocol.versions import NEO_2_1
+from ...protocol.versions import NEO_2_1, NEO_2_2
 from ..announcements import ordered
 from ..past_cells import BEFORE_ALL
 
@@ -67,9 +67,11 @@ class Packing:
 
     def adopt(self, table, packed, collected):
         """Return the table in which a copy has the pack of its source, when `is_over`.  Only a
-        cluster that has run a pack of its own removes anything for that."""
+        cluster that has run a pack of its own, or is being upgraded, removes anything for that."""
         packed, collected = max(packed, table.packed), max(collected, table.last_pack.collected)
-        if table.last_pack.tid:
+        # An older storage would remove collected objects that its replicas keep.
+        if table.last_pack.tid or collected and any(
+                peer.version < NEO_2_2 for peer in self._members.storages.values()):
             return self.take(table, Pack(packed, 0, collected))
         return table.with_adopted_pack(packed, collected)
 

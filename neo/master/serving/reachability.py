@@ -82,6 +82,11 @@ class Reachability:
         """Has this client reported that it cannot reach this storage?"""
         return storage.id in self._complaints.get(client, ())
 
+    def describe(self, storage: Peer) -> str:
+        """Return who cannot reach this storage, also if a probe has failed since the review."""
+        announced = self._announcements.unreachable.get(storage.id)
+        return (announced or self._describe_storage(storage, {}, []))[1]
+
     def give_up(self) -> None:
         """End with the term, whose reports no longer count."""
         self._is_over = True

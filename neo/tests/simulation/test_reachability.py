@@ -132,6 +132,28 @@ def test_a_vote_that_was_held_back_continues(ending):
     assert waiting.error is None
 
 
+def test_a_vote_that_has_taken_its_locks_is_not_held_back():
+    """The vote of the unreachable storage counts, and a resolved conflict does not concern it."""
+    sim = cluster(replicas=0)
+    first, second = sim.work('C2'), sim.work('C1', resolve=lambda old, committed, new: new)
+
+    def vote_first():
+        yield from first.change(0, 2)
+        yield from first.vote((yield first.client.begin()))
+
+    def commit_second():
+        yield from second.change(0, 3)
+        yield from second.change(2, 3)
+        yield from second.commit()
+    sim.wait(sim.do('C2', vote_first()))
+    waiting = sim.do('C1', commit_second())
+    sim.run_for(1)
+    cut(sim, ['C1'], sim.primary().tables.in_force.readable[2][0])
+    assert sim.run_for(10, lambda: second.client.links.unreachable.reported)
+    sim.wait(sim.do('C2', first.finish()), waiting, seconds=2)
+    assert waiting.error is None
+
+
 def test_the_only_client_is_not_believed_alone():
     sim = cluster(clients=1)
     cut(sim, ['C1'], 'S3')
@@ -230,6 +252,18 @@ def test_an_unreachable_storage_is_not_added(leads_to):
     listeners['s2', 10000] = sim.world.machines['S2']
     sim.run_for(25)
     sim.neoctl.ask(AddStorages(()))
+
+
+def test_a_storage_is_not_added_in_the_second_after_its_address_has_failed():
+    sim = cluster(storages=1, replicas=0)
+    sim._add('S2', sim._storage, Disk(sim.world.rnd))
+    sim.world.start('S2')
+    sim.run_for(3)
+    cut(sim, ['S1'], 'S2')
+    primary = sim.primary()
+    checks, peer = primary.serving.reachability.checks, primary.members.storages['S2']
+    assert sim.run_for(40, lambda: checks.has_failed(peer))
+    assert 'S2 cannot be added: unreachable at ' in sim.neoctl.refused(AddStorages(()))
 
 
 def test_a_cut_between_two_storages_is_reported_without_any_client():
