@@ -152,6 +152,12 @@ class HandOver(Context):
         for other in [*self._members.clients.values(), *self._members.admins.values()]:
             self._redirection.tell(other, peer.data.address)
 
+    def elected(self, peer: Peer) -> None:
+        """Answer the operator before the admin nodes leave.  The answer to TakeOver uses another
+        connection, and may come later."""
+        if self._due is not None and self._due.id == peer.id:
+            self._answer(SetPrimary.Answer('%s takes over as primary' % peer.id))
+
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         node.log('%s does not take over: %s', self._members.describe(peer.id), error.message)
         self._go_on()

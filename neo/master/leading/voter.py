@@ -160,6 +160,7 @@ def cluster_state_changed(master, peer, packet, request_id):
         master.stopping.follow()
     elif packet.state == ClusterState.VERIFYING:
         master.voter.elected()
+        master.hand_over.elected(peer)
         master.redirection.send_on()    # only the elected master knows what the cluster waits for
     elif packet.state == ClusterState.RECOVERING:
         master.voter.doubt()
