@@ -70,6 +70,8 @@ class Life:
         self.wrong_clocks: set[str] = set()     # 'backup' and 'cluster', if they ever were
         self.model = Model(self.clock.now)
         self.backups: dict[tuple[str, int], Backup] = {}
+        # A running `neobackup --follow`: its site, the generation of that, and its directory.
+        self.continuous: tuple[Site, int, Path, Process] | None = None
         self.requests: list[Request] = []       # those that are open
         self.counted: set[str] = set()          # acknowledged requests that wrote to the catalog
         self.damaged = False                    # a copy of the live site lacks a record
@@ -82,7 +84,10 @@ class Life:
                     *[(name, dict(storages=2, replicas=1, masters=rnd.choice([1, 3]),
                                   partitions=rnd.choice([1, 3, 5]))) for name in ('paris', 'lyon')],
                     ('catalog', dict(partitions=1))]]
-            self.close = stack.pop_all().close
+            self._stack = stack.pop_all()
+
+    def close(self) -> None:
+        self._stack.close()
 
     @property
     def sites(self) -> tuple[Site, Site]:
@@ -109,7 +114,7 @@ class Life:
         self._step += 1
         while self.requests:
             self.do('finish_request')
-        for name in 'catch_up', 'verify_backups':
+        for name in 'catch_up', 'stop_continuous_backup', 'verify_backups':
             if OPERATIONS[name].when(self):
                 self.do(name)
         self.check()
@@ -169,14 +174,18 @@ class Life:
         self.say('%s commits %s' % (site, site.head))
 
     # -- commands -----------------------------------------------------------------------------
+    def start(self, name: str, *arguments: object, clock: Clock | None = None) -> Process:
+        """Start a program, which is killed at the end of this life at the latest."""
+        process = Process(self.unique(name), 'neo.scripts.' + name, arguments, self.directory,
+                          (clock or self.clock).spawn)
+        self._stack.callback(process.kill)
+        process.start()
+        return process
+
     def command(self, name: str, *arguments: object, clock: Clock | None = None) -> tuple[str, int]:
         """Run a program to its end; return its output and exit status."""
-        process = Process(self.unique(name), 'neo.scripts.' + name, arguments, self.directory,
-                          (clock or self.clock).spawn).start()
-        try:
-            status = process.wait(2 * DEADLINE)
-        finally:
-            process.kill()
+        process = self.start(name, *arguments, clock=clock)
+        status = process.wait(2 * DEADLINE)
         said = process.log().strip()
         self.say(('%s %s -> %d%s' % (name, ' '.join(map(str, arguments)), status,
                                      ' ' + said if status else '')

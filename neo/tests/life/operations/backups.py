@@ -1,17 +1,20 @@
 """Backups, their expiry, and every kind of restore."""
 import shutil
-from contextlib import closing
+import signal
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from ZODB.utils import p64, u64
 
+from ....backup.errors import BackupError
 from ....backup.folder import Folder
+from ....local.process import poll
 from ..clocks import DAY
 from ..life import Life, operation
 from ..model import (EMPTY, Version, Violation, dangling, difference, load, misdirected, read,
                      references)
-from ..sites import Site
+from ..sites import DEADLINE, Site
 from .history import empty, recent
 
 KEEP = 30                       # days
@@ -57,12 +60,21 @@ def _restored(life: Life, backup: Backup, *options: object, may_fail: bool = Fal
     return life.offered_in(path, 'the backup ' + backup.path.name)
 
 
+def _interrupt(life: Life, *arguments: object) -> None:
+    """Kill neobackup at a random time, unless it has ended by then."""
+    process = life.start('neobackup', *arguments)
+    poll(lambda: not process.runs, life.rnd.uniform(.02, .2))
+    life.say('neobackup is killed -> %d' % process.kill())
+
+
 def _back_up(life: Life, site: Site, *options: str) -> None:
     key = site.name, site.generation
     backup = life.backups.get(key) or Backup(life.directory / ('%s-%d.backup' % key))
     before = life.offered_by(site) if site.upstream else site.head
     if before is EMPTY:
         return
+    if life.rnd.random() < .15:
+        _interrupt(life, backup.path, *site.address, *options)
     said, status = life.command('neobackup', backup.path, *site.address, '--background-share', 100,
                                 *options, clock=life.backup_clock)
     if status:
@@ -92,6 +104,41 @@ def full_backup(life: Life) -> None:
 @operation(1.5, when=lambda life: life.other.upstream, then='restore_point')
 def back_up_standby(life: Life) -> None:
     _back_up(life, life.other)
+
+
+@operation(3, when=lambda life: not life.continuous)
+def start_continuous_backup(life: Life) -> None:
+    """Let `neobackup --follow` run during the next operations."""
+    site, path = life.live, life.directory / life.unique('continuous')
+    life.continuous = site, site.generation, path, life.start(
+        'neobackup', path, *site.address, '--follow', '--background-share', 100)
+
+
+@operation(1.5, when=lambda life: life.continuous, then='verify_backups restore')
+def stop_continuous_backup(life: Life) -> None:
+    assert life.continuous
+    site, generation, path, process = life.continuous
+    life.continuous = None
+    # It may have seen any version, also those that were truncated within one operation.
+    backup = Backup(path, list(life.model.versions))
+    if site is not life.live or site.generation != generation:
+        process.kill()
+        return
+
+    def has_all() -> bool:
+        with suppress(BackupError, FileNotFoundError), Folder(str(path)).reading() as folder:
+            return bool(folder.current and folder.current.last == site.head.tid)
+        return False
+    if not poll(lambda: has_all() or not process.runs, DEADLINE, .05):
+        raise Violation('backup is stuck', 'it lacks %s: %s' % (site.head, process.tail()))
+    process.signal(signal.SIGTERM)
+    if process.wait():
+        if 'neoctl check' not in process.log():         # it has met a lost record
+            raise Violation('crash', process.tail(20))
+    elif (found := _restored(life, backup)).state != site.head.state:
+        raise Violation('wrong state', 'the backup ends with %s, not %s' % (found, site.head))
+    else:
+        life.backups[path.name, 0] = backup
 
 
 @operation(2, when=lambda life: _of(life, life.live), then='verify_backups restore_point expire')
@@ -151,7 +198,9 @@ def copy_backup(life: Life) -> None:
 @operation(3, when=lambda life: life.backups, then='undo undo truncate pack pack finish_request')
 def restore(life: Life) -> None:
     """Replace the live database by the last state of a backup, or by an earlier one."""
-    site, backup = life.live, _of(life, life.live) or life.rnd.choice(list(life.backups.values()))
+    site, backup = life.live, life.rnd.choice(list(life.backups.values()))
+    if life.rnd.random() < .6:
+        backup = _of(life, site) or backup
     points = backup.points()
     if not points:
         return
@@ -161,6 +210,8 @@ def restore(life: Life) -> None:
     if len(list(expected.history())) < 2:
         return                          # the application has not created its folders yet
     empty(life, site)
+    if life.rnd.random() < .3:
+        _interrupt(life, '--restore', backup.path, *site.address, *at)
     life.must('neobackup', '--restore', backup.path, *site.address, *at)
     site.head = expected
     site.oids |= backup.oids

@@ -1,4 +1,5 @@
 """Operations on the past of a cluster: undo, pack, truncation, and migration."""
+import shutil
 from contextlib import closing
 from itertools import islice
 
@@ -25,6 +26,8 @@ def undo(life: Life) -> None:
     """Undo a transaction that the cluster offers, most often a deletion."""
     site = life.live
     offered = {entry['id'] for entry in site.db.undoLog(0, 20)}
+    if life.rnd.random() < .3:          # from a page that was loaded before a pack
+        offered = {id_of(version.tid) for version in site.head.history()}
     candidates = []
     for version in list(site.head.history())[:-2]:
         assert version.parent
@@ -75,7 +78,7 @@ def pack(life: Life) -> None:
 @operation(3, then='finish_request finish_request catch_up back_up commit')
 def truncate(life: Life) -> None:
     site = life.live
-    version = recent(life, site.head, 5)
+    version = recent(life, site.head, life.rnd.choice([3, 5, 12]))
     said, status = site.ctl('truncate', '-y', '%#x' % version.tid)
     life.say('%s to %s: %s' % (site, version, said))
     if not status:
@@ -99,6 +102,19 @@ def empty(life: Life, site: Site) -> None:
             request.close()
         site.replace()
         life.other.orphaned = True
+
+
+@operation(2, then='delete undo pack export')
+def export(life: Life) -> None:
+    """Add what is new to a FileStorage; begin a new one if neomigrate refuses that."""
+    site, path = life.live, life.directory / 'export' / 'Data.fs'
+    arguments = '-s', site.cluster.masters, '-c', site.name, '-d', path, '-b', '%s.blobs' % path
+    if not path.exists() or life.command('neomigrate', *arguments)[1]:
+        shutil.rmtree(path.parent, ignore_errors=True)
+        path.parent.mkdir()
+        life.must('neomigrate', *arguments)
+    if (found := life.offered_in(path, 'the export')).state != site.head.state:
+        raise Violation('wrong state', 'neomigrate has copied %s, not %s' % (found, site.head))
 
 
 @operation(2, then='undo undo truncate pack finish_request back_up')

@@ -1,0 +1,55 @@
+"""A few short lives, and checks of the oracle itself.  `tools/life` runs more."""
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from neo.cluster.ids import time_of
+
+from . import operations  # noqa: F401
+from .clocks import DAY
+from .life import OPERATIONS, Life
+from .model import Violation
+from .requests import Request
+
+
+@pytest.mark.parametrize('seed', [1, 2, 3])
+def test_life(seed: int, tmp_path: Path) -> None:
+    with closing(Life(seed, tmp_path, print, OPERATIONS.keys() - {'hand_over_after_vote'})) as life:
+        life.run(20)
+
+
+def test_suggested_operations_exist() -> None:
+    assert {name for operation in OPERATIONS.values() for name in operation.then} <= {*OPERATIONS}
+
+
+@pytest.fixture
+def life(tmp_path: Path) -> Iterator[Life]:
+    with closing(Life(0, tmp_path, print)) as life:
+        life.run(0)
+        yield life
+
+
+def test_oracle_notices_what_the_model_was_not_told(life: Life) -> None:
+    site = life.live
+    request = life.attempt(Request.add, site, 'secret', life.rnd)
+    with pytest.raises(Violation, match='unknown transaction'):
+        life.check()
+    life.record(request)
+    life.check()
+
+    site.head.objects[0] = {}
+    with pytest.raises(Violation, match='state never existed'):
+        life.check()
+
+    assert site.head.parent
+    site.must('truncate', '-y', hex(site.head.parent.tid))
+    with pytest.raises(Violation, match='wrong state'):
+        life.check()
+
+
+def test_clocks_reach_the_daemons(life: Life) -> None:
+    life.live.clock.offset = 10 * DAY
+    life.live.restart()
+    assert 9 * DAY < time_of(life.serve(Request.add).tid) - life.clock.now() < 11 * DAY
