@@ -14,9 +14,9 @@ from .model import Violation
 from .requests import Request
 
 
-@pytest.mark.parametrize('seed', [1, 2, 3])
+@pytest.mark.parametrize('seed', [1, 2, 6])
 def test_life(seed: int, tmp_path: Path) -> None:
-    with closing(Life(seed, tmp_path, print, OPERATIONS.keys() - {'hand_over_after_vote'})) as life:
+    with closing(Life(seed, tmp_path, print)) as life:
         life.run(20)
 
 

@@ -34,7 +34,7 @@ def _start_following(site: Site) -> tuple[str, int]:
     return found
 
 
-@operation(8, when=lambda life: not _follows(life), then='catch_up catch_up commit delete')
+@operation(8, when=lambda life: not _follows(life), then='catch_up switch trial_switch delete')
 def follow(life: Life) -> None:
     """Make the other site a standby; after a refusal, do what the manual says."""
     site = life.other
@@ -72,20 +72,16 @@ def cut_line(life: Life) -> None:
     life.other.disconnect()
 
 
-def _can_take_over(life: Life) -> bool:
-    return _follows(life) and life.other.head is not EMPTY
-
-
 def _has_folders(site: Site) -> bool:
     return len(list(site.head.history())) > 1
 
 
-@operation(3, when=_can_take_over, then='commit commit follow follow finish_request undo pack')
+@operation(4, when=_follows, then='commit commit follow follow finish_request undo pack')
 def switch(life: Life) -> None:
     """Let the standby take over with what it has.  The next switch is the way back."""
-    if life.rnd.random() < .4:
+    if life.rnd.random() < .4 or life.other.head is EMPTY:
         life.do('catch_up')
-    elif life.rnd.random() < .6:
+    if life.rnd.random() < .5:
         life.other.disconnect()
         life.one_of(['commit', 'delete', 'use_many_oids', 'use_many_oids'])
         life.one_of(['back_up', 'begin_request'])
@@ -95,10 +91,12 @@ def switch(life: Life) -> None:
         life.say('%s serves %s' % (life.live, life.live.head))
 
 
-@operation(2, when=_can_take_over, then='undo undo catch_up')
+@operation(2, when=_follows, then='undo undo catch_up')
 def trial_switch(life: Life) -> None:
     """Let the standby serve for a while, and follow again."""
     site = life.other
+    if site.head is EMPTY:
+        life.do('catch_up')
     _take_over(life, site)
     if _has_folders(site):
         if life.rnd.random() < .5:
