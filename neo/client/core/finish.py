@@ -144,7 +144,9 @@ class Finishing(Operation):
                     client.slow.commit(client, transaction, seconds, *self.slowest)
         elif transaction is not None and not self.internal:
             seconds = client.now - self.since
-            if transaction.took + seconds >= client.slow.after:
+            if isinstance(self.error, PrimaryLost):
+                transaction.took += seconds     # it is begun again, and counted when that ends
+            elif transaction.took + seconds >= client.slow.after:
                 client.slow.commit(client, transaction, seconds, failure=(
                     'outcome unknown' if isinstance(self.error, OutcomeUnknown) else
                     'not committed'))
