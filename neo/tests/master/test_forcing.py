@@ -294,6 +294,11 @@ def test_who_was_left_out_does_not_come_back():
     assert error.error == ErrorCode.ANOTHER_CLUSTER and 'was forced without it' in error.message
     empty = alone.talk.storage(identity=b'\5' * 16)
     assert empty.id == 'S3'
+    # It has no database, whatever history it names.
+    assert alone.talk.storage(identity=b'\6' * 16, history=HISTORY).id == 'S4'
+    alone.talk.node.cluster.certain = False     # the cut may never come into force
+    assert not alone.talk.storage(identity=b'\7' * 16, id='S7', cluster_id=b'c' * 16,
+                                  history=HISTORY).hears(Error)
 
 
 def test_before_it_is_certain_who_was_left_out_is_sent_away():

@@ -127,3 +127,29 @@ def test_files_that_are_of_no_use(tmp_path: Path, text: str, said: str) -> None:
     assert 'short' not in str(raised.value)
     with pytest.raises(SecretError, match='No such file'):
         Secrets(str(tmp_path / 'none'))
+
+
+def test_blank_lines_are_skipped_but_a_role_needs_its_secret(tmp_path: Path) -> None:
+    session(tmp_path, '\n%s\n\n' % SECRET, True)
+    with pytest.raises(SecretError, match='16 characters'):
+        session(tmp_path, SECRET + '\nclient:\n', True)
+
+
+def test_an_unusable_new_file_is_logged_once(tmp_path: Path) -> None:
+    path, logged = tmp_path / 'secret', []
+    path.write_text(SECRET)
+    secrets = Secrets(str(path))
+    path.write_text('short')
+    for _ in range(2):
+        secrets.look_again(lambda level, message: logged.append(message))
+    assert len(logged) == 1 and logged[0].startswith('the new secret is not used')
+
+
+def test_a_connection_gets_one_attempt(tmp_path: Path) -> None:
+    one, other = [session(tmp_path, SECRET, calls) for calls in (True, False)]
+    _, greeting = other.open(one.seal(b'hello'))
+    _, proof = one.open(greeting)
+    assert other.open(bytes([9]) + bytes(PROOF)) == (b'', bytes([255]) + bytes(PROOF))
+    assert other.fault == 'the other side has another secret'
+    assert other.open(proof) == (b'', b'') and other.role is None
+    assert one.open(bytes([255]) + bytes(PROOF)) == (b'', b'')      # a refusal is not answered
