@@ -1,0 +1,74 @@
+"""Only a complete and intact full backup replaces an older one."""
+import time
+from itertools import chain, repeat
+
+import pytest
+
+from neo.backup.expiry import new_copy_pays
+from neo.backup.folder import Folder
+from neo.cluster.ids import tid_at
+from neo.migrate.migration import Interrupted
+
+from .sites import Site
+from .test_folder import DAY, copies_after_expiry, later, three_files
+
+
+def pays(site: Site, days: int) -> bool:
+    with Folder(str(site.folder)).writing() as folder:
+        return new_copy_pays(folder, later(site, days), 90 * DAY)
+
+
+def interrupted_full_backup(site: Site) -> None:
+    """Interrupt it later and later, until it leaves its first file."""
+    before, steps = site.files(), 0
+    while site.files() == before:
+        steps += 1
+        with pytest.raises(Interrupted):
+            site.back_up_with(chain([False] * steps, repeat(True)).__next__, full=True)
+
+
+def test_an_unfinished_full_backup_replaces_nothing(site: Site) -> None:
+    three_files(site)
+    interrupted_full_backup(site)
+    assert copies_after_expiry(site, 1000) == {1, 2}
+
+
+def test_a_full_backup_with_a_missing_file_replaces_nothing(site: Site) -> None:
+    for days, full in (200, False), (199, True), (198, False), (197, False), (1, True):
+        list(site.storage.import_transactions([[
+            (tid_at(time.time() - days * DAY), ' ', b'', b'', b'', [(0, b'data', None)])]]))
+        site.back_up(*['--full'] * full)
+    site.files()[2].unlink()
+    assert copies_after_expiry(site, 91, 0) == {1, 2, 3}
+
+
+def test_nothing_is_reported_as_removed_while_somebody_reads(site: Site) -> None:
+    site.commit({0: b'root'})
+    site.back_up()
+    site.back_up('--full')
+    site.said.clear()
+    with Folder(str(site.folder)).reading():
+        assert copies_after_expiry(site, 91) == {1, 2} and not site.said
+    assert copies_after_expiry(site, 91) == {2}
+    assert site.said[0].startswith('removed 1 old files')
+
+
+def test_a_backup_that_has_not_grown_is_renewed_half_as_often(site: Site) -> None:
+    for number in range(3):
+        site.commit({0: b'%d' % number})
+    assert not pays(site, 1000)
+    interrupted_full_backup(site)
+    site.back_up()
+    assert len(site.files()) == 2
+    site.pack()
+    assert not pays(site, 91) and pays(site, 181)
+
+
+def test_a_truncation_is_a_reason_for_a_new_full_backup(site: Site) -> None:
+    _, second, _ = three_files(site)
+    site.truncate(second)
+    site.commit({0: b'new'})
+    site.back_up()
+    assert pays(site, 181)
+    site.files()[0].unlink()
+    assert not pays(site, 181)          # a damaged backup is replaced for that reason
