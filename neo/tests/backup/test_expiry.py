@@ -38,7 +38,7 @@ def test_a_full_backup_with_a_missing_file_replaces_nothing(site: Site) -> None:
         list(site.storage.import_transactions([[
             (tid_at(time.time() - days * DAY), ' ', b'', b'', b'', [(0, b'data', None)])]]))
         site.back_up(*['--full'] * full)
-    site.files()[2].unlink()
+    sorted(site.folder.glob('0002-*'))[1].unlink()
     assert copies_after_expiry(site, 91, 0) == {1, 2, 3}
 
 

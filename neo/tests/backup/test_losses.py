@@ -174,3 +174,26 @@ def test_the_last_backup_of_a_live_object_does_not_expire(single: Site) -> None:
     assert site.restored('--at', hex(first), '--branch', 1)[1][1] == b'live'
     flip(site.files()[0], 90)           # a corrupt backup has nothing to offer
     assert copies_after_expiry(site, 91) == {3}
+
+
+def test_many_lost_objects_are_counted(single: Site) -> None:
+    site, oids = single, range(1, 13)
+    site.commit({0: b'root 13 ' + b' '.join(b'%d' % oid for oid in oids),
+                 **dict.fromkeys(oids, PICKLE)}, {13: b'blob'})
+    site.back_up()
+    site.pack()
+    lose(site, 'oid BETWEEN 1 AND 12')
+    said = fails(site.folder, *address(site.cluster), '--full')
+    assert 'has lost objects 0x1,' in said and '0xa and 2 more' in said
+
+
+def test_an_old_backup_without_a_readable_file_expires(single: Site) -> None:
+    site = single
+    for data in b'old', b'new':
+        site.commit({0: data})
+    site.back_up()
+    site.pack()
+    site.back_up('--full')
+    for path in site.folder.glob('0001-*'):
+        path.write_bytes(b'')
+    assert copies_after_expiry(site, 91) == {2}

@@ -82,8 +82,7 @@ def test_a_history_has_at_least_one_revision_and_at_most_as_many_as_requested(co
     c, (storage,) = conversation()
     history = c.do('attempt', History(ObjectHistory(1, 11, 1), 1))
     _, answer = storage.hears(ObjectHistory)
-    answer(ObjectHistory.Answer(1, [Revision(tid, *[0] * (len(Revision._fields) - 1))
-                                    for tid in (9, 8)[:count]]))
+    answer(ObjectHistory.Answer(1, (Revision(9, 0), Revision(8, 0))[:count]))
     assert history.done == (count < 2) and isinstance(history.error, NoObject) == (count == 0)
 
 
@@ -93,5 +92,5 @@ def test_a_transaction_may_be_missing_but_not_replaced_by_another(tids: tuple[in
     info = c.do('transaction_info', 8)
     _, answer = storage.hears(ListTransactions)
     answer(ListTransactions.Answer(
-        [StoredMetadata(tid, tid, ' ', b'', b'', b'', ()) for tid in tids], None))
+        tuple(StoredMetadata(tid, tid, ' ', b'', b'', b'', ()) for tid in tids), None))
     assert info.done == (not tids) and info.result is info.error is None
