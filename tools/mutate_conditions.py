@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 SWITCH = '__condition__'        # the name of `Switch` in a rewritten module
-SILENCE = 300                   # seconds without a finished test, after which a fork is killed
+SILENCE = 120                   # seconds without a finished test, after which a fork is killed
 SLOWER, SPARE = 10, 1.0         # a test loops if it takes 10 times its usual CPU time, plus 1 s
 
 
@@ -166,6 +166,7 @@ def forked(work: Callable[[], Iterator[Any]]) -> Iterator[Any]:
     if not pid:
         try:
             os.setsid()
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
             with open(writing, 'w') as pipe:
                 for message in work():
                     print(json.dumps(message), file=pipe, flush=True)
@@ -345,6 +346,7 @@ def main(root: Path, wanted: list[str], resume: Path | None, only_list: bool) ->
     sys.meta_path.insert(0, Finder(modules, campaign.switch))
     sys.path.insert(0, str(root))
     os.chdir(root)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)   # so that the fork is killed too
     # Mutants delete the wrong files, so they get a temporary directory of their own.
     with tempfile.TemporaryDirectory(prefix='neo-') as folder:
         tempfile.tempdir = os.environ['TMPDIR'] = folder
