@@ -3,7 +3,6 @@ import pytest
 
 from neo.admin.alerts import Alerts
 from neo.cluster import health
-from neo.cluster.node import IN_DOUBT
 from neo.cluster.roles import READER
 from neo.protocol.packets import AddStorages, DescribeCluster, SetPrimary
 from neo.protocol.versions import NEO_2_1, OLDEST
@@ -288,9 +287,7 @@ def test_clients_that_cannot_reach_the_primary_are_reported(clients, status, how
         assert found == status and '%s: unreachable at' % primary.id in text
         assert '`neoctl set primary M' in text
         sim.run_for(5)
-    # The admin node may be sent to the new primary before the previous one has answered.
-    failure = sim.neoctl.refused(SetPrimary(primary.id, False))
-    assert failure == 'None' or IN_DOUBT in failure
+    sim.neoctl.ask(SetPrimary(primary.id, False))
     recovers(sim)
     assert sim.primary() is not primary
 
