@@ -2,7 +2,9 @@
 import sqlite3
 from contextlib import closing
 
+from ....cluster.partition_table import PartitionTable
 from ....local.process import poll
+from ...daemons import wait_for
 from ..clocks import DAY
 from ..life import Life, operation
 from ..model import Violation
@@ -85,7 +87,7 @@ def forced_start(life: Life) -> None:
     cluster.storages[place] = cluster.daemon(
         'neostorage', name, '--bind', '127.0.0.1', '--database', cluster.databases[place]).start()
     site.must('add', site.node_id(cluster.storages[place]))
-    site.must('drop', lost_id)
+    site.must('drop', '--now', lost_id)
     site.must('tweak')
     site.wait()
 
@@ -114,4 +116,6 @@ def lose_record(life: Life) -> None:
     ended = primary.log().count('has ended')
     site.must('check', ':' + site.node_id(cluster.storages[1 - place]))
     cluster.wait_log(primary, 'has ended', ended + 1)
+    wait_for(lambda: all(len(copies) == 2 for copies in PartitionTable.unpack(
+        cluster.describe().table).readable), 'the copy is repaired', DEADLINE, .02)
     site.wait()
