@@ -77,7 +77,7 @@ class Undo:
         stored."""
         pending, tid = self._commits[transaction], tid_of(id)
         pending.give()                  # what was stored counts
-        table = pending.session.call(Client.begin_undo, pending.core)
+        table = pending.session.call(Client.begin_undo, pending.core, tid)
         metadata = pending.session.run(Client.transaction_info, tid)
         trouble = 'there is no such transaction' if metadata is None else fault(table, metadata)
         if trouble:
@@ -86,7 +86,7 @@ class Undo:
         for number, undone in enumerate(
                 _prepare(pending.session, tid, sorted(set(metadata.oids)))):
             if number % UNDO_OBJECTS == 0:
-                pending.session.call(Client.begin_undo, pending.core)       # it goes on
+                pending.session.call(Client.begin_undo, pending.core, tid)  # it goes on
             try:
                 restored.append(self._restored(pending.core, tid, undone))
             except UndoError as error:

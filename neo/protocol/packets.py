@@ -338,7 +338,7 @@ class Vote:
     checks: List(ObjectSerial, CHECKS_AT_ONCE)
     oids: List(Oid)
     transactions: List(Metadata)
-    # The ttids that it had under former primaries, whose reserved locks it takes over.
+    # The ttids under which it has voted before, whose locks it takes over.
     formers: New(List(Ttid, MAX_OPEN), (), since=3)
 
     class Answer:

@@ -371,9 +371,10 @@ class Undos(Workload):
             i = rnd.randrange(len(revisions))
             yield from work.begin()
             try:
-                if revisions[i].tid <= work.client.begin_undo(work.transaction).packed:
+                tid = revisions[i].tid
+                if tid <= work.client.begin_undo(work.transaction, tid).packed:
                     raise GaveUp
-                yield from self._undo(work, revisions[i].tid, revisions[i + 1:i + 2])
+                yield from self._undo(work, tid, revisions[i + 1:i + 2])
             except (GaveUp, NEOStorageError):
                 work.abort()
                 raise

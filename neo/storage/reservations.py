@@ -82,11 +82,12 @@ class Reservations:
                 self._node.ask(client.peer, HasVoted(ttids), Claim(client, ttids))
 
     def release(self, client: Any, ttids: Iterable[int]) -> None:
+        """End reservations, and votes of this term whose *finish* the primary has refused."""
         for ttid in ttids:
             txn = client.transactions.get(ttid)
             if txn is not None and self._node.transactions.by_ttid.get(ttid) is txn and (
-                    txn.state is RESERVED):
-                self._node.transactions.forget(txn)
+                    txn.state in (RESERVED, VOTED)):
+                serve_clients.forget(self._node, [txn])
 
     def expire(self) -> None:
         """Clients that are not back by now are taken for dead."""

@@ -51,7 +51,7 @@ class BeginAgain(Begin):
             if self.former.is_routed:
                 # What an undo restores is not packed from here on.
                 self.result.keep_routing(client)
-                self.result.undoes = self.former.undoes
+                self.result.undoes, self.result.undone = self.former.undoes, self.former.undone
 
     def finished(self, client: Any) -> None:
         if self.error is None:
@@ -69,6 +69,7 @@ def _fault(client: Any, former: Any) -> str | None:
         return 'it had ended already'
     if former.error.era != client.outcomes.era:
         return 'the cluster was brought back to an earlier state'
-    if former.undoes and former.table.packed != client.table.packed:
+    if former.undoes and former.table.packed != client.table.packed and (
+            former.undone <= client.table.packed or former.imposed is not None):
         return 'what it undoes may have been packed since'
     return None

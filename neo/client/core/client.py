@@ -128,11 +128,12 @@ class Client(ClientNode):
         return self.attempt(scans.RecordsChunk(
             ListRecords(start, after_oid, stop, rows, NO_PACK, False, background), storage))
 
-    def begin_undo(self, transaction):
+    def begin_undo(self, transaction, tid=0):
         """To be called before `prepare_undo`, and now and then while that goes on: as long as
         `transaction` has not ended, nothing is packed away that can be restored by now.  Gives the
-        partition table of now."""
+        partition table of now.  `tid` is the transaction to undo, if that is known."""
         transaction.keep_routing(self)
+        transaction.undone = min(transaction.undone, tid) if transaction.undoes else tid
         transaction.undoes = True
         return self.table
 

@@ -5,8 +5,8 @@ from ...cluster.node import handles
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import Finish, Invalidate, MayBeAhead, WhatBecameOf
-from ...protocol.types import MAX_ID, ClusterState, Imported, NodeKind
-from ..exception import OutcomeUnknown, PrimaryLost, TransactionFailed, exception_for
+from ...protocol.types import MAX_ID, ClusterState, ErrorCode, Imported, NodeKind
+from ..exception import OutcomeUnknown, PrimaryLost, StoreAgain, TransactionFailed, exception_for
 from .catching_up import CatchingUp
 from .operation import Operation, failed
 from .states import ENDED, FINISHING, VOTED
@@ -144,7 +144,7 @@ class Finishing(Operation):
                     client.slow.commit(client, transaction, seconds, *self.slowest)
         elif transaction is not None and not self.internal:
             seconds = client.now - self.since
-            if isinstance(self.error, PrimaryLost):
+            if isinstance(self.error, StoreAgain):
                 transaction.took += seconds     # it is begun again, and counted when that ends
             elif transaction.took + seconds >= client.slow.after:
                 client.slow.commit(client, transaction, seconds, failure=(
@@ -200,9 +200,14 @@ class Finishing(Operation):
         # Nothing has been locked.  Who has committed it may have given up.
         del client.outcomes.finishing[self.ttid]
         self.transaction.become(VOTED)
-        error = self.transaction.error = exception_for(error, peer)
-        self.fail(client, error)
-        client.abort(self.transaction)
+        transaction, failure = self.transaction, exception_for(error, peer)
+        if error.error == ErrorCode.RETRY and client.promises.finish_refused(client, transaction):
+            transaction.error = StoreAgain(str(failure), client.outcomes.era)
+            self.fail(client, transaction.error)
+        else:
+            transaction.error = failure
+            self.fail(client, failure)
+            client.abort(transaction)
 
     def lost(self, client, peer):
         client.outcomes.lost(self)

@@ -26,6 +26,7 @@ def end_idle(client: Any, peer: Any, packet: EndIdle, request_id: int) -> None:
                and promise.holder.state != FINISHING
                and not set(promise.ttids).isdisjoint(packet.blocking)]
     ended = [transaction for transaction in wanted if has_failed(transaction)
+             or is_from_before_standby(client, transaction)
              or 0 < timeout_of(transaction, packet) <= transaction.idle(client)]
     del ended[MAX_OPEN:]                # the others are asked about again
     for transaction in ended:
@@ -46,6 +47,11 @@ def has_failed(transaction: Transaction) -> bool:
     """A transaction that had voted goes on under the next primary."""
     return transaction.error is not None and not (
         transaction.promise is not None and isinstance(transaction.error, StoreAgain))
+
+
+def is_from_before_standby(client: Any, transaction: Transaction) -> bool:
+    """A standby never commits it, so replication must not wait for its locks."""
+    return bool(client.table.follows and not transaction.table.follows)
 
 
 def timeout_of(transaction: Transaction, packet: EndIdle) -> int:
@@ -77,6 +83,7 @@ def is_waited_for(transaction: Transaction, packet: EndIdle) -> bool:
 
 def end(client: Any, transaction: Transaction) -> None:
     error = transaction.error if has_failed(transaction) else TransactionFailed(
+        'the cluster has become a standby' if is_from_before_standby(client, transaction) else
         'the transaction was idle for %.0f s while others waited for it (see `%s-timeout`)'
         % (transaction.idle(client), 'vote' if has_voted(transaction) else 'idle'))
     client.log('transaction %#x is aborted: %s', transaction.ttid, error, level=logging.WARNING)

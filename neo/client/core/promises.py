@@ -30,20 +30,38 @@ class Promises:
 
     def primary_lost(self, client: Any, transaction: Any) -> None:
         """Call this before the transaction fails."""
+        self._make(client, transaction)
+
+    def finish_refused(self, client: Any, transaction: Any) -> bool:
+        """Some storages have lost its vote.  The others keep its locks for its successor.  Return
+        whether it may be begun again."""
+        promise = self._make(client, transaction)
+        if promise is None:
+            return False
+        for storage in transaction.parts:
+            if transaction.ttid in promise.ttids:
+                promise.claimed[storage, transaction.ttid] = None
+            else:
+                client.links.abort(client, storage, transaction.ttid)
+        transaction.parts.clear()
+        return True
+
+    def _make(self, client: Any, transaction: Any) -> Promise | None:
         if transaction.error is not None or transaction.abandoned:
-            return
+            return None
         if transaction.promise is None:
             if transaction.state not in (VOTED, FINISHING) or (
                     transaction.imposed is not None or transaction.importing is not None):
-                return
+                return None
             transaction.promise = Promise(transaction, client.outcomes.era)
             self.open[transaction.promise] = None
-        promise = transaction.promise
+        promise: Promise = transaction.promise
         # An older storage would not let the successor go first, and all must agree on the order.
         if transaction.ttid not in promise.ttids and all(
                 part.peer is None or part.peer.knows(HasVoted)
                 for part in transaction.parts.values()):
             promise.ttids += transaction.ttid,
+        return promise
 
     def end(self, client: Any, promise: Promise | None, holder: Any) -> None:
         """Release what is still reserved, unless `holder` has passed the promise on."""

@@ -26,6 +26,7 @@ class Transaction:
         self.table = routing.table      # routes all of it, once it `is_routed`
         self.is_routed = False          # has it written anything, or is to undo something?
         self.undoes = False
+        self.undone = 0                 # the lowest tid that it undoes; 0: unknown
         self.held_back = False          # its vote waits for a storage that is unreachable
         self.began = self.worked = 0.0  # when that was, and when it did something last
         self.imposed = imposed          # its tid, if that is not for the primary to choose

@@ -3,7 +3,7 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import ReadOnlyError
 
 from ...client.exception import (ClusterFull, NEOStorageError, OutcomeUnknown, RequestRefused,
-                                 TransactionFailed)
+                                 StoreAgain, TransactionFailed)
 from ...protocol import limits
 from ...protocol.packets import (Abort, Finish, GaveWay, GiveWay, Invalidate, ListTransactions,
                                  Store, Sync, Vote, WhatBecameOf)
@@ -219,14 +219,14 @@ def test_an_import_ends_with_its_last_tid():
 @pytest.mark.parametrize('error, exception', [
     (ErrorCode.REFUSED, RequestRefused), (ErrorCode.PROTOCOL, RequestRefused),
     (ErrorCode.READ_ONLY, ReadOnlyError), (ErrorCode.FULL, ClusterFull),
-    (ErrorCode.RETRY, TransactionFailed), (ErrorCode.NOT_READY, TransactionFailed),
+    (ErrorCode.RETRY, StoreAgain), (ErrorCode.NOT_READY, TransactionFailed),
     (ErrorCode.UNKNOWN_TTID, TransactionFailed)])
 def test_a_refusal_fails_that_transaction_only(error, exception):
     c, txn, finish = finishing()
     other = c.begin()
     c.master.refuses(Finish, error, 'because')
     assert type(finish.error) is exception and 'because' in str(finish.error)
-    assert isinstance(finish.error, TransientError) == (exception is TransactionFailed)
+    assert isinstance(finish.error, TransientError) == issubclass(exception, TransactionFailed)
     assert c.client.primary is not None and other.error is None and not c.closed
 
 
