@@ -74,7 +74,7 @@ def oid(text: str) -> int:
 
 def time_to_keep(text: str) -> int:
     """Not in minutes: who writes 2m means months."""
-    if not text.endswith(('h', 'd', 'w')):
+    if not text.endswith(('h', 'd', 'w')) or not text[:-1].strip().lstrip('0').isdigit():
         raise ValueError('%r is not a length of time in hours, days or weeks: write 26h, 90d or 8w'
                          % text)
     seconds: int = period(text)

@@ -354,7 +354,8 @@ class Run:
     def _fill(self):
         """Whatever has copies elsewhere is copied.  Some may stay until what is broken is whole."""
         with self._quiet(self.damage):
-            longest = MEND if self.damage or self.checks is not None else FILL
+            # A check with a named copy holds its partitions until it has compared all of them.
+            longest = 2 * MEND if self.checks is not None else MEND if self.damage else FILL
             self._require(lambda: not self._lacking(), longest,
                           lambda: 'all cells are up to date: %s' % (self._lacking(),))
 
