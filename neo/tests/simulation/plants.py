@@ -665,6 +665,6 @@ LIKELY = {
     'a table is in force by its new voters alone': 6, 'a table that was only sent is ignored': 23,
     'half of the voters elect': 11, 'settled before others are out of date': 6,
     'a deposed primary commits': 8, 'a late store of a gone client is taken': 19,
-    'a cache is kept as current over a reconnection': 11,
+    'a cache is kept as current over a reconnection': 69,
     'what was committed without a connection is not told': 6,
     'what is told during a reconnection is lost': 11, 'filled from the highest tid': 2}
