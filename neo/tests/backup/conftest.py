@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from neo.backup.folder import Folder
 from neo.local.mariadb import in_memory
 
 from ..daemons import Cluster
@@ -17,3 +18,10 @@ def site() -> Iterator[Site]:
             dir=in_memory()) as directory:
         cluster.wait_running()
         yield Site(cluster, Path(directory))
+
+
+@pytest.fixture
+def folder() -> Iterator[Folder]:
+    """An empty backup directory, locked for writing."""
+    with tempfile.TemporaryDirectory(dir=in_memory()) as path, Folder(path).writing() as folder:
+        yield folder

@@ -1,0 +1,45 @@
+"""Backup files that are written without a cluster.  Tids are small numbers."""
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from neo.backup.entries import TRANSACTION, Entry
+from neo.backup.files import START, Name, Summary
+from neo.backup.folder import Folder
+
+
+def summary(after: int, last: int, branch: int = 1, copy: int = 1, **fields: Any) -> Summary:
+    return Summary(
+        Name(copy, branch, after, last), 'test', b'cluster', b'history', parent=0, fork=0,
+        first=after + 1, transactions=last - after, blobs=0, holes=(), packed=0, complete=True,
+        upto=last, began=0.0, time=0.0, level=0)._replace(**fields)
+
+
+def begun(tid: int) -> Entry:
+    return TRANSACTION, tid, ' ', b'', b'', b'', ()
+
+
+def add(folder: Folder, file: Summary, entries: Iterable[Entry] | None = None) -> Name:
+    """By default, the file has an empty transaction for each of its tids."""
+    if entries is None:
+        entries = map(begun, range(file.name.after + 1, file.name.last + 1))
+    with folder.new_file() as writer:
+        for entry in entries:
+            writer.add(entry)
+        folder.add(writer, file)
+    return file.name
+
+
+def path_of(folder: Folder, name: Any) -> Path:
+    return Path(folder.path, str(name))
+
+
+def on_disk(folder: Folder) -> set[Name]:
+    return set(filter(None, [Name.parse(path.name) for path in Path(folder.path).iterdir()]))
+
+
+def corrupt(folder: Folder, name: Name) -> None:
+    """Change a byte of the first frame.  The summary stays readable."""
+    data = bytearray(path_of(folder, name).read_bytes())
+    data[START + 5] ^= 1
+    path_of(folder, name).write_bytes(data)

@@ -1,0 +1,108 @@
+"""Which files lead to which moments, and which moment is restored."""
+import pytest
+
+from neo.backup.branches import Branch, Span, branches_of, choose
+from neo.backup.errors import BackupError
+from neo.backup.files import Extent, Hole, Name, Summary
+from neo.cluster.ids import tid_text
+
+from .handmade import summary
+
+
+def branches(*files: Summary | Name | Extent) -> list[Branch]:
+    """A Name stands for a file that cannot be read."""
+    whole = {file.name: file for file in files if isinstance(file, Summary)}
+    return branches_of([*whole, *[file for file in files if isinstance(file, Name)]],
+                       [file for file in files if isinstance(file, Extent)], whole)
+
+
+def chosen(found: list[Branch], wanted: Span | None, number: int | None = None) -> tuple[int, int]:
+    branch, moment = choose(found, wanted, number)
+    return branch.number, moment
+
+
+def refusal(found: list[Branch], wanted: Span | None, number: int | None = None) -> str:
+    with pytest.raises(BackupError) as caught:
+        choose(found, wanted, number)
+    return str(caught.value)
+
+
+def test_the_longest_files_make_the_chain() -> None:
+    merged, last = summary(0, 20, level=1), summary(20, 30)
+    branch, = branches(summary(0, 10), summary(10, 20), merged, last, Extent(1, 1, 30))
+    assert branch.files == [merged, last] and branch.chain == [(merged, 20), (last, 30)]
+    assert branch.spans() == [(1, 30)] and branch.problem is None
+
+
+@pytest.mark.parametrize('rest', [
+    summary(20, 30), Name(1, 1, 10, 20), Extent(1, 1, 20), summary(10, 20, history=b'other')],
+    ids=['a gap', 'unreadable', 'the end is missing', 'another history'])
+def test_a_branch_ends_before_a_file_that_it_lacks(rest: Summary | Name | Extent) -> None:
+    found = branches(summary(0, 10), rest)
+    assert found[0].spans() == [(1, 10)]
+    assert 'what follows ' + tid_text(10) in refusal(found, None)
+    assert chosen(found, (10, 10)) == (1, 10)
+
+
+@pytest.mark.parametrize('file', [summary(10, 20), Name(1, 1, 0, 10), Extent(1, 1, 10),
+                                  Name(1, 1, 0, 0)])
+def test_a_branch_without_its_first_file_restores_nothing(file: Summary | Name | Extent) -> None:
+    found = branches(file)
+    assert found[0].spans() == []
+    assert 'lacks its beginning' in refusal(found, None)
+    assert 'No moment can be restored' in refusal(found, (5, 5))
+
+
+def test_only_the_newest_branches_are_missed_by_their_extents() -> None:
+    found = branches(Extent(1, 1, 10), summary(0, 10, 2, 2), Extent(2, 2, 10), Extent(3, 3, 10))
+    assert [(branch.number, branch.latest()) for branch in found] == [(2, 10), (3, 0)]
+
+
+def test_a_branch_inherits_up_to_its_fork() -> None:
+    one, two = summary(0, 10), summary(10, 20, holes=(Hole(12, 14, True), Hole(17, 19, True)))
+    own = summary(15, 40, 2, parent=1, fork=15, history=b'other')
+    branch = branches(one, two, summary(20, 30), own)[1]
+    assert branch.chain == [(one, 10), (two, 15), (own, 40)]
+    assert branch.spans() == [(1, 11), (14, 40)]
+
+
+@pytest.mark.parametrize('parent', [summary(0, 10), summary(0, 20, copy=7), Name(1, 1, 0, 20)],
+                         ids=['too short', 'of another full backup', 'unreadable'])
+def test_a_branch_needs_its_parent(parent: Summary | Name) -> None:
+    branch = branches(parent, summary(15, 40, 2, parent=1, fork=15),
+                      summary(10, 15, 2, parent=1, fork=15))[1]
+    assert branch.problem and branch.spans() == []
+
+
+def test_holes_are_left_out() -> None:
+    packed, truncated = Hole(1, 5, True), Hole(8, 12, False)
+    branch, = branches(summary(0, 20, holes=(packed, truncated, Hole(18, 25, False))))
+    assert branch.spans() == [(5, 7), (12, 17)] and branch.packed_holes() == [packed]
+    assert [branch.best(span) for span in [(1, 4), (1, 6), (6, 11), (8, 11), (0, 99)]] == [
+        0, 6, 7, 0, 17]
+
+
+def test_the_newest_branch_that_has_the_moment_is_chosen() -> None:
+    found = branches(summary(0, 30), summary(0, 20, 2, 2))
+    assert chosen(found, None) == (2, 20)
+    assert chosen(found, (15, 15)) == (2, 15) and chosen(found, (15, 25)) == (1, 25)
+    assert chosen(found, None, 1) == (1, 30) and chosen(found, (15, 15), 1) == (1, 15)
+    assert 'no branch 3' in refusal(found, None, 3)
+
+
+@pytest.mark.parametrize('newer', [summary(0, 20, 2, 2, complete=False),
+                                   summary(0, 20, 2, 2, holes=(Hole(1, 30, True),))])
+def test_an_unfinished_backup_is_not_the_latest(newer: Summary) -> None:
+    assert chosen(branches(summary(0, 10), newer), None) == (1, 10)
+    assert 'no backup was completed' in refusal(branches(newer), None)
+
+
+def test_an_older_branch_does_not_stand_in_for_a_corrupt_one() -> None:
+    assert 'branch 2 lacks' in refusal(branches(summary(0, 10), Name(2, 2, 0, 20)), None)
+
+
+def test_a_refusal_names_the_nearest_moments() -> None:
+    found = branches(summary(0, 30, first=5, holes=(Hole(10, 20, True),)))
+    assert 'Nearest: %s and %s;' % (tid_text(9), tid_text(20)) in refusal(found, (15, 15))
+    assert 'Nearest: %s;' % tid_text(5) in refusal(found, (2, 2))
+    assert '--at %#018x' % 30 in refusal(found, (31, 31))
