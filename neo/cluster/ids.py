@@ -3,6 +3,7 @@
 Below the ZODB face, oids and tids are integers below 2^63; `p64` and `u64` of ZODB.utils convert.
 """
 from datetime import datetime, timezone
+from functools import lru_cache
 
 from ..protocol.limits import TTID_BITS
 from ..protocol.types import CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, NodeKind
@@ -49,11 +50,17 @@ def without_chunks(oids):
 
 def tid_at(seconds):
     """The ZODB TimeStamp of a moment, in seconds since 1970, as an integer."""
-    at = datetime.fromtimestamp(seconds, timezone.utc)
-    minutes = ((((at.year - 1900) * 12 + at.month - 1) * 31 + at.day - 1) * 24
-               + at.hour) * 60 + at.minute
-    fraction = at.second + at.microsecond / 1e6
-    return (minutes << 32) + int(fraction * (1 << 32) / 60)
+    whole = seconds // 1
+    carry, microsecond = divmod(round((seconds - whole) * 1e6), 10 ** 6)
+    minute, second = divmod(int(whole) + carry, 60)
+    return _tid_of_minute(minute) + int((second + microsecond / 1e6) * (1 << 32) / 60)
+
+
+@lru_cache(maxsize=1)
+def _tid_of_minute(minute):
+    at = datetime.fromtimestamp(60 * minute, timezone.utc)
+    return (((((at.year - 1900) * 12 + at.month - 1) * 31 + at.day - 1) * 24
+             + at.hour) * 60 + at.minute) << 32
 
 
 def time_of(tid):

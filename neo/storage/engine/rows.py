@@ -9,6 +9,8 @@ from ...protocol.types import StoredMetadata
 KEYS = 10_000           # in one statement: a server takes only so much at once
 # What is raised for columns of another type, or texts that are none.
 CHANGED = AttributeError, TypeError, ValueError, error
+# For the thread that writes; `msgpack.packb` allocates a packer and its buffer for each call.
+packb = msgpack.Packer().pack
 _new = tuple.__new__    # of a named tuple, in half of the time
 
 
@@ -34,7 +36,7 @@ def metadata_row(tid, ttid, metadata):
     """The row of a `Metadata`."""
     row = (tid, ttid, metadata.status, metadata.user, metadata.description, metadata.extension,
            pack_oids(metadata.oids))
-    return *row, checksum(msgpack.packb(row))
+    return *row, checksum(packb(row))
 
 
 def read_metadata(row):

@@ -31,6 +31,7 @@ class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
     def __init__(self):
         self._written = []      # (function, statement, values) of all changes since the commit
         self._chains = UndoChains()
+        self._counted = set()   # recently written oids that still have a revision
 
     # -- life -----------------------------------------------------------------------------
     def _read_state(self):

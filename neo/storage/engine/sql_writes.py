@@ -1,6 +1,4 @@
 """How an engine on an SQL database keeps transactions on their way, and cleans up after them."""
-import msgpack
-
 from ...cluster.ids import without_chunks
 from ...protocol.limits import KiB
 from ...protocol.types import MAX_ID, Unfinished
@@ -12,6 +10,7 @@ from .schema import INLINE, NOT_IMPOSED
 ROW_OF_DATA = 64 * KiB
 STEP = 5                # rows that cost as much as to see what there is
 AT_ONCE = 1000          # rows that are moved or removed together where all have to be
+COUNTED = 10_000        # recently written oids, which need no query to be counted
 NOTHING, EVERYTHING = (-1, -1), (MAX_ID, MAX_ID)
 
 
@@ -162,7 +161,11 @@ class SqlWrites(Engine):
 
     def _add_records(self, tid, records):
         inline, others = self._revisions(tid, records)
-        self._count({oid for oid, at in (*inline, *others)})
+        oids = {oid for oid, at in (*inline, *others)}
+        self._count(oids - self._counted)
+        if len(self._counted) > COUNTED:
+            self._counted.clear()
+        self._counted |= oids
         self._write_many(self._sql.add_inline, [key + row for key, row in inline.items()])
         self._write_many(self._sql.add_record, [key + row for key, row in others.items()])
 
@@ -211,7 +214,7 @@ class SqlWrites(Engine):
 
     def _write_journal(self):
         number, changes, is_whole = self._locks.entry()
-        packed = msgpack.packb((self._objects, changes))
+        packed = packing.packb((self._objects, changes))
         self._journaled = self._objects
         self._write(self._sql.add_to_journal, (
             number, packed, packing.journal_sum(number, packed)))
@@ -338,6 +341,7 @@ class SqlWrites(Engine):
 
     def _uncount(self, oids):
         """A revision of each was removed."""
+        self._counted -= oids
         self._objects -= self._missing(list(without_chunks(oids)))
 
     def _missing(self, oids):

@@ -11,6 +11,7 @@ import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from operator import attrgetter
 
 from ...protocol.limits import MiB
 
@@ -20,6 +21,7 @@ RESCUE_TIMEOUT = 3600       # seconds for the operator to make room for a rescue
 RESCUE_RETRY = 1.0
 RESCUE_MARGIN = 32 * MiB    # left free for others
 STEP = 8 * MiB
+_state = attrgetter('st_dev', 'st_ino', 'st_size', 'st_mtime_ns')
 
 
 def left_behind(path: str) -> list[str]:
@@ -71,14 +73,22 @@ class Files:
 
     def written(self) -> None:
         """Note what SQLite has written: with a log, only a checkpoint changes the file."""
-        if self._log is not None:
-            self._log.seen, found = os.fstat(self._log.descriptor), os.fstat(self._file.descriptor)
-            if _differ(found, self._file.seen):
-                self._file.seen, self._contents = found, self._version()
+        file, log = self._file, self._log
+        if log is not None:
+            log.seen, found = os.fstat(log.descriptor), os.fstat(file.descriptor)
+            if _state(found) != _state(file.seen):
+                file.seen, self._contents = found, self._version()
 
     def are_intact(self) -> bool:
         """Return whether a restart would find what is committed now."""
-        file, log = self._file.at(self._path), self._log
+        log = self._log
+        try:                            # the usual case, which every commit pays for
+            if (log is not None and _state(os.stat(self._path)) == _state(self._file.seen)
+                    and _state(os.stat(log.path)) == _state(log.seen)):
+                return True
+        except OSError:
+            pass
+        file = self._file.at(self._path)
         if file is None or log is None:
             return file is not None
         found = log.at(log.path)
@@ -87,7 +97,7 @@ class Files:
     def _is_overwritten(self, file: os.stat_result, log: os.stat_result) -> bool:
         assert self._log is not None
         if log.st_size < self._log.seen.st_size or (
-                _differ(file, self._file.seen) and (
+                _state(file) != _state(self._file.seen) and (
                     file.st_size != self._file.seen.st_size or self._version() != self._contents)):
             return True
         self._file.seen = file          # perhaps it was only touched
@@ -141,10 +151,6 @@ class Files:
                         RESCUE_TIMEOUT // 60, self._file.link, os.getpid())
             gets_on()
             time.sleep(RESCUE_RETRY)
-
-
-def _differ(one: os.stat_result, other: os.stat_result) -> bool:
-    return one.st_mtime_ns != other.st_mtime_ns or one.st_size != other.st_size
 
 
 def _copy(source: str, name: str, gets_on: Callable[[], None]) -> None:

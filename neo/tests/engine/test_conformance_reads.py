@@ -77,6 +77,17 @@ def test_last_revisions_of_all_objects(engine):
                 assert found == expected
 
 
+def test_an_object_counts_once_and_again_after_its_removal(engine):
+    add(engine, 1, 10, [], [record(5), record(6)])
+    add(engine, 2, 20, [], [record(5), record(7)])
+    assert engine.measure()[0] == 3
+    engine.truncate(20, 20)
+    clean(engine)
+    assert engine.measure()[0] == 2
+    add(engine, 3, 30, [], [record(5), record(7)])
+    assert engine.measure()[0] == 3
+
+
 def test_what_was_collected_does_not_count(engine):
     add(engine, 1, 10, [], [record(5), record(6), record(7)])
     add(engine, 2, 20, [], [record(5, None, encoding=Encoding.COLLECTED), record(6, None)])
