@@ -51,6 +51,9 @@ class ClusterFacts:
         packed = max(facts.packed, self._packed_elsewhere(
             max(after, facts.packed, self._history.table().packed)))
         if not packed:
+            # Storages record lazily that the last batch was acknowledged.  Until then, a forced
+            # start with an older copy would lose that batch.
+            self._run(Adopt, Facts())
             return []
         if not self._run(Adopt, Facts(packed, facts.collected)):
             return ['the pack up to %s: %s' % (tid_text(packed), TOO_OLD)]

@@ -304,7 +304,8 @@ class NextOid:
 @request(code=113, route='client -> master', since=3, writes=True)
 class AdoptFacts:
     """The cluster is a copy of a history that was `packed` and `collected` so far, and in which the
-    oids below `next_oid` may have been given out; 0 claims nothing.  Durable before the answer."""
+    oids below `next_oid` may have been given out; 0 claims nothing.  Durable before the answer.
+    Without `next_oid`, so is the storages' knowledge of which transactions were acknowledged."""
     packed: Tid
     collected: Tid
     next_oid: Oid

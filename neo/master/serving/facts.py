@@ -42,5 +42,7 @@ def adopt_facts(master: Any, peer: Peer, packet: AdoptFacts, request_id: int) ->
         serving.oids.skip(packet.next_oid, lambda: None)    # storages get that before the table
         serving.orders.write(peer, request_id, serving.packing.adopt(
             table, packet.packed, packet.collected), AdoptFacts.Answer())
-    else:
+    elif packet.next_oid:
         serving.oids.skip(packet.next_oid, answer)
+    else:
+        serving.oids.flush(answer)

@@ -83,8 +83,12 @@ class Oids:
         if next_oid <= self.mark:
             then()
         else:
-            self.asked = max(self.asked, min(MAX_OID, self.next + self._reserved))
-            self._write(self.asked, then)
+            self.flush(then)
+
+    def flush(self, then: Callable[[], None]) -> None:
+        """Write the mark, and call `then` when it is durable, with all that was sent before."""
+        self.asked = max(self.asked, min(MAX_OID, self.next + self._reserved))
+        self._write(self.asked, then)
 
     def _write(self, mark: int, then: Callable[[], None] = lambda: None) -> None:
         def written(answers: object) -> None:

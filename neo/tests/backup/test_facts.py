@@ -88,7 +88,7 @@ def test_a_point_in_time_before_the_pack_is_not_packed(site: Site) -> None:
     site.truncate(0)
     restore = '--restore', site.folder, *address(site.cluster), '--branch', 1
     succeeds(*restore, '--at', hex(later))
-    assert deleted in undoable(site.storage) and not facts_of(site.cluster).packed
+    assert deleted in undoable(site.cluster.client()) and not facts_of(site.cluster).packed
     with Folder(str(site.folder)).reading() as folder:
         collection = folder.branches[0].files[1].first
     succeeds(*restore, '--at', hex(collection))

@@ -27,6 +27,18 @@ def test_skipped_oids_are_durable_before_the_answer() -> None:
     assert client.take(NextOid.Answer)[0].next_oid == 10 ** 9
 
 
+def test_storages_flush_before_a_copy_counts_as_complete() -> None:
+    desk = Desk()
+    client = desk.talk.client()
+    for _ in range(2):                  # the second time, no oid has to be reserved
+        client.say(AdoptFacts(0, 0, 0))
+        for storage in desk.storages:
+            assert not client.hears(AdoptFacts.Answer)
+            while storage.hears(ReserveOids):
+                storage.reply(ReserveOids, 10 ** 9)
+        client.take(AdoptFacts.Answer)
+
+
 @pytest.mark.parametrize('packet, said', [
     (AdoptFacts(0, 0, MOST_OIDS_AHEAD + 1), 'cannot be skipped'),
     (AdoptFacts(1 << 60, 0, 0), 'above the last transaction'),
