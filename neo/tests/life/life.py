@@ -110,6 +110,8 @@ class Life:
             name = self.rnd.random() < .6 and self.one_of(suggested) or self.one_of(
                 self.names, weighted=True)
             suggested = OPERATIONS[name].then if name else []
+            if OPERATIONS['copy_again'].when(self):
+                self.do('copy_again')
             self.check()
         self._step += 1
         while self.requests:

@@ -20,13 +20,14 @@ DEADLINE = 60.0
 
 class Site:
     """`head` is the version that it serves, unless it is the standby of `upstream`.  `oids` were
-    handed out by it, or by the clusters whose history it continues."""
+    handed out by it, or by the clusters whose history it continues.  `packed` is the version up to
+    which it was packed while it served, `imported` the last one of a restore or a migration."""
 
     def __init__(self, name: str, directory: Path, true: Clock, **shape: Any) -> None:
         self.name, self.clock = name, Clock(true)
         self.cluster = Cluster(name=name, directory=directory / name, admin=True, start=False,
                                spawn=self.clock.spawn, mysql=(), **shape)
-        self.head = EMPTY
+        self.head = self.packed = self.imported = EMPTY
         self.oids: set[int] = set()
         self.generation = 0             # how often the cluster was replaced by a new one
         self.upstream: Site | None = None

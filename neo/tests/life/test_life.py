@@ -11,6 +11,8 @@ from . import operations  # noqa: F401
 from .clocks import DAY
 from .life import OPERATIONS, Life
 from .model import Violation
+from .operations.history import pack_site
+from .operations.standby import take_over
 from .requests import Request
 
 
@@ -47,6 +49,33 @@ def test_oracle_notices_what_the_model_was_not_told(life: Life) -> None:
     site.must('truncate', '-y', hex(site.head.parent.tid))
     with pytest.raises(Violation, match='wrong state'):
         life.check()
+
+
+def test_a_standby_that_was_packed_in_a_trial_waits_for_the_operator(life: Life) -> None:
+    site, standby, before = life.live, life.other, life.live.head
+    life.serve(Request.add)
+    life.do('follow')
+    life.do('catch_up')
+    take_over(life, standby)
+    pack_site(life, standby, standby.head)
+    life.do('follow')
+    assert not OPERATIONS['copy_again'].when(life)
+    site.must('truncate', '-y', hex(before.tid))
+    site.head = before
+    assert OPERATIONS['copy_again'].when(life)
+    life.do('copy_again')
+    assert life.offered_by(standby) is before
+
+
+def test_a_forced_start_just_after_a_restore_keeps_it(life: Life) -> None:
+    site, head, path = life.live, life.live.head, life.directory / 'backup'
+    life.must('neobackup', path, *site.address)
+    site.replace()
+    life.must('neobackup', '--restore', path, *site.address)
+    site.head = site.imported = head
+    life.names = ['commit']
+    life.do('forced_start')
+    assert site.head is head
 
 
 def test_clocks_reach_the_daemons(life: Life) -> None:

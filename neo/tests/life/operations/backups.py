@@ -213,7 +213,7 @@ def restore(life: Life) -> None:
     if life.rnd.random() < .3:
         _interrupt(life, '--restore', backup.path, *site.address, *at)
     life.must('neobackup', '--restore', backup.path, *site.address, *at)
-    site.head = expected
+    site.head = site.imported = expected
     site.oids |= backup.oids
 
 

@@ -59,10 +59,11 @@ def outlive(life: Life, packed: Version) -> None:
         request.outlived |= not request.snapshot or request.snapshot.tid <= packed.tid
 
 
-def pack_site(life: Life, site: Site) -> None:
-    version = site.head if life.rnd.random() < .6 else recent(life, site.head, 5)
+def pack_site(life: Life, site: Site, version: Version | None = None) -> None:
+    version = version or (site.head if life.rnd.random() < .6 else recent(life, site.head, 5))
     life.say('%s up to %s' % (site, version))
     outlive(life, version)
+    site.packed = max(site.packed, version, key=lambda it: it.tid)
     with closing(site.client()) as storage:
         storage.pack(time_of(version.tid) + 1e-5, referencesf)
         # The transactions that delete garbage change nothing that is reachable.
@@ -90,6 +91,7 @@ def truncate(life: Life) -> None:
 
 def empty(life: Life, site: Site) -> None:
     """Truncate everything while applications run, or replace the cluster by a new one."""
+    site.packed = life.other.packed = EMPTY     # a standby is emptied too, now or when it follows
     if life.rnd.random() < .5:
         life.say('%s is emptied' % site)
         site.must('truncate', '-y', '0x0')
@@ -134,7 +136,7 @@ def migrate(life: Life) -> None:
         head = life.offered_in(path, 'the packed file')
     empty(life, site)
     life.must('neomigrate', '-s', path, '-d', site.cluster.masters, '-c', site.name, *blobs)
-    site.head = head
+    site.head = site.imported = head
     site.oids.update(head.state)
     if head.mounted:                    # a FileStorage cannot hold this setting
         site.must('set', 'pack-gc', 'false')

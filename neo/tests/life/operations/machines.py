@@ -66,7 +66,8 @@ def forced_start(life: Life) -> None:
     site.wait()
     stale, lost = life.rnd.sample(cluster.storages, 2)
     lost_id, safe = site.node_id(lost), site.head
-    life.serve(Request.add)             # now both storages know durably that they have `safe`
+    if site.head is not site.imported:  # a crash within a second leaves the last commit in doubt
+        life.serve(Request.add)
     stale.kill()
     for names in ['commit', 'blob', 'delete'], ['begin_request', 'back_up', 'catch_up', 'commit']:
         life.one_of(names)

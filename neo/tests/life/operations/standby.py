@@ -13,7 +13,7 @@ def _follows(life: Life) -> bool:
     return bool(life.other.upstream) and not life.other.orphaned
 
 
-def _take_over(life: Life, site: Site) -> None:
+def take_over(life: Life, site: Site) -> None:
     assert site.upstream
     life.say(site.must('set', 'cluster', 'STOPPING_BACKUP'))
     site.wait()
@@ -39,13 +39,14 @@ def follow(life: Life) -> None:
     """Make the other site a standby; after a refusal, do what the manual says."""
     site = life.other
     if site.upstream:
-        _take_over(life, site)
+        take_over(life, site)
     said, status = _start_following(site)
     named = re.search(r'neoctl truncate (0x[0-9a-f]+)', said)
     for tid in *([named[1]] if named else []), '0x0':
         if status:
             life.say('%s: %s' % (site, said))
             if not site.ctl('truncate', '-y', tid)[1]:
+                site.packed = site.packed if int(tid, 16) else EMPTY
                 said, status = _start_following(site)
     life.say('%s: %s' % (site, said))
     if status:
@@ -64,6 +65,29 @@ def catch_up(life: Life) -> None:
         raise Violation('standby is stuck', '%s has %s, not %s: %s' % (
             site, life.offered_by(site), head, site.ctl('print', 'summary')[0]))
     site.head = head
+
+
+@operation(0, when=lambda life: _follows(life)
+           and not life.live.head.descends_from(life.other.packed))
+def copy_again(life: Life) -> None:
+    """The upstream has gone back to before the standby's own pack.  The standby must say so, and
+    keep what it has until the operator does what the message says."""
+    site = life.other
+    site.connect()
+    refusal = r'was truncated to %#018x .*packed after that.*`neoctl truncate 0x0`' % (
+        life.live.head.tid)
+    if not poll(lambda: re.search(refusal, site.must('print', 'summary')), DEADLINE / 2, .05):
+        raise Violation('no refusal', site.must('print', 'summary'))
+    if 'packed after that' not in (said := site.ctl('print', 'summary', '--check')[0]):
+        raise Violation('no warning', said)
+    if not (found := life.offered_by(site)).descends_from(site.packed):
+        raise Violation('wrong state', '%s has %s, before %s' % (site, found, site.packed))
+    life.do('back_up_standby')
+    take_over(life, site)
+    site.must('truncate', '-y', '0x0')
+    site.packed = EMPTY
+    life.do('follow')
+    life.do('catch_up')
 
 
 @operation(2, when=lambda life: _follows(life) and life.other.connected,
@@ -85,7 +109,7 @@ def switch(life: Life) -> None:
         life.other.disconnect()
         life.one_of(['commit', 'delete', 'use_many_oids', 'use_many_oids'])
         life.one_of(['back_up', 'begin_request'])
-    _take_over(life, life.other)
+    take_over(life, life.other)
     if _has_folders(life.other):
         life.live, life.other = life.other, life.live
         life.say('%s serves %s' % (life.live, life.live.head))
@@ -97,7 +121,7 @@ def trial_switch(life: Life) -> None:
     site = life.other
     if site.head is EMPTY:
         life.do('catch_up')
-    _take_over(life, site)
+    take_over(life, site)
     if _has_folders(site):
         if life.rnd.random() < .5:
             life.serve(life.rnd.choice([Request.add, Request.delete]), site)
