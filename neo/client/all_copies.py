@@ -57,6 +57,7 @@ class AllCopies:
     def _followed(self, record: StoredRecord) -> StoredRecord:
         """Look in all copies for the data of an undo, or for the deletion that it points to: a
         FileStorage can have such pointers.  Without either, the result points to what is missing.
+        Storages of NEO 2.1 need this: they serve an undo whose data they have lost as a deletion.
         """
         if not is_dangling(record):
             return record

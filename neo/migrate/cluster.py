@@ -84,6 +84,8 @@ class NEOSide(StorageSide):
                 self._unavailable(error)
 
     def _known(self, oid, data, data_tid):
+        if data is None and data_tid and data_tid <= self.storage._history.table().packed:
+            return oid, None, None      # the pack has removed the deletion that it points to
         return oid, data, data_tid      # what it says of data is no hint
 
     def write(self, batches):

@@ -11,7 +11,7 @@ FORMATS = {NEO_2_0: 2, NEO_2_1: 3, NEO_2_2: 4}
 FORMAT = max(FORMATS.values())  # a higher one was written by a later version
 TABLES = 'table', 'in_force'
 # Values that older releases do not read and must not ignore, with the first release that knows
-# each.  They may ignore `origins` and `passed`.
+# each.  They may ignore `origins`, `passed`, `marked` and `unmarked`.
 OBSTACLES = {
     'broken': ('records are broken', NEO_2_1),
     'unnamed': ('records are broken', NEO_2_1),
@@ -55,6 +55,8 @@ class State:
         'packed': (NO_PACK, ()),
         'packing': ((), (0, 0), 0),
         'passed': (),           # rows in which it had to leave something, as that was broken
+        'marked': NO_PACK,      # the last types.Pack that marks undos of deletions …
+        'unmarked': NO_PACK,    # … and the last one of an older release, which did not
         'cells_packed': NO_PACK,    # the last types.Pack, when that was told of those:
         'cells': (),            # what is being filled: ((tid up to which it is complete, rows)…)
     }

@@ -7,7 +7,7 @@ from ...protocol.checksum import NO_DATA
 from ...protocol.limits import STORED_AT_ONCE
 from ...protocol.packets import MayBeAhead
 from ...protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata, StoredRecord
-from ..all_copies import AllCopies
+from ..all_copies import AllCopies, is_dangling
 from ..core.client import Client
 from ..core.operation import DONE, failed
 from ..core.part import size_of
@@ -21,6 +21,8 @@ class Reading:
 
     def __init__(self, site: Site, state: State, after: int) -> None:
         self._name, self._whole_from = site.name, state.whole_from
+        # An undo up to here may point to a deletion that a pack has removed.
+        self._last_packed = state.table.last_pack.last
         self.transactions = site.transactions(after, state.last)
         self._copies = AllCopies(state.table, site.scan)
         self._records = self._copies.records(after + 1, state.last + 1)
@@ -31,10 +33,10 @@ class Reading:
         or a later revision follows before the state is whole."""
         tid, missing = metadata.tid, set(without_chunks(metadata.oids))
         for record in self._copies.completed(tid, missing, self._up_to(tid), with_chunks=True):
-            if record.tid < tid or record.data is None and record.data_tid is not None:
+            data_tid = record.data_tid if (record.data_tid or 0) > self._whole_from else None
+            if record.tid < tid or is_dangling(record) and (data_tid or tid > self._last_packed):
                 raise self.lacks('a part of transaction %#018x' % record.tid)
             missing.discard(record.oid)
-            data_tid = record.data_tid if (record.data_tid or 0) > self._whole_from else None
             yield Record(record.oid, None, tid, record.encoding, record.checksum, record.data,
                          data_tid)
         if missing and tid > self._whole_from:

@@ -14,7 +14,7 @@ from abc import ABC, abstractmethod
 from collections import namedtuple
 
 from ...protocol.limits import FREE_SPACE_RESERVE, MAX_OBJECT, MiB
-from ...protocol.types import MAX_ID
+from ...protocol.types import MAX_ID, NO_PACK, REMOVED_BY_PACK
 
 # Bytes: `free` for more data, on the disk and in unused pages of the file; `reserved` beside that,
 # so that a commit never meets a full disk; `promised` to open transactions.
@@ -36,6 +36,8 @@ COMMIT_ABOVE = 8 * MiB      # bytes that wait for a commit before it should not 
 LARGE_COMMIT = 2 * MiB      # bytes, at worst, of one that `checkpoint` is to be called after
 COPIED = -1     # in place of a ttid: what is copied from other storages
 UNREADABLE_TTID = 0     # of metadata that are broken wherever they were copied from
+# The stored encoding of an undo that points to a deletion which may be gone.  Readers get PLAIN.
+TO_DELETION = int(REMOVED_BY_PACK)
 
 
 class EngineError(Exception):
@@ -61,6 +63,13 @@ class Engine(ABC):
     # What may take seconds calls this again and again, unless it hangs.  Who drives the storage
     # replaces it.
     gets_on = staticmethod(lambda: None)
+    # The last Pack that NEO 2.1 or 2.0 ran on this database.  They did not write TO_DELETION.
+    unmarked_pack = NO_PACK
+
+    def _points_to_deletion(self, tid, encoding, data_tid):
+        """Return whether the missing target of this undo was a deletion, rather than lost data."""
+        pack = self.unmarked_pack
+        return encoding == TO_DELETION or data_tid <= pack.tid and tid <= pack.last
 
     # -- life -----------------------------------------------------------------------------
     @property
@@ -242,8 +251,8 @@ class Engine(ABC):
     def load(self, oid, before):
         """The last revision below `before`, as `(tid, next tid or None, encoding, checksum,
         data, data_tid)`, or None.  Data that are at another tid are found there, with their
-        encoding and checksum.  Data None is a deletion; with a data_tid, it is data that are
-        missing here."""
+        encoding and checksum.  Data None is a deletion, also with a data_tid.  An undo whose target
+        is lost raises BrokenData, here and in all other reads."""
 
     @abstractmethod
     def small(self, oids, before):

@@ -11,8 +11,8 @@ from ...protocol.checksum import NO_DATA
 from ...protocol.limits import FREE_SPACE_RESERVE
 from ...protocol.types import MAX_ID, Encoding, Metadata, Record, RowTid, StoredMetadata, Unfinished
 from .hidden import Hidden
-from .interface import (COPIED, LOOKED_AT, METHODS, BrokenData, EngineError, Packed,
-                        Space)
+from .interface import (COPIED, LOOKED_AT, METHODS, TO_DELETION, BrokenData, EngineError,
+                        Packed, Space)
 from .memory_reads import MemoryReads, size_of
 
 ROW = 100       # bytes, roughly: what a row takes beside its data
@@ -349,8 +349,14 @@ class MemoryEngine(MemoryReads):
 
     def _pointer(self, oid, tid, revision):
         """Without its data, if they are there where it points to."""
-        pointer = 0, NO_DATA, None, revision[-1]
-        return pointer if self._follow(oid, tid, pointer) == tuple(revision) else revision
+        _, sum, data, data_tid = revision
+        if data is None and data_tid is not None:
+            return TO_DELETION, sum, None, data_tid
+        pointer = 0, NO_DATA, None, data_tid
+        try:
+            return pointer if self._follow(oid, tid, pointer) == tuple(revision) else revision
+        except BrokenData:
+            return revision
 
     def _is(self, record):
         """Is this in the history, and whole?"""
@@ -446,8 +452,13 @@ class MemoryEngine(MemoryReads):
         for other in self._visible(oid):
             before = self._data[oid, other]
             if before[-1] == tid < other:
-                *found, _ = self._found(oid, other)
-                if found[-1] is not None:
+                try:
+                    *found, _ = self._found(oid, other)
+                except BrokenData:
+                    continue            # it stays corrupt, until another copy repairs it
+                if found[-1] is None:
+                    self._set(self._data, (oid, other), (TO_DELETION, *before[1:]))
+                else:
                     revision = *found, None
                     self._used += size_of(revision) - size_of(before)
                     self._set(self._data, (oid, other), revision)

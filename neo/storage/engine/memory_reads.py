@@ -2,13 +2,11 @@
 from bisect import bisect_left, bisect_right
 
 from ...cluster.ids import without_chunks
-from ...protocol.checksum import checksum
+from ...protocol.checksum import NO_DATA, checksum
 from ...protocol.limits import SCAN_ROWS
 from ...protocol.types import (MAX_ID, Encoding, Loaded, RecordPosition, Revision,
                                StoredRecord)
 from .interface import SMALL, UNREADABLE_TTID, BrokenData, Engine, Outline
-
-NOTHING = 0, b'', None, None
 
 
 class MemoryReads(Engine):
@@ -40,16 +38,22 @@ class MemoryReads(Engine):
         return self._follow(oid, tid, self._data[oid, tid])
 
     def _follow(self, oid, tid, revision):
-        """This one of (oid, tid), with the data wherever they are."""
+        """This one of (oid, tid), with the data wherever they are; BrokenData if they are lost."""
         encoding, sum, data, data_tid = revision
-        there = data_tid
-        # Tids only get lower on the way: there is no circle, whatever was stored.
-        while data is None and there is not None and there < tid:
-            tid = there
-            hidden = self._hidden.around(tid)
-            encoding, sum, data, there = (
-                NOTHING if hidden else self._data.get((oid, tid), NOTHING))
-        return revision if data is None else (encoding, sum, data, data_tid)
+        if data is not None or data_tid is None:
+            return revision
+        at, there = tid, data_tid
+        while data is None and there is not None:
+            # Tids only get lower on the way: there is no circle, whatever was stored.
+            if there < at and (oid, there) in self._data and not self._hidden.around(there):
+                at = there
+                encoding, sum, data, there = self._data[oid, at]
+            elif there < at and self._points_to_deletion(at, encoding, there):
+                break
+            else:
+                raise BrokenData('object %#x is broken at %#x: the revision that this undo restores'
+                                 ' is missing' % (oid, tid), (tid, oid))
+        return (0, *revision[1:]) if data is None else (encoding, sum, data, data_tid)
 
     def small(self, oids, before):
         return [found for oid in oids if (found := self._small(oid, before))]
@@ -150,7 +154,7 @@ class MemoryReads(Engine):
 
     def _last_of(self, oid, tid):
         encoding, sum, *_ = self._data[oid, tid]
-        if encoding == Encoding.CHUNK:
+        if encoding == Encoding.CHUNK and sum != NO_DATA:
             return StoredRecord(oid, tid, encoding, sum, None, None)
         return StoredRecord(oid, tid, *self._whole(oid, tid))
 

@@ -5,7 +5,7 @@ A small one has those that are deletions, or have their data elsewhere.
 """
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import Encoding
-from .interface import LOOKED_AT, Engine, Packed
+from .interface import LOOKED_AT, TO_DELETION, BrokenData, Engine, Packed
 from .schema import INLINE
 from .sql_reads import map_of
 from .sql_writes import ROW_OF_DATA
@@ -101,9 +101,13 @@ class SqlPacks(Engine):
         """From the revision to which this one points."""
         encoding, sum, data, _, large = self._execute(self._sql.revision, (oid, tid)).fetchone()
         if data is None and large is None:
-            found = self._follow(oid, tid, data_tid)
+            try:
+                found = self._follow(oid, tid, data_tid)
+            except BrokenData:
+                return                  # it stays corrupt, until another copy repairs it
             if found is None:
-                return                  # they are missing, and that it says further on
+                self._write(self._sql.set_encoding, (TO_DELETION, oid, tid))
+                return
             _, encoding, sum, data, large = found
             if large is not None:
                 large, data = None, self._large(large)

@@ -5,13 +5,14 @@ Ranges of hidden tids are rare: a look whether there are any is all they cost ot
 from contextlib import closing
 from json import dumps
 
-from ...protocol.checksum import checksum
+from ...protocol.checksum import NO_DATA, checksum
 from ...protocol.limits import SCAN_ROWS
 from ...protocol.types import MAX_ID, Encoding, Loaded, RecordPosition, Revision, StoredRecord
 from .interface import SMALL, BrokenData, Engine, Outline
 from .rows import KEYS, as_json, parts, read_metadata
 
 _new = tuple.__new__        # of a named tuple, in half of the time
+PLAIN = int(Encoding.PLAIN)
 
 
 class SqlReads(Engine):
@@ -63,7 +64,9 @@ class SqlReads(Engine):
         if data is None:
             if large is None and data_tid is not None:
                 found = self._follow(oid, tid, data_tid)
-                if found is not None:
+                if found is None:
+                    encoding = PLAIN
+                else:
                     at, encoding, sum, data, large = found
             if large is not None:
                 data = self._large(large)
@@ -77,21 +80,30 @@ class SqlReads(Engine):
 
     def _follow(self, oid, tid, data_tid):
         """`(its tid, encoding, checksum, data, large)` of the revision pointed to, None if it
-        has no data."""
-        ends, passed = self._chains.ends(oid), []
+        is a deletion.  Raises BrokenData if it is lost."""
+        ends, passed, position = self._chains.ends(oid), [], (tid, oid)
         # Tids only get lower on the way: there is no circle, whatever was stored.
         while type(data_tid) is int and data_tid < tid:
-            tid = ends.get(data_tid, data_tid)
-            row = self._execute(self._sql.revision, (oid, tid)).fetchone()
-            if row is None or self._hidden.around(tid):
+            target = ends.get(data_tid, data_tid)
+            row = self._execute(self._sql.revision, (oid, target)).fetchone()
+            if row is None or self._hidden.around(target):
+                # The undo itself is not there yet while it is being replicated.
+                undo = self._execute(self._sql.revision, (oid, tid)).fetchone()
+                if undo and self._points_to_deletion(tid, undo[0], data_tid):
+                    data_tid = None
                 break
+            tid = target
             encoding, sum, data, data_tid, large = row
             if data is not None or large is not None:
                 self._chains.followed(oid, passed, tid)
                 return tid, encoding, sum, data, large
+            if data_tid is None and sum != NO_DATA:     # its data is lost
+                raise lost_target(self.path, position)
             passed.append(tid)
         if passed:
             self._chains.followed(oid, passed, passed[-1])
+        if data_tid is not None:
+            raise lost_target(self.path, position)
         return None
 
     def small(self, oids, before):
@@ -124,7 +136,9 @@ class SqlReads(Engine):
     def _outline(self, oid, tid, encoding, sum, has_data, data_tid):
         if not has_data and data_tid is not None:
             found = self._follow(oid, tid, data_tid)
-            if found is not None:
+            if found is None:
+                encoding = PLAIN
+            else:
                 has_data, (_, encoding, sum, _, _) = True, found
         return Outline(tid, encoding, sum, bool(has_data))
 
@@ -305,7 +319,7 @@ class SqlReads(Engine):
             if tid is None:
                 return None
             revision = self._execute(self._sql.revision, (oid, tid)).fetchone()
-        if revision[0] == Encoding.CHUNK:
+        if revision[0] == Encoding.CHUNK and revision[1] != NO_DATA:
             return StoredRecord(oid, tid, Encoding.CHUNK, revision[1], None, None)
         return StoredRecord(oid, tid, *self._whole(oid, tid, *revision))
 
@@ -377,6 +391,12 @@ class SqlReads(Engine):
     def measure(self):
         collected, = self._execute(self._sql.collected).fetchone()
         return self._objects - collected, self._size()
+
+
+def lost_target(path, position):
+    tid, oid = position
+    return BrokenData('%s: object %#x is broken at %#x: the revision that this undo restores is'
+                      ' missing' % (path, oid, tid), position)
 
 
 def map_of(partitions, rows):

@@ -7,8 +7,11 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64
 
 from neo.backup.errors import LostObjects
+from neo.client.exception import BrokenData
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import CHUNKS
 from neo.simulation.two_sites import START
@@ -62,6 +65,10 @@ def test_backups_and_standbys_ask_the_other_copy(replicated: Site, packed: bool)
          'oid IN (2, 4) OR oid > %d AND NOT oid %% 2' % CHUNKS)
     site.back_up()
     assert site.restored() == then
+    assert on_a_standby(site) == then
+
+
+def on_a_standby(site: Site) -> object:
     with Cluster(name='standby', admin=True, start=False) as standby:
         standby.admin = standby.daemon(
             'neoadmin', 'admin', '--bind', standby.admin_port, '--upstream-cluster', 'test',
@@ -71,7 +78,7 @@ def test_backups_and_standbys_ask_the_other_copy(replicated: Site, packed: bool)
         standby.ask(START)
         last = site.cluster.describe().last_tid
         wait_for(lambda: standby.describe().last_tid == last, 'the standby has everything')
-        assert contents(standby.client(read_only=True), Site.OIDS) == then
+        return contents(standby.client(read_only=True), Site.OIDS)
 
 
 @pytest.mark.parametrize('packed', [False, True])
@@ -88,6 +95,16 @@ def test_an_undo_whose_data_is_lost_is_no_deletion(replicated: Site, packed: boo
     assert site.restored() == then
 
 
+def test_applications_read_an_undo_from_the_copy_that_has_its_data(replicated: Site) -> None:
+    site = replicated
+    first = site.commit({0: b'root 1 2', 1: PICKLE, 2: PICKLE})
+    site.commit({}, undo=site.commit({1: b'changed', 2: b'changed'}))
+    lose(site, 'oid = 1 AND tid = %d' % first, 'oid = 2 AND tid = %d' % first)
+    assert [record.data for record in list(site.storage.iterator())[-1]] == [PICKLE] * 2
+    for oid in [1, 2] * 5:
+        assert site.storage.load(p64(oid))[0] == PICKLE
+
+
 def test_an_undo_whose_data_all_copies_lack_fails_the_backup(single: Site) -> None:
     site = single
     first = site.commit({0: b'root 1', 1: b'one'})
@@ -95,7 +112,9 @@ def test_an_undo_whose_data_all_copies_lack_fails_the_backup(single: Site) -> No
     site.back_up()
     site.commit({}, undo=changed)
     lose(site, 'oid = 1 AND tid = %d' % first)
-    assert 'the data of object 0x1 of' in fails(site.folder, *address(site.cluster))
+    assert 'that this undo restores is missing' in fails(site.folder, *address(site.cluster))
+    with pytest.raises(BrokenData):
+        site.storage.load(p64(1))
 
 
 def test_an_imported_undo_may_point_to_a_deletion(single: Site) -> None:
@@ -107,6 +126,14 @@ def test_an_imported_undo_may_point_to_a_deletion(single: Site) -> None:
             (1, None, None), (2, b'one', tid), (3, None, tid + 1)]]))
     site.back_up()
     assert site.restored() == site.contents()
+    site.storage.pack(time.time() + 1, None, gc=False)
+    for by_older_release in False, True:
+        if by_older_release:
+            lose(site, 'data_tid', by='UPDATE obj SET encoding = 0')
+            lose(site, "name = 'marked'", by='DELETE FROM config')
+        with pytest.raises(POSKeyError):
+            site.storage.load(p64(1))
+    assert on_a_standby(site) == site.contents()
 
 
 def test_a_copy_that_is_down_is_not_waited_for(replicated: Site) -> None:

@@ -5,7 +5,7 @@ import pytest
 
 from neo.protocol.checksum import checksum
 from neo.protocol.types import MAX_ID
-from neo.storage.engine.interface import COMMIT_ABOVE, EngineError
+from neo.storage.engine.interface import COMMIT_ABOVE, BrokenData, EngineError
 
 from .samples import (add, all_records, all_transactions, clean, everything, lock, metadata,
                       record)
@@ -396,7 +396,8 @@ def test_what_points_to_dropped_data(engine):
     engine.drop(1)
     add(engine, 2, 20, [], [record(5, None, data_tid=10)])
     for _ in range(2):
-        assert engine.load(5, 21)[4:] == (None, 10) and engine.history(5, 21, 1) == [(20, 0)]
+        with pytest.raises(BrokenData):
+            engine.load(5, 21)
         clean(engine)
 
 

@@ -5,6 +5,7 @@ import pytest
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import SCAN_ROWS
 from neo.protocol.types import CHUNKS, MAX_ID, MAX_OID, Encoding
+from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.rows import KEYS
 
 from .samples import (add, all_objects, all_records, all_transactions, clean, lock, metadata,
@@ -119,11 +120,16 @@ def test_data_that_are_missing_or_point_in_a_circle(engine):
     add(engine, 1, 10, [], [record(5, None, data_tid=3), record(6, None, data_tid=10),
                            record(7, None, data_tid=20), record(8, None)])
     add(engine, 2, 20, [], [record(7, None, data_tid=10), record(8, None, data_tid=10)])
-    for oid, data_tid in ((5, 3), (6, 10), (7, 10), (8, 10)):
-        tid, next_tid, _, _, data, found = engine.load(oid, 100)
-        assert data is None and found == data_tid
-        assert engine.history(oid, 100, 1) == [(tid, 0)]
-    assert len(all_records(engine)[0]) == 6
+    for oid, tid in (5, 10), (6, 10), (7, 20):
+        for read, *args in [(engine.load, oid, 100), (engine.history, oid, 100, 1),
+                            (engine.outlines, [(oid, 100)]),
+                            (engine.records, tid, oid - 1, 100, 1, (0,), 9, 999),
+                            (engine.objects, oid, 100, 1, (0,), 9, 999)]:
+            with pytest.raises(BrokenData, match='that this undo restores is missing') as caught:
+                read(*args)
+            assert caught.value.position == (tid, oid)
+    assert engine.load(8, 100)[4:] == (None, 10)
+    assert engine.history(8, 100, 1) == [(20, 0)]
 
 
 def test_data_with_a_data_tid_are_kept_as_they_are(engine):

@@ -3,10 +3,10 @@ import random
 
 import pytest
 
-from neo.protocol.types import MAX_ID, StoredMetadata
+from neo.protocol.types import MAX_ID, Pack, StoredMetadata
 from neo.storage.engine.interface import UNREADABLE_TTID, BrokenData
 
-from .samples import add, all_records, all_transactions, lock, metadata, record
+from .samples import add, all_records, all_transactions, lock, metadata, pack_all, record
 
 PARTITIONS = 3
 SIZES = 0, 1, 100, 5000             # the last one does not stand with its row
@@ -190,8 +190,10 @@ def test_data_that_are_where_it_is_pointed_to_are_there_once(databases):
 
 def test_data_that_are_nowhere_else_stay(databases):
     source, target = databases(), databases()
+    add(source, 1005, 5, [], [record(2, None)])
     add(source, 1010, 10, [metadata(1)], [record(1, b'data', data_tid=5), record(2, None,
                                                                                 data_tid=5)])
+    assert pack_all(source, Pack(5, 10, 0)) == 1
     copy(source, target, range(PARTITIONS))
     assert content(target) == content(source)
     assert target.load(1, MAX_ID)[4] == b'data'

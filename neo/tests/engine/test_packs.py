@@ -4,9 +4,10 @@ import random
 import pytest
 
 from neo.protocol.types import MAX_ID, Encoding, Pack
+from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite import SqliteEngine
 
-from .samples import add, all_records, clean, pack_all, record
+from .samples import add, all_objects, all_records, clean, pack_all, record
 
 COLLECTED = 'collected'
 LARGE = b'x' * 9000
@@ -79,6 +80,36 @@ def test_who_has_pointed_to_data_that_go_has_them_itself(engine):
     for tid, (*rest, data_tid) in loads.items():
         assert engine.load(1, tid + 1) == (*rest, 40 if tid == 60 else None)
     assert tids(engine, 1) == [40, 50, 60, 70]
+
+
+@pytest.mark.parametrize('amount', [1, 100])
+def test_an_undo_still_points_to_a_deletion_after_packs(engine, amount):
+    write(engine, 1, (10, None), (20, b'a'), (30, 10), (40, b'b'), (50, 30), (60, 50))
+    before = {tid: engine.load(1, tid + 1) for tid in (50, 60)}
+    for packed in 10, 35, 45, 55:
+        pack_all(engine, Pack(packed, 60, 0), amount=amount)
+        assert {tid: engine.load(1, tid + 1) for tid in before} == before
+    assert tids(engine, 1) == [50, 60]
+    assert all_objects(engine, 51)[0] == [(1, 50, *before[50][2:])]
+
+
+def test_a_pack_does_not_turn_an_undo_of_lost_data_into_a_deletion(engine):
+    write(engine, 1, (20, b'b'), (30, 10), (40, b'c'), (50, 30))
+    for packed in 25, 35, 55:
+        pack_all(engine, Pack(packed, 60, 0))
+        with pytest.raises(BrokenData):
+            engine.load(1, MAX_ID)
+
+
+def test_an_older_release_has_packed_a_deletion_without_a_mark(engine):
+    write(engine, 1, (30, 10), (50, 30))
+    write(engine, 2, (51, 11))
+    write(engine, 3, (32, 22))
+    engine.unmarked_pack = Pack(20, 40, 0)
+    assert engine.load(1, MAX_ID)[4:] == (None, 30)
+    for oid in 2, 3:
+        with pytest.raises(BrokenData):
+            engine.load(oid, MAX_ID)
 
 
 def test_a_slice_costs_the_same_however_many_revisions_an_object_has(tmp_path):

@@ -4,6 +4,7 @@ import random
 import pytest
 
 from neo.protocol.types import MAX_ID, Encoding, Pack, StoredMetadata, StoredRecord
+from neo.storage.engine.interface import BrokenData
 
 from .conftest import MAKERS
 from .samples import (all_records, all_transactions, clean, everything, metadata, pack_all,
@@ -11,6 +12,23 @@ from .samples import (all_records, all_transactions, clean, everything, metadata
 
 
 COLLECTED = int(Encoding.COLLECTED)
+
+
+class Tolerant:
+    """An engine whose reads skip the undos that point to nothing, and list them in `corrupt`."""
+
+    def __init__(self, engine):
+        self._engine, self.corrupt = engine, set()
+
+    def __getattr__(self, name):
+        def call(*args):
+            try:
+                return getattr(self._engine, name)(*args)
+            except BrokenData as error:
+                tid, oid = error.position
+                self.corrupt.add((name, tid, oid))
+                return dict(records=([], (tid, oid)), objects=([], oid + 1)).get(name)
+        return call
 
 
 class Player:
@@ -115,7 +133,7 @@ class Player:
             for tid in tids if tid % partitions in rows])
         found = {(tid, it.oid): StoredRecord(it.oid, tid, *it[3:])
                  for tid in tids for it in self.records() if it.oid % partitions in rows}
-        kept, _ = all_records(self.databases[0].engine, start, stop, partitions, rows)
+        kept, _ = all_records(Tolerant(self.databases[0].engine), start, stop, partitions, rows)
         found.update(((it.tid, it.oid), it) for it in kept if rnd.random() < .5)
         self.call('replace_records', (start - 1, MAX_ID), (stop - 1, MAX_ID), partitions, rows,
                   [found[key] for key in sorted(found)])
@@ -161,8 +179,9 @@ class Player:
         partitions = rnd.randrange(1, 6)
         chunks = dict(partitions=partitions, max_rows=rnd.randrange(1, 9),
                       rows=tuple(rnd.sample(range(partitions), rnd.randrange(partitions + 1))))
-        engine = database.engine
-        return dict(everything(engine), some_records=all_records(engine, **chunks)[0],
+        engine = Tolerant(database.engine)
+        return dict(everything(engine), corrupt=engine.corrupt,
+                    some_records=all_records(engine, **chunks)[0],
                     some_transactions=all_transactions(engine, **chunks)[0],
                     values=[repr(engine.get('v%d' % i)) for i in range(3)])
 

@@ -42,7 +42,7 @@ def test_all_that_is_new_is_thought_of() -> None:
     assert {name for name, kind in Table.FIELDS.items() if kind.is_new} == {     # type: ignore
         name for changes, _ in NEWER for name in changes} - {'cuts'}
     assert Cut._fields[5:] == ('term', 'packed')
-    assert State.NAMES.keys() - OBSTACLES.keys() == {'origins', 'passed'} | {
+    assert State.NAMES.keys() - OBSTACLES.keys() == {'origins', 'passed', 'marked', 'unmarked'} | {
         'format', 'cluster', 'cluster_id', 'history', 'identity', 'id', 'partitions', 'term',
         'candidate', 'table', 'members', 'in_force', 'oid_mark', 'leftovers', 'corrupted',
         'claimed', 'packed', 'packing', 'cells_packed', 'cells'}
