@@ -119,7 +119,8 @@ class Certificates:
         sent = client.seal(b'')
         while sent and client.fault is None:
             sent = client.open(server.open(sent)[1])[1]
-        fault = client.fault or server.fault or why_not_be(client.role, kind)
+        # The side that refuses knows the reason, and the other one only gets an alert.
+        fault = server.fault or client.fault or why_not_be(client.role, kind)
         ca, cert, _ = self._files
         found = validity.warnings(ca, cert, clock.now())
         if fault is not None:
@@ -147,7 +148,7 @@ class Session:
         """What to send for that, maybe nothing yet."""
         if self._early is not None:
             self._early.append(data)
-            if not (self._heard or self._takes_plain):
+            if not self._heard:
                 self._shake_hands()
         elif self._plain:
             return bytes(data)
@@ -181,7 +182,7 @@ class Session:
         parts = []
         while self.fault is None and self._early is None:
             try:
-                part = self._tls.read(RECORD)
+                part = self._tls.read(RECORD)       # a whole record
             except ssl.SSLWantReadError:
                 break                   # all is read
             except ssl.SSLError as error:
@@ -190,7 +191,7 @@ class Session:
             if not part:                # it would be so again and again
                 self.fault = 'the other side has closed the connection'
             parts.append(part)
-            if not (self._incoming.pending or self._tls.pending()):
+            if not self._incoming.pending:
                 break                   # mostly: to be told so by an exception would take longer
         return b''.join(parts), self._outgoing.read() if self._outgoing.pending else b''
 
@@ -215,7 +216,7 @@ class Session:
         if self.fault is not None:
             return
         try:
-            written = self._tls.write(data)         # one record each time
+            written = self._tls.write(data)
             while written < len(data):
                 written += self._tls.write(memoryview(data)[written:])
         except ssl.SSLError as error:

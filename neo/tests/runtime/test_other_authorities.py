@@ -8,7 +8,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from neo.protocol.types import NodeKind
 from neo.runtime.tls import Certificates, Session
@@ -28,7 +28,7 @@ class Issued(NamedTuple):
 
 
 def issue(name: str, by: Issued | None, days: Days = LONG, units: tuple[str, ...] = (),
-          key: Any = None) -> Issued:
+          key: Any = None, purposes: list[x509.ObjectIdentifier] | None = None) -> Issued:
     """Issue a node certificate if there are `units`, otherwise a CA certificate."""
     key = key or new_key()
     subject = x509.Name([*[x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, it)
@@ -38,6 +38,8 @@ def issue(name: str, by: Issued | None, days: Days = LONG, units: tuple[str, ...
         x509.random_serial_number(), NOW + timedelta(days[0]), NOW + timedelta(days[1]))
     for extension, critical in (extensions('node', [host('localhost')]) if units else
                                 [(x509.BasicConstraints(True, None), True)]):
+        if purposes and isinstance(extension, x509.ExtendedKeyUsage):
+            extension = x509.ExtendedKeyUsage(purposes)
         builder = builder.add_extension(extension, critical)
     return Issued(builder.sign(by.key if by else key, hashes.SHA256()), key)
 
@@ -90,6 +92,17 @@ def test_both_sides_refuse_a_revoked_certificate(files: Any, intermediate: bool)
     assert [it.role for it in connect(honest, honest)] == ['node', 'node']
     for refusing in connect(honest, thief)[0], connect(thief, honest)[1]:
         assert refusing.role is None and 'certificate revoked' in str(refusing.fault)
+
+
+@pytest.mark.parametrize('only', [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
+def test_a_node_is_warned_of_a_certificate_for_one_side(files: Any, only: Any) -> None:
+    one_sided = issue('db1', ROOT, units=('node',), purposes=[only])
+    assert 'certificate purpose' in warning(files([ROOT], one_sided))
+
+
+def test_only_an_organizational_unit_gives_a_role(files: Any) -> None:
+    named = files([ROOT], issue('node', ROOT, units=('Sales',)))
+    assert [it.role for it in connect(named, named)] == ['', '']
 
 
 def test_an_intermediate_ca_is_trusted_without_its_siblings(files: Any) -> None:
