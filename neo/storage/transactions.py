@@ -374,7 +374,7 @@ class Transactions:
         `before` has to show it, or None."""
         if self.locks.held:
             for txn in self.locks.writers(oid):
-                if txn.tid is not None and txn.first < before and oid in txn.writes:
+                if txn.tid is not None and txn.first < before:
                     return txn.ttid
         return min(self.settled, default=None) if self.settled else None
 

@@ -241,7 +241,7 @@ def client_is_silent(master, peer, packet, request_id):
     client = master.members.clients.get(packet.client)
     if client is None:
         return                          # it has gone meanwhile
-    if master.serving is not None and master.serving.reachability.separates(client, peer):
+    if master.serving.reachability.separates(client, peer):
         master.drop(client, 'it holds locks on %s, and the two cannot reach each other' % peer.id)
     else:
         master.drop(client, 'it blocks other transactions, and does not answer')

@@ -180,7 +180,8 @@ class Following:
         operator, self._starting = self._starting, None
         if packet.dry_run:
             self._node.answer(peer, request_id, SetUpstream.Answer())
-            if operator is not None and operator[0].connection in self._node.peers:
+            assert operator is not None     # there is no dry run without one
+            if operator[0].connection in self._node.peers:
                 self._node.answer(*operator, PlanFollowing.Answer(
                     packet.message, packet.keep is not None))
             return

@@ -5,13 +5,14 @@ from neo.cluster import roles
 from neo.cluster.ids import tid_text
 from neo.master.serving.following import FRESH, NOBODY
 from neo.protocol.limits import FOLLOWER_WAIT
-from neo.protocol.packets import (Error, Follow, OrderPack, RemoveAbove, SetClusterState,
-                                  SetUpstream, Truncate, WriteTable)
+from neo.protocol.packets import (Error, Follow, Invalidate, OrderPack, PackProgress, PlanFollowing,
+                                  RemoveAbove, SetClusterState, SetUpstream, TableTaken, Truncate,
+                                  WriteTable)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, Pack, Upstream
-from neo.protocol.versions import NEO_2_0
+from neo.protocol.versions import NEO_2_0, NEO_2_1
 
 from .checked import Checked
-from .conversation import Desk, begin, finish, refusal, write_all
+from .conversation import Desk, begin, finish, lock, refusal, write_all
 from .test_truncation import recovered
 
 PARIS = Upstream('paris', b'p' * 16, b'h' * 16, None, None)
@@ -31,8 +32,9 @@ class Standby(Checked):
         client.say(Follow(Lag(milliseconds, behind, False, trouble)))
         return client.take(Follow.Answer)[0].appointed
 
-    def change(self, upstream=PARIS, keep=None, pack=NO_PACK, behind=0, message=''):
-        return SetUpstream(upstream, self.told - behind, keep, pack, message)
+    def change(self, upstream=PARIS, keep=None, pack=NO_PACK, behind=0, message='', last_pack=None,
+               dry_run=False):
+        return SetUpstream(upstream, self.told - behind, keep, pack, message, last_pack, dry_run)
 
     def accepts(self, client, packet):
         client.say(packet)
@@ -277,3 +279,65 @@ def test_the_lag_is_unknown_without_a_transaction_in_the_past(empty):
     else:
         desk.talk.node.now -= 100
     assert desk.lag.milliseconds is None
+
+
+@pytest.mark.parametrize('whole', [None, 0])
+def test_applications_get_no_invalidation_of_an_incomplete_state(whole):
+    desk = following()
+    desk.accepts(desk.client, desk.change(PARIS._replace(whole=whole)))
+    application = desk.talk.client()
+    finish(desk.client, begin(desk.client), desk.storages, oids=(0, 1))
+    for storage in desk.storages:
+        lock(storage)
+    assert application.hears(Invalidate) == (whole is None)
+
+
+# -- dry runs, and followers of NEO 2.1 -----------------------------------------------------------
+def planning():
+    desk = Standby()
+    desk.order(STOP)
+    desk.talk.logged.clear()
+    desk.admin.say(PlanFollowing())
+    assert desk.applies(desk.client)
+    return desk
+
+
+@pytest.mark.parametrize('keep', [None, 0])
+def test_a_dry_run_changes_nothing(keep):
+    desk = planning()
+    table = desk.table
+    desk.accepts(desk.client, desk.change(keep=keep, message='the plan', dry_run=True))
+    assert desk.admin.take(PlanFollowing.Answer)[0] == PlanFollowing.Answer('the plan', keep == 0)
+    assert desk.talk.node.tables.newest is table and not desk.talk.logged
+    desk.client.say(Follow(Lag(0, 0, False, '')))
+    assert desk.client.take(Follow.Answer)[0] == Follow.Answer(False, desk.told, False)
+
+
+def test_an_operator_who_has_left_gets_no_plan():
+    desk = planning()
+    desk.admin.leave()
+    desk.admin.open = True              # to see what is sent to the closed connection
+    desk.accepts(desk.client, desk.change(dry_run=True))
+    assert not desk.admin.hears(PlanFollowing.Answer)
+
+
+def test_a_dry_run_on_a_standby_removes_nothing():
+    assert not following().order(PlanFollowing()).removes
+
+
+def test_the_real_order_is_logged_and_accepts_a_follower_of_2_1():
+    desk = Standby()
+    assert any('is to follow' in line for line in desk.talk.logged)
+    desk.client.leave()
+    assert desk.applies(desk.talk.client(version=NEO_2_1))
+
+
+def test_a_follower_that_has_checked_the_pack_may_go_back_beyond_it():
+    desk = following()
+    desk.accepts(desk.client, desk.change(pack=Pack(desk.told, desk.told, 0)))
+    desk.client.say(TableTaken(desk.table.key))
+    write_all(*desk.storages)
+    for storage in desk.storages:
+        storage.say(PackProgress(desk.table.last_pack, 1000, 0))
+    desk.client.say(desk.change(keep=desk.told - 1, last_pack=Pack(desk.told, 0, 0)))
+    assert write_all(*desk.storages)[0].table.cuts[-1].tid == desk.told - 1

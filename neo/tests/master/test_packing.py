@@ -3,9 +3,10 @@ import pytest
 
 from neo.master.past_cells import BEFORE_ALL
 from neo.protocol.limits import FILL_STUCK
-from neo.protocol.packets import (Error, FillProgress, OrderPack, PackAdvanced, PackProgress,
-                                  SetPackGc, TableTaken, Truncate)
+from neo.protocol.packets import (AdoptFacts, Error, FillProgress, OrderPack, PackAdvanced,
+                                  PackProgress, SetPackGc, TableTaken, Truncate)
 from neo.protocol.types import MAX_ID, NO_PACK, ErrorCode, Pack
+from neo.protocol.versions import NEO_2_1, PRESENT
 
 from .checked import GOOD, Checked
 from .conversation import back, begin, finish, lock, never_voted, write_all
@@ -251,3 +252,23 @@ def test_old_revisions_are_packed_without_garbage_collection():
     desk.written()
     desk.order()
     assert desk.written()[0] == desk.told
+
+
+@pytest.mark.parametrize('has_packed, collects, version, runs', [
+    (False, True, PRESENT, False), (False, False, NEO_2_1, False),
+    (False, True, NEO_2_1, True), (True, False, PRESENT, True)])
+def test_an_adopted_pack_runs_only_where_replicas_could_differ(has_packed, collects, version, runs):
+    desk = Packed()
+    told = desk.told
+    desk.talk.node.members.storages['S2'].version = version
+    if has_packed:
+        desk.client.say(OrderPack(told - 1, 0))
+        desk.written()
+        desk.take()
+        desk.tell(desk.written()[1], 1000, 1000)
+    desk.client.say(AdoptFacts(told, told * collects, 0))
+    desk.written()
+    desk.take()
+    write_all(*desk.storages)
+    assert desk.table.packed == told
+    assert desk.table.last_pack == Pack(told * runs, told, told * collects)

@@ -69,6 +69,15 @@ def test_what_was_collected_since_goes_with_another_one_up_to_the_same_tid(scrip
         assert told(script)[-1].pack == pack and revisions(script)[1] == left
 
 
+def test_an_adopted_pack_removes_nothing(script):
+    collected = record(1, 109, None)._replace(encoding=Encoding.COLLECTED)
+    script.commit(script.a, script.m, TTID + 110, 110, collected)
+    before, adopted = revisions(script), Pack(0, 110, 110)
+    order(script, pack=adopted)
+    script.slices()
+    assert told(script) == [PackProgress(adopted, 1000, 0)] and revisions(script) == before
+
+
 def test_a_crash_costs_what_was_not_committed(script):
     order(script)
     for _ in range(4):

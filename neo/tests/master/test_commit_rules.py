@@ -1,0 +1,98 @@
+"""Rare turns of a commit at the primary: refusals, imports, and clients that leave or hang."""
+from typing import Any
+
+import pytest
+
+from neo.cluster.ids import tid_at
+from neo.protocol.limits import CLOCK_TOLERANCE, TTID_BITS
+from neo.protocol.packets import (CannotReach, ClientIsSilent, ConfirmTerm, Error, Finish, Lock,
+                                  Sync, TakeTtids)
+from neo.protocol.types import Ballot, ErrorCode, Unreached
+
+from .conversation import begin, finish, lock, never_voted, refusal, running
+from .test_hand_over import primary, stop
+
+
+def leave(client: Any) -> None:
+    client.leave()
+    client.heard.clear()
+    client.open = True                  # to see what is sent to the closed connection
+
+
+def test_no_transaction_begins_during_a_hand_over() -> None:
+    talk = primary()[0]
+    client = talk.client()
+    assert stop(talk)
+    client.say(TakeTtids(1))
+    assert refusal(client) == ErrorCode.NOT_READY
+
+
+def test_the_ttids_of_the_next_term_are_never_given_out() -> None:
+    talk, _ = running()
+    client, transactions = talk.client(), talk.node.serving.transactions
+    last = transactions.next_ttid = transactions.first_ttid + (1 << TTID_BITS) - 1
+    client.say(TakeTtids(2))
+    assert refusal(client) == ErrorCode.REFUSED
+    assert begin(client) == last
+
+
+def test_a_stale_vote_is_not_repaired_by_a_second_one() -> None:
+    talk, (storage,) = running()
+    client, session = talk.client(), storage.welcome.session
+    client.say(Finish(begin(client), talk.node.tables.in_force.key, (1,), (),
+                      (Ballot(storage.id, session + 1), Ballot(storage.id, session)), ()))
+    assert refusal(client) == ErrorCode.REFUSED and not storage.hears(Lock)
+
+
+@pytest.mark.parametrize('imposed', [False, True])
+def test_the_partition_of_the_metadata_counts_as_written(imposed: bool) -> None:
+    """That of the ttid, unless the client imposes a tid."""
+    talk, (storage,) = running(partitions=4)
+    client = talk.client()
+    ttid = begin(client)
+    tid = 1001 + ttid % 4
+    finish(client, ttid, [storage], imposed=((tid, ()),) * imposed)
+    assert lock(storage).rows == ((tid if imposed else ttid) % 4,)
+
+
+@pytest.mark.parametrize('ahead, warns', [(CLOCK_TOLERANCE - 9, 0), (CLOCK_TOLERANCE + 9, 1)])
+def test_an_import_ahead_of_the_clock_is_logged_once(ahead: float, warns: int) -> None:
+    talk, (storage,) = running()
+    client = talk.client()
+    for seconds in ahead, ahead + 1:
+        finish(client, begin(client), [storage], imposed=((tid_at(talk.now + seconds), ()),))
+        lock(storage)
+    assert sum('ahead of the clock' in line for line in talk.logged) == warns
+
+
+@pytest.mark.parametrize('end', [lock, never_voted])
+def test_a_client_that_has_left_is_not_told_the_outcome(end: Any) -> None:
+    talk, (storage,) = running()
+    client = talk.client()
+    finish(client, begin(client), [storage], oids=(1,))
+    leave(client)
+    end(storage)
+    assert not client.heard and not talk.node.serving.transactions.are_under_way
+
+
+def test_a_client_that_has_left_is_not_told_the_last_tid() -> None:
+    talk, storages, *masters = primary()
+    gone, staying = talk.client(), talk.client()
+    for client in gone, staying:
+        client.say(Sync())
+    leave(gone)
+    for voter in 2 * [*storages, *masters]:
+        if voter.hears(ConfirmTerm):
+            voter.reply(ConfirmTerm, True)
+    assert staying.hears(Sync.Answer) and not gone.heard
+
+
+@pytest.mark.parametrize('separated', [False, True])
+def test_the_log_says_why_a_silent_client_is_dropped(separated: bool) -> None:
+    talk, (storage,) = running()
+    client = talk.client()
+    if separated:
+        client.say(CannotReach((Unreached(storage.id, 'timed out'),)))
+    storage.say(ClientIsSilent(client.id))
+    assert not client.open and not storage.hears(Error)
+    assert any('cannot reach each other' in line for line in talk.logged) == separated
