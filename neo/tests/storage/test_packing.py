@@ -101,6 +101,23 @@ def test_what_was_told_is_true_after_a_crash(script):
     assert revisions(script) == [5] * 5
 
 
+@pytest.mark.parametrize('older', [False, True])
+def test_the_engine_learns_of_the_last_pack_of_an_older_release(script, older):
+    order(script)
+    script.slices()
+    if older:
+        script.node.state.put(marked=NO_PACK)       # it does not write this value
+        script.node.durable()
+        script.act()
+    script.crash()
+    assert script.engine.unmarked_pack == (PACK if older else NO_PACK)
+    script.m = script.join(session=2, term=2)
+    script.recover(script.m, 2, cells=packed(2, 3, Pack(107, 109, 109)))
+    script.slices()
+    script.crash()
+    assert script.engine.unmarked_pack == (PACK if older else NO_PACK)
+
+
 def test_the_next_primary_is_told_as_well(script):
     order(script)
     script.slices()
