@@ -8,6 +8,7 @@ from typing import Any
 
 from ZODB.utils import u64
 
+from ..client.facts import ClusterFacts
 from ..cluster.facts import Facts, beyond
 from ..migrate.cluster import NEOSide
 from ..migrate.filestorage import NewFileSide
@@ -106,6 +107,9 @@ class ClusterSide(NEOSide):
         """The cluster of the backup may have given out more oids after its last file."""
         return super().adopt_settings(facts._replace(next_oid=beyond(facts.next_oid)))
 
+    def mark_restore(self, restoring: bool) -> None:
+        self._insist(ClusterFacts.mark_restore, restoring)
+
     def _read(self, start: int) -> Iterator[Past]:
         found = self._source.transactions(start, self._source.look().last + 1)
         for past, _ in transactions(chain.from_iterable(entries for _, entries in found),
@@ -152,6 +156,15 @@ class Restore(Migration):
             raise Differ('somebody else has committed to %s during the restore'
                          % self.destination.name)
         self.finish()
+        self._mark(False)
+
+    def _copy(self, transactions: Iterator[Past]) -> None:
+        self._mark(True)                # the comparison has shown that this is the right cluster
+        super()._copy(transactions)
+
+    def _mark(self, restoring: bool) -> None:
+        if isinstance(self.destination, ClusterSide):
+            self.destination.mark_restore(restoring)
 
     def _differ(self, ours: Past | None, theirs: Past) -> Differ:
         return Differ(

@@ -31,6 +31,10 @@ class ClusterFacts:
         return next((metadata.tid for metadata in self._history.backwards(after)
                      if metadata.status == METADATA[0] and not is_of_pack(metadata)), 0)
 
+    def mark_restore(self, restoring: bool) -> None:
+        """Record that a restore begins or has finished, if the cluster's release can do that."""
+        self._run(Adopt, Facts(), restoring)
+
     def adopt_settings(self, facts: Facts) -> list[str]:
         """Adopt what does not depend on transactions.  Return what the cluster cannot adopt."""
         dropped = []

@@ -45,6 +45,8 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
         wrong.append(('copies', '%s: fewer copies than are wanted' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0:
         wrong.append(('reserve', 'no storage can be lost'))
+    if _is_restoring(description):
+        wrong.append(('restore', 'a restore has not finished: keep the applications stopped'))
     if _lacks_backup(found):
         wrong.append(('backup', 'the last backup is ' + found['backup']['text']
                       if found['backup']['tid'] else 'no backup is known'))
@@ -56,6 +58,10 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
     elif protection.startswith('changing'):
         wrong.append(('security', 'who has no certificate can still connect'))
     return wrong
+
+
+def _is_restoring(description: DescribeCluster.Answer) -> bool:
+    return bool(description.table and description.table.restoring)
 
 
 def _lacks_backup(found: Data) -> bool:
@@ -99,6 +105,9 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
             'Run `neoctl tweak`' if has_room(found) else 'Add a storage, and run `neoctl tweak`,'))
     if (found['security'] or '').startswith('changing'):
         result.append('To go on with TLS: %s.' % found['security'].partition('Next: ')[2])
+    if _is_restoring(description):
+        result.append('If `neobackup --restore` is no longer running, repeat it. To abandon the'
+                      ' restore, run `neoctl truncate 0x0`.')
     if _lacks_backup(found):
         result.append('Make a backup, and see why the last one has failed or did not run.')
     if _is_behind(found):

@@ -4,7 +4,7 @@ A table is a value: every change makes another one, with the next ptid.
 """
 from ..protocol.limits import MAX_CUTS
 from ..protocol.types import NO_PACK, Cell, CellState, Pack, Table, TableKey
-from ..protocol.versions import NEO_2_1
+from ..protocol.versions import NEO_2_1, NEO_2_2
 from .ids import node_order
 
 READABLE = frozenset([CellState.UP_TO_DATE, CellState.FEEDING])
@@ -35,6 +35,7 @@ def newer_features(table):
         (NEO_2_1, 'the cluster was truncated', any(cut.term for cut in table.cuts)),
         (NEO_2_1, 'the cluster follows another one, or has done so', table.upstream),
         (NEO_2_1, DISPUTED, table.disputes),
+        (NEO_2_2, 'a restore has not finished', table.restoring),
     ) if is_used}
 
 
@@ -58,12 +59,12 @@ class PartitionTable:
 
     __slots__ = ('term', 'ptid', 'key', 'replicas', 'rows', 'partitions', 'masters', 'cuts',
                  'packed', 'last_pack', 'leaving', 'collects', 'disputes', 'drained', 'readable',
-                 'writable', 'upstream', 'follows',
+                 'writable', 'upstream', 'follows', 'restoring',
                  '_storages', '_readers', '_packed', '_out_of_date', '_corrupted')
 
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
                  last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=(),
-                 upstream=None):
+                 upstream=None, restoring=False):
         self.term, self.ptid, self.replicas = term, ptid, replicas
         self.masters = tuple(sorted(masters, key=node_order))
         self.cuts = tuple(cuts)
@@ -71,6 +72,7 @@ class PartitionTable:
         self.leaving, self.collects = tuple(sorted(leaving, key=node_order)), collects
         self.drained = tuple([id for id in self.leaving if id in drained])
         self.upstream, self.follows = upstream, upstream is not None and upstream.ended is None
+        self.restoring = restoring
         self.key, self.partitions = TableKey(term, ptid), len(rows)
         self.rows = [dict(sorted(row.items(), key=lambda cell: node_order(cell[0])))
                      for row in rows]
@@ -91,14 +93,15 @@ class PartitionTable:
                    [{cell.storage: CellState(cell.state) for cell in row}
                     for row in packed.rows], packed.masters, packed.cuts, packed.packed,
                    packed.last_pack, packed.leaving, packed.collects, packed.disputes,
-                   packed.drained, packed.upstream)
+                   packed.drained, packed.upstream, packed.restoring)
 
     def pack(self):
         if self._packed is None:
             self._packed = Table(self.term, self.ptid, self.replicas, tuple(
                 tuple(Cell(storage, int(state)) for storage, state in row.items())
                 for row in self.rows), self.masters, self.cuts, self.packed, self.last_pack,
-                self.leaving, self.collects, self.disputes, self.drained, self.upstream)
+                self.leaving, self.collects, self.disputes, self.drained, self.upstream,
+                self.restoring)
         return self._packed
 
     def storages(self):
@@ -152,7 +155,7 @@ class PartitionTable:
             term=self.term, ptid=self.ptid + 1, replicas=self.replicas, rows=self.rows,
             masters=self.masters, cuts=self.cuts, packed=self.packed, last_pack=self.last_pack,
             leaving=self.leaving, collects=self.collects, disputes=self.disputes,
-            drained=self.drained, upstream=self.upstream) | changes)
+            drained=self.drained, upstream=self.upstream, restoring=self.restoring) | changes)
 
     def outdated(self, cells):
         """The next one of the same primary, with these cells, (row, storage), out of date."""
@@ -203,7 +206,11 @@ class PartitionTable:
 
     def with_upstream(self, upstream):
         """The next one of the same primary, with this Upstream."""
-        return self._changed(upstream=upstream)
+        return self._changed(upstream=upstream, restoring=False)
+
+    def with_restore(self, restoring):
+        """Return the next table, in which a restore has begun, or has finished."""
+        return self._changed(restoring=restoring)
 
     @property
     def whole(self):
@@ -215,8 +222,8 @@ class PartitionTable:
         return self._changed(disputes=disputes)
 
     def cut(self, cut):
-        """The next one of the same primary, of another history."""
-        return self._changed(cuts=(*self.cuts, cut)[-MAX_CUTS:])
+        """The next one of the same primary, of another history.  That abandons a restore."""
+        return self._changed(cuts=(*self.cuts, cut)[-MAX_CUTS:], restoring=False)
 
     def forced(self, term, rows, masters, cut, disputes):
         """The first one of the primary of `term`, with nobody who is away; `disputes` are new."""

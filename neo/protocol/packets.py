@@ -305,10 +305,12 @@ class NextOid:
 class AdoptFacts:
     """The cluster is a copy of a history that was `packed` and `collected` so far, and in which the
     oids below `next_oid` may have been given out; 0 claims nothing.  Durable before the answer.
-    Without `next_oid`, so is the storages' knowledge of which transactions were acknowledged."""
+    Without `next_oid`, so is the storages' knowledge of which transactions were acknowledged.
+    With `restoring`, a restore begins or has finished, and nothing else is adopted."""
     packed: Tid
     collected: Tid
     next_oid: Oid
+    restoring: New(Optional(Bool), None, since=3)
 
     class Answer:
         pass

@@ -187,6 +187,7 @@ class AdoptFacts(_Packet):
     packed: int
     collected: int
     next_oid: int
+    restoring: bool | None = ...
     class Answer(_Packet): ...
 
 class Store(_Packet):

@@ -381,7 +381,8 @@ shown yet.  Once following has `ended`, that is the history with which this clus
 Table = Struct('Table', """`masters` are those with a durable state: they vote, as storages with a
 readable cell do.  `cuts` are those of its history, the last one last.  Nothing up to `packed` may
 be undone any more; `last_pack` is what storages carry out.  Those that are `leaving` give their
-rows to others, and then leave the cluster.  The `drained` among them stay there without rows.""",
+rows to others, and then leave the cluster.  The `drained` among them stay there without rows.
+`restoring`: a restore has begun, and has not finished.""",
                term=Term, ptid=Count, replicas=_integer('Replicas', limits.MAX_REPLICAS),
                rows=List(List(Cell, limits.MAX_CELLS), limits.MAX_PARTITIONS),
                masters=List(MasterId, limits.MAX_MASTERS), cuts=List(Cut, limits.MAX_CUTS),
@@ -389,7 +390,7 @@ rows to others, and then leave the cluster.  The `drained` among them stay there
                collects=New(Bool, True),
                disputes=New(List(Dispute, limits.MAX_PARTITIONS), ()),
                drained=New(List(StorageId, limits.MAX_NODES), ()),
-               upstream=New(Optional(Upstream), None))
+               upstream=New(Optional(Upstream), None), restoring=New(Bool, False, since=3))
 Rows = List(Count, limits.MAX_PARTITIONS)       # of a partition table
 Member = Struct('Member', """Which storage or master has an id: it is known by its identity before
 it knows its id itself.  By its last name and address, people know it while it is away.  Storages

@@ -25,14 +25,14 @@ class ReadFacts(Order):
 
 
 class Adopt(Order):
-    """Have the cluster adopt the pack and the oids of these Facts.  Result: False if its primary is
-    older than NEO 2.2, and cannot do that."""
+    """Have the cluster adopt the pack and the oids of these Facts, or note whether it is
+    `restoring`.  Result: False if its primary is older than NEO 2.2, and cannot do that."""
 
-    __slots__ = 'facts',
+    __slots__ = 'facts', 'restoring'
 
-    def __init__(self, facts: Facts) -> None:
+    def __init__(self, facts: Facts, restoring: bool | None = None) -> None:
         super().__init__()
-        self.facts = facts
+        self.facts, self.restoring = facts, restoring
 
     def resume(self, client: Any) -> None:
         if client.phase != ClusterState.RUNNING:
@@ -40,7 +40,7 @@ class Adopt(Order):
         elif client.primary.knows(AdoptFacts):
             client.send(client.primary, MayBeAhead())   # another cluster has given out these oids
             client.ask(client.primary, AdoptFacts(
-                self.facts.packed, self.facts.collected, self.facts.next_oid), self)
+                self.facts.packed, self.facts.collected, self.facts.next_oid, self.restoring), self)
         else:
             self.succeed(client, False)
 

@@ -6,6 +6,7 @@ from ...cluster.node import Peer, Refused, handles, refused
 from ...cluster.partition_table import read_only_text
 from ...protocol.packets import AdoptFacts, NextOid
 from ...protocol.types import ClusterState, ErrorCode, NodeKind
+from ...protocol.versions import NEO_2_2
 from ..announcements import ordered
 
 
@@ -16,6 +17,9 @@ def next_oid(master: Any, peer: Peer, packet: NextOid, request_id: int) -> None:
 
 @handles(AdoptFacts, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def adopt_facts(master: Any, peer: Peer, packet: AdoptFacts, request_id: int) -> None:
+    if packet.restoring is not None:
+        _mark_restore(master, peer, packet.restoring, request_id)
+        return
     serving, table = master.serving, master.tables.newest
     packs = packet.packed > table.packed or bool(
         packet.packed and packet.collected > table.last_pack.collected)
@@ -46,3 +50,20 @@ def adopt_facts(master: Any, peer: Peer, packet: AdoptFacts, request_id: int) ->
         serving.oids.skip(packet.next_oid, answer)
     else:
         serving.oids.flush(answer)
+
+
+def _mark_restore(master: Any, peer: Peer, restoring: bool, request_id: int) -> None:
+    table = master.tables.newest
+    if table.follows:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+    if master.tables.pending or master.truncations:
+        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+    # An older master or storage would be locked out by the mark.
+    if restoring == table.restoring or restoring and any(
+            other.version < NEO_2_2 and other.kind in (NodeKind.MASTER, NodeKind.STORAGE)
+            for other in [*master.members.joined.values(), *master.members.reached().values()]):
+        master.answer(peer, request_id, AdoptFacts.Answer())
+        return
+    ordered(master, peer, 'a restore begins' if restoring else 'the restore has finished')
+    master.serving.orders.write(peer, request_id, table.with_restore(restoring),
+                                AdoptFacts.Answer())

@@ -66,7 +66,8 @@ class Truncation:
             raise refused('%s is before the first transaction: nothing would be left. To remove'
                           ' everything: neoctl truncate 0x0', tid_text(tid))
         node, transactions, table = self._node, self._transactions, self._tables.newest
-        if last == transactions.last and all(cut.last <= last for cut in binding(table.cuts)):
+        if last == transactions.last and not table.restoring and all(
+                cut.last <= last for cut in binding(table.cuts)):
             node.answer(peer, request_id, Truncate.Answer('there is nothing to remove: %s' % (
                 'nothing was committed after ' + tid_text(last) if last
                 else 'the cluster has no transactions')))

@@ -1,6 +1,9 @@
 """Restores and migrations carry the facts of a history."""
+import io
 import os
+import re
 from contextlib import closing
+from itertools import count
 from typing import Any
 
 import pytest
@@ -9,14 +12,17 @@ from ZODB.utils import u64, z64
 
 from neo.backup.facts import facts_at
 from neo.backup.folder import Folder
+from neo.backup.restore import BackupSide, ClusterSide, Restore
 from neo.backup.source import Source
 from neo.client.undo import tid_of
 from neo.cluster.facts import Facts
 from neo.cluster.ids import time_of
+from neo.migrate.migration import Interrupted
+from neo.migrate.progress import Progress
 from neo.protocol.limits import OID_MARGIN
 from neo.protocol.packets import SetPackGc
 
-from ..daemons import Cluster
+from ..daemons import Cluster, wait_for
 from ..migrate.test_neomigrate import neomigrate
 from .sites import Site, address, contents, fails, references, succeeds
 
@@ -168,3 +174,55 @@ def test_an_oid_that_was_given_out_again_is_not_restored(site: Site) -> None:
     assert 'has given oid 0x1 to another object' in fails(*restore, '0x1')
     for _ in range(2):
         succeeds(*restore, '0x2')
+
+
+def interrupt_restore(site: Site, cluster: Cluster, after: int) -> None:
+    """Restore this number of transactions, and stop."""
+    def unavailable(error: Exception) -> None:
+        raise error
+    spool, calls = str(site.directory), count()
+    with Folder(str(site.folder)).reading() as folder, closing(ClusterSide(
+            Source('test', cluster.client()), spool, unavailable)) as destination:
+        branch, = folder.branches
+        with pytest.raises(Interrupted):
+            Restore(BackupSide(folder, branch, branch.last, spool), destination,
+                    Progress(io.StringIO()), lambda: next(calls) >= after, batch=1).restore()
+
+
+@pytest.mark.parametrize('copied, finishes', [(0, False), (1, False), (1, True)])
+def test_monitoring_warns_until_a_restore_is_finished_or_abandoned(site: Site, copied: int,
+                                                                   finishes: bool) -> None:
+    site.commit({0: b'root'})
+    site.commit({0: b'later'})
+    site.back_up()
+    with Cluster(admin=True) as other:
+        def wait_for_status(text: str) -> None:
+            wait_for(lambda: other.ctl('print', 'summary', '--check')[0].startswith(text), text)
+        interrupt_restore(site, other, copied)
+        wait_for_status('WARNING: a restore has not finished')
+        if finishes:
+            other.close_clients()
+            other.kill()
+            other.start()
+            wait_for_status('WARNING: a restore has not finished')
+            succeeds('--restore', site.folder, *address(other))
+        else:
+            assert other.ctl('truncate', '0x0')[1] == 0
+        wait_for_status('OK')
+        wait_for(lambda: re.findall('release (can.)', other.storages[0].log())[-1] == 'can ',
+                 'a downgrade is possible again')
+
+
+def test_a_new_cluster_needs_no_branch_points_of_its_source(site: Site) -> None:
+    kept = site.commit({0: b'root'})
+    site.commit({0: b'removed', 5000: b'removed'})
+    site.truncate(kept)
+    site.commit({0: b'later'})
+    site.back_up()
+    with Cluster(admin=True) as other:
+        succeeds('--restore', site.folder, *address(other))
+        assert not other.describe().table.cuts
+        storage = other.client()
+        assert contents(storage, Site.OIDS) == site.contents()
+        assert u64(storage.new_oid()) > 5000
+        assert 'backup of another cluster' in fails(site.folder, *address(other))

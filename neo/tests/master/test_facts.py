@@ -49,6 +49,15 @@ def test_facts_that_cannot_be_true(packet: AdoptFacts, said: str) -> None:
     assert said in client.take(Error)[0].message
 
 
+def test_a_restore_is_not_marked_while_a_storage_runs_2_1() -> None:
+    desk = Desk()
+    desk.talk.node.peers[desk.storages[0].connection].version = NEO_2_1
+    client = desk.talk.client()
+    client.say(AdoptFacts(0, 0, 0, True))
+    client.take(AdoptFacts.Answer)
+    assert not desk.talk.node.tables.newest.restoring
+
+
 def test_the_margin_leaves_oids_to_give_out() -> None:
     assert beyond(MAX_OID - 5) == MAX_OID - 5
 

@@ -40,7 +40,7 @@ def is_former(engine: MemoryEngine) -> bool:
 def test_all_that_is_new_is_thought_of() -> None:
     """Who adds a field or a value decides whether the former release may ignore it."""
     assert {name for name, kind in Table.FIELDS.items() if kind.is_new} == {     # type: ignore
-        name for changes, _ in NEWER for name in changes} - {'cuts'}
+        name for changes, _ in NEWER for name in changes} - {'cuts'} | {'restoring'}
     assert Cut._fields[5:] == ('term', 'packed')
     assert State.NAMES.keys() - OBSTACLES.keys() == {'origins', 'passed', 'marked', 'unmarked'} | {
         'format', 'cluster', 'cluster_id', 'history', 'identity', 'id', 'partitions', 'term',
@@ -74,6 +74,15 @@ def test_while_a_copy_is_not_whole(name: str, value: Any) -> None:
     assert engine.get('format') == State(engine, CLUSTER, None).format == FORMATS[2]
     state.put(**{name: ()})
     assert is_former(engine) and said == [CAN_NOT + OBSTACLES[name][0], CAN]
+
+
+def test_while_a_restore_has_not_finished() -> None:
+    engine, state = member([])
+    restoring = TABLE._replace(restoring=True)
+    state.put(table=restoring)
+    assert engine.get('format') == FORMATS[3] and State(engine, CLUSTER, None).table == restoring
+    state.put(table=TABLE)
+    assert is_former(engine)
 
 
 def test_to_have_caught_up_is_no_obstacle() -> None:
