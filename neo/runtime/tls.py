@@ -65,12 +65,15 @@ class Certificates:
         context = ssl.SSLContext(protocol)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.verify_mode = ssl.CERT_REQUIRED
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN       # `ca` need not be a root
         context.hostname_checks_common_name = False     # it is the name of a node or client
         if protocol == SERVER:
             context.num_tickets = 0     # sessions are not resumed
         try:
             context.load_verify_locations(ca)
+            if _lacks_an_issuer(context):
+                # Only then: it ends each check at the first CA of the file, so the name
+                # constraints and the expiry of a root above that one would not count.
+                context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
             if context.cert_store_stats()['crl']:
                 context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
         except ssl.SSLError:
@@ -127,6 +130,12 @@ class Certificates:
             found.insert(0, 'others will refuse %s: %s' % (
                 cert, fault.removeprefix(REFUSED).rstrip('.')))
         return '; '.join(found) or None
+
+
+def _lacks_an_issuer(context: ssl.SSLContext) -> bool:
+    """Return whether `ca` has an intermediate CA without the CA that has issued it."""
+    trusted = context.get_ca_certs()
+    return not {it['issuer'] for it in trusted} <= {it['subject'] for it in trusted}
 
 
 class Session:

@@ -28,7 +28,8 @@ class Issued(NamedTuple):
 
 
 def issue(name: str, by: Issued | None, days: Days = LONG, units: tuple[str, ...] = (),
-          key: Any = None, purposes: list[x509.ObjectIdentifier] | None = None) -> Issued:
+          key: Any = None, purposes: list[x509.ObjectIdentifier] | None = None,
+          domain: str | None = None) -> Issued:
     """Issue a node certificate if there are `units`, otherwise a CA certificate."""
     key = key or new_key()
     subject = x509.Name([*[x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, it)
@@ -41,6 +42,8 @@ def issue(name: str, by: Issued | None, days: Days = LONG, units: tuple[str, ...
         if purposes and isinstance(extension, x509.ExtendedKeyUsage):
             extension = x509.ExtendedKeyUsage(purposes)
         builder = builder.add_extension(extension, critical)
+    if domain:
+        builder = builder.add_extension(x509.NameConstraints([x509.DNSName(domain)], None), True)
     return Issued(builder.sign(by.key if by else key, hashes.SHA256()), key)
 
 
@@ -115,6 +118,18 @@ def test_an_intermediate_ca_is_trusted_without_its_siblings(files: Any) -> None:
         stranger = files([ROOT, ours], *chain)
         for refusing in connect(member, stranger)[0], connect(stranger, member)[1]:
             assert refusing.role is None and 'is refused' in str(refusing.fault)
+
+
+@pytest.mark.parametrize('limits, fault', [
+    ({'domain': 'localhost'}, None), ({'domain': 'example.com'}, 'permitted subtree violation'),
+    ({'days': (-365, -1)}, 'certificate has expired')])
+def test_a_root_in_the_file_limits_its_intermediate_ca(
+        files: Any, limits: dict[str, Any], fault: str | None) -> None:
+    root = issue('Root', None, **limits)
+    ca = issue('Cluster', root)
+    member, other = files([root, ca], node(ca)), files([ca], node(ca))
+    for checking in connect(member, other)[0], connect(other, member)[1]:
+        assert fault in str(checking.fault) if fault else checking.role == 'node'
 
 
 @pytest.mark.parametrize('units, role', [
