@@ -24,6 +24,8 @@ from uuid import uuid4
 PREFIX = 'neo-blob-dir-'
 NEW = 'new-'
 LARGE = '/var/tmp'
+# File systems that only one running kernel mounts.
+UNSHARED = frozenset('btrfs ext2 ext3 ext4 f2fs overlay tmpfs xfs zfs'.split())
 UNNAMED = 3600                  # seconds after which one that has got no name is nobody's
 
 
@@ -105,10 +107,32 @@ def _machine() -> tuple[str, str]:
             blake2b(host, digest_size=6).hexdigest())
 
 
-def _is_local(name: str) -> bool:
-    """Tell whether this machine has made the directory; NEO 2.1 did not name the machine."""
+def _file_system(path: str) -> str:
+    """Return the type of the file system that has this directory, or an empty string."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        info = Path('/proc/self/fdinfo/%d' % descriptor).read_bytes().split()
+        mount = info[info.index(b'mnt_id:') + 1]
+        for line in Path('/proc/self/mountinfo').read_bytes().splitlines():
+            if line.startswith(mount + b' '):
+                return line.partition(b' - ')[2].partition(b' ')[0].decode(errors='replace')
+    except (OSError, ValueError):
+        pass
+    finally:
+        os.close(descriptor)
+    return ''
+
+
+def _is_local(name: str, folder: str) -> bool:
+    """Tell whether this machine has made the directory; NEO 2.1 did not name the machine.
+
+    Cloned machines and containers can have the same host name and machine id.  On a shared file
+    system, what looks like an earlier boot may be such a clone, whose locks are not seen here.
+    """
     made_by = name.removeprefix(PREFIX).split('-')[:-1]
-    return not made_by or any(map(str.__eq__, made_by, _machine()))
+    kernel, host = _machine()
+    return (not made_by or made_by[0] == kernel != host
+            or made_by[1:] == [host] and _file_system(folder) in UNSHARED)
 
 
 def remove_abandoned(folder: str) -> None:
@@ -116,7 +140,7 @@ def remove_abandoned(folder: str) -> None:
     with suppress(OSError):
         for entry in os.scandir(folder):
             with suppress(OSError):     # it is in use, or somebody else's
-                if entry.name.startswith(PREFIX) and _is_local(entry.name):
+                if entry.name.startswith(PREFIX) and _is_local(entry.name, folder):
                     lock = _lock(entry.path, LOCK_EX)
                     shutil.rmtree(entry.path, ignore_errors=True)
                     os.close(lock)

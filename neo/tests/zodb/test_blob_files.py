@@ -26,7 +26,7 @@ from ...client.blob_imports import ForeignBlob, Upload
 from ...client.blobs import Blobs
 from ...client.exception import NEOStorageError
 from ...client.imports import Imports
-from ...client.temporary_blob_dir import OwnFolder, places
+from ...client.temporary_blob_dir import UNSHARED, OwnFolder, _file_system, _is_local, places
 from ...protocol.limits import BLOB_CHUNK
 from ..alarms import before_line
 from ..daemons import Cluster, wait_for
@@ -174,6 +174,19 @@ def test_temporary_files_live_as_long_as_their_process(tmp_path):
     assert {path.parent for path in tmp_path.rglob('savepoint')} == {old.parent, remote, former}
     live.close()
     assert not old.parent.exists()
+
+
+def test_the_same_host_name_is_not_believed_on_a_file_system_that_may_be_shared(tmp_path):
+    """A clone of this machine differs only in its boot id, as an earlier boot does."""
+    own = OwnFolder([str(tmp_path)])
+    name = os.path.basename(own.path)
+    other_boot = name.replace(name.split('-')[3], '0' * 12, 1)
+    assert _file_system('/proc') == 'proc'      # like NFS, it is not known to be unshared
+    assert _is_local(name, '/proc') and not _is_local(other_boot, '/proc')
+    (tmp_path / other_boot).mkdir()
+    OwnFolder([str(tmp_path)]).remove()
+    assert (tmp_path / other_boot).exists() == (_file_system(str(tmp_path)) not in UNSHARED)
+    own.remove()
 
 
 def test_a_deleted_savepoint_file_does_not_commit_the_old_contents(cluster, tmp_path):
