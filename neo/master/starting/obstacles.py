@@ -2,7 +2,7 @@
 from collections.abc import Set
 from typing import Any
 
-from ...cluster.ids import tid_text
+from ...cluster.ids import node_order, tid_text
 from ..members import Members
 from ..tables import Tables
 from . import comparison
@@ -47,13 +47,24 @@ def waiting_for(members: Members, tables: Tables, states: dict[str, Any]) -> str
 def missing_text(members: Members, missing: list[comparison.Missing]) -> str:
     """What is in no copy that is there, and who knew of it."""
     describe = members.describe
+    if not all(it.knows for it in missing):
+        return _back_in_time_text(members, missing)
     texts = ['transaction %s in row %d, known by %s (%s)' % (
-        tid_text(it.tid), it.row, ', '.join(map(describe, it.knows)) or 'the primary',
+        tid_text(it.tid), it.row, ', '.join(map(describe, it.knows)),
         ', '.join('%s has the row up to %s' % (describe(id), tid_text(tid))
                   for id, tid in it.holders)) for it in missing[:SHOWN]]
     if len(missing) > SHOWN:
         texts.append('and likewise in %d more rows' % (len(missing) - SHOWN))
-    if not all(it.knows for it in missing):
-        texts.insert(0, 'a database went back in time. Put the newest one back, or see what is lost'
-                     ' with `neoctl start --force -n`')
     return 'committed data is missing from every copy that is connected: ' + '; '.join(texts)
+
+
+def _back_in_time_text(members: Members, missing: list[comparison.Missing]) -> str:
+    """Name the storages that lack commits which only the masters remember."""
+    ids = sorted({id for it in missing for id, _ in it.holders}, key=node_order)
+    names = ', '.join(map(members.describe, ids[:SHOWN]))
+    if len(ids) > SHOWN:
+        names += ' and %d more' % (len(ids) - SHOWN)
+    return ('a database went back in time: %s %s acknowledged transactions up to %s. Put the newest'
+            ' database back, or see what is lost with `neoctl start --force -n`' % (
+                names, 'lacks' if len(ids) == 1 else 'lack',
+                tid_text(max(it.tid for it in missing))))

@@ -40,7 +40,9 @@ def primary(sim: Any) -> str:
 def check_waits(sim: Any) -> None:
     sim.run_for(30)
     assert not any(node.serves for node in masters(sim).values())
-    assert 'a database went back in time' in masters(sim)[primary(sim)].reason
+    reason = masters(sim)[primary(sim)].reason
+    assert reason.startswith('a database went back in time: S1 (') and len(reason) < 280
+    assert '`neoctl start --force -n`' in reason
 
 
 def answer(order: Any) -> str:
