@@ -5,6 +5,7 @@ import json
 import os
 import sys
 from contextlib import redirect_stderr
+from difflib import get_close_matches
 
 from .. import __version__
 from ..cluster.printable import printable
@@ -209,9 +210,15 @@ def not_known(options, why):
     return UNKNOWN
 
 
+def means_check(arguments):
+    """Return whether `--check` is among these arguments, possibly misspelled."""
+    options = [it.lstrip('-').partition('=')[0].lower() for it in arguments if it.startswith('-')]
+    return bool(get_close_matches('check', options, cutoff=.75))
+
+
 def main(arguments=None):
     arguments = sys.argv[1:] if arguments is None else arguments
-    if not any([it.partition('=')[0] == '--check' for it in arguments]):
+    if not means_check(arguments):
         return execute(arguments)
     # To monitoring, the usual status of a wrong command line would mean CRITICAL.
     errors = io.StringIO()

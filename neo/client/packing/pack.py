@@ -56,12 +56,16 @@ class Packer:
         self._say('%s the history up to %s' % (
             'scanning' if dry_run else 'packing', tid_text(tid)) if tid
             else 'nothing to pack: there is no transaction yet')
-        if gc and not dry_run and (self._keeps or not self._history.table().collects):
+        keeps = self._keeps or not self._history.table().collects
+        if gc and not dry_run and keeps:
             self._say('unreferenced objects are kept (pack-gc false)')
             gc = False
         garbage = None
         if gc:
             garbage = self._collect(tid, dry_run, Collector, references.fast(referencesf))
+            if keeps:
+                self._say('unreferenced objects were counted, but a pack would keep them'
+                          ' (pack-gc false)')
         elif self._history.has_chunks():
             self._collect(tid, dry_run, ChunkCollector)
         elif not dry_run:

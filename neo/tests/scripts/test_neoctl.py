@@ -69,7 +69,8 @@ def test_names_and_messages_are_text(typed: str, status: int,
 
 @pytest.mark.parametrize('typed', [
     'print summary --check --tiemout 5', '-t soon print summary --check', 'print sumary --check',
-    '--check', 'print summary --check=yes', 'print summary --check -a', 'watch --json --check'])
+    '--check', 'print summary --check=yes', 'print summary --check -a', 'watch --json --check',
+    'print summary --chek', 'print summary -check', 'print summary --chcek --json'])
 def test_usage_errors_of_a_check_are_unknown_and_not_critical(
         typed: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert neoctl.main(typed.split()) == 3

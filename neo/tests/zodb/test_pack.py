@@ -472,6 +472,7 @@ def test_the_command():
         said, status = cluster.ctl('pack', '--dry-run')
         assert status == 0
         assert re.search('20 objects are unreferenced, [0-9]+ bytes, such as 0x', said)
+        assert 'pack-gc' not in said
         assert application.count(gone) == 20
         assert cluster.ctl('pack', '--no-gc')[1] == 0 and application.count(gone) == 20
         said, status = cluster.ctl('pack')

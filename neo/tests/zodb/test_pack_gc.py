@@ -42,6 +42,7 @@ def test_it_holds_for_all_that_pack() -> None:
         db.pack()
         assert cluster.ctl('pack')[1] == 0
         assert 'pack-gc    false' in cluster.ctl('print', 'summary')[0]
+        assert 'a pack would keep them (pack-gc false)' in cluster.ctl('pack', '--dry-run')[0]
         db.close()
         other.close()
 
