@@ -136,7 +136,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._access = Access(lambda: Client(
             random.Random(), name, masters, cache_size, wait_timeout,
             name='pid %d at %s' % (os.getpid(), socket.gethostname()),
-            around=limits.AROUND if read_ahead else 0, slow_after=slow_after), self._log, secured)
+            around=limits.AROUND if read_ahead else 0, slow_after=slow_after,
+            read_only=read_only), self._log, secured)
         self._restoring = Restoring(self._access)
         self._reads = Reads(self._access, self._restoring)
         self._history = History(self._access, self._restoring, self._reads)

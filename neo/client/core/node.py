@@ -58,6 +58,8 @@ from .wait_timeout import LATE, RETRY, Operations
 from .write_routing import Routing
 
 RUNNING = ClusterState.RUNNING
+NO_PRIMARY = ('. If the masters are running, check their addresses, and the firewalls and routes'
+              ' between this machine and the primary')
 
 
 class ClientNode(Node):
@@ -68,10 +70,10 @@ class ClientNode(Node):
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='', around=0,
-                 slow_after=limits.SLOW):
+                 slow_after=limits.SLOW, read_only=False):
         super().__init__(rnd)
         self.phase = ClusterState.RECOVERING
-        self.cluster, self.name = cluster, name
+        self.cluster, self.name, self.read_only = cluster, name, read_only
         self.seek = seek.Seek(masters)
         self.wait_timeout, self.amounts = wait_timeout, amounts
         # what the primary has said
@@ -348,7 +350,9 @@ class ClientNode(Node):
             self.cluster, self.now - waiting.since, waiting.waits_for(self), self.advice())
 
     def advice(self):
-        """What to do if the master waits for the operator, or an empty string."""
+        """What to do if no master is reached or it waits for the operator, or an empty string."""
+        if self.primary is None and self.reason is None:
+            return NO_PRIMARY
         return '. New cluster? Run `neoctl start`' * ('`neoctl start`' in (self.reason or ''))
 
     def give_up(self, error):

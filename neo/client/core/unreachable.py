@@ -34,4 +34,4 @@ class UnreachableReport:
     def _send(self, client: Any) -> None:
         client.report(CannotReach(tuple([
             Unreached(id, reason[:limits.MAX_FAILURE])
-            for id, reason in self.reported.items()][:limits.MAX_NODES])))
+            for id, reason in self.reported.items()][:limits.MAX_NODES]), client.read_only))

@@ -6,6 +6,7 @@ other masters in turn, and they pass its name on (serving/reachability.py).
 from typing import NamedTuple
 
 from ...cluster.node import Node, Peer
+from ...cluster.roles import READER
 from ...protocol import limits
 from ...protocol.packets import ClientRedirected, Identify
 
@@ -32,4 +33,5 @@ class RedirectedClients:
         if len(self._visits) > limits.MAX_CLIENTS:
             del self._visits[next(iter(self._visits))]
         if now - first >= limits.CONNECT_TIMEOUT and not primary.silent:
-            self._node.send(primary, ClientRedirected(packet.identity, packet.name, client.host))
+            self._node.send(primary, ClientRedirected(
+                packet.identity, packet.name, client.host, client.role == READER))

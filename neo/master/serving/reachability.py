@@ -33,6 +33,7 @@ FIX_STORAGE = 'Check its `bind` option, what that name resolves to on each machi
 class Complaint(NamedTuple):
     reason: str
     since: float
+    read_only: bool             # the client was opened so
 
 
 class Stranded(NamedTuple):
@@ -41,6 +42,7 @@ class Stranded(NamedTuple):
     host: str | None
     master: str                 # id of one that it reaches
     seen: float
+    read_only: bool
 
 
 @dataclass
@@ -100,7 +102,7 @@ class Reachability:
         before = self._complaints.get(client, {})
         self._complaints[client] = {
             id: Complaint(reason[:limits.MAX_FAILURE],
-                          before[id].since if id in before else self._node.now)
+                          before[id].since if id in before else self._node.now, packet.read_only)
             for id, reason in packet.storages if id in self._members.storages or id in before}
         self._review_soon()
 
@@ -116,7 +118,8 @@ class Reachability:
         now, arrived = self._node.now, self._arrived.get(packet.identity)
         if (arrived is None or now - arrived >= limits.CONNECT_TIMEOUT) and (
                 packet.identity in self._stranded or len(self._stranded) < limits.MAX_CLIENTS):
-            self._stranded[packet.identity] = Stranded(packet.name, packet.host, master.id, now)
+            self._stranded[packet.identity] = Stranded(
+                packet.name, packet.host, master.id, now, packet.read_only)
             self._review_soon()
 
     # -- what follows from it -------------------------------------------------------------------
@@ -141,12 +144,11 @@ class Reachability:
         self._expire()
         self.checks.advance()
         clients = [peer for peer in self._members.clients.values()
-                   if not peer.silent and peer.role != READER]
+                   if not peer.silent and self._writes(peer)]
         storages = list(self._members.storages.values())
         cut_off = {peer: self._cut_off_from(peer) for peer in storages}
-        # A read-only certificate must not be able to take a copy out of service.
-        writers = {peer: {client for client in cut_off[peer] if client.role != READER}
-                   for peer in storages}
+        # A read-only client must not be able to take a copy out of service.
+        writers = {peer: set(filter(self._writes, cut_off[peer])) for peer in storages}
         by_most = [peer for peer in storages if self._is_lost_to_most(peer, writers[peer], clients)]
         self._exclude([peer for peer in by_most
                        if _processes(writers[peer]) + self.checks.has_failed(peer) > 1], by_most)
@@ -164,6 +166,11 @@ class Reachability:
         if standing != self._standing:
             self._standing = standing
             self._on_change()
+
+    def _writes(self, client: Peer) -> bool:
+        """Return whether it may commit.  Only a complaint shows that it was opened read-only."""
+        return client.role != READER and not any(
+            it.read_only for it in self._complaints.get(client, {}).values())
 
     def _expire(self) -> None:
         now, joined = self._node.now, self._members.joined
@@ -273,7 +280,7 @@ class Reachability:
             readable(storage.data.address),
             _some([*map(_client_text, cut_off), *failures]), reasons.most_common(1)[0][0])
         is_needed = storage.id in self._tables.newest.readers()
-        if is_needed and cut_off:
+        if is_needed and any(map(self._writes, cut_off)):
             if storage in by_most:
                 text += 'Applications cannot commit. ' + FIX_STORAGE
                 if self._are_dispensable([storage.id], by_most):
@@ -294,15 +301,15 @@ class Reachability:
         if not self._stranded:
             return Reach.OK, ''
         stranded = self._stranded
+        writers = [it.host or identity for identity, it in stranded.items() if not it.read_only]
         by_most = _is_majority(
-            [it.host or identity for identity, it in stranded.items()],
-            [_machine(peer) for peer in clients if peer.data.identity not in stranded])
+            writers, [_machine(peer) for peer in clients if peer.data.identity not in stranded])
         return Reach.BLOCKING if by_most else Reach.PARTIAL, (
-            'unreachable at %s from %s, which reached another master. %s cannot commit. Check'
+            'unreachable at %s from %s, which reached another master. %s cannot %s. Check'
             ' firewalls and routes to the primary, or move it: `neoctl set primary %s`' % (
                 readable(self._node.address),
                 _some(sorted(it.name or it.host or 'a client' for it in stranded.values())),
-                'Applications' if by_most else 'These clients',
+                'Applications' if by_most else 'These clients', 'commit' if writers else 'read',
                 min(it.master for it in stranded.values())))
 
     def _report(self, id: str, reach: Reach, text: str) -> None:

@@ -1,6 +1,7 @@
 """For whom a client waits, how long, and what it says about it."""
 import pytest
 
+from ...client.core.node import NO_PRIMARY
 from ...client.exception import ClusterUnavailable, OutcomeUnknown
 from ...cluster import events
 from ...protocol import limits
@@ -26,13 +27,13 @@ def test_no_master_is_said_at_once_and_every_few_seconds_and_in_the_exception():
         'no primary master at 127.0.0.1:10000: Connection refused; trying again']
     c.wait(19.5)
     assert waiting(c)[0] == ('waiting for the primary master (127.0.0.1:10000: Connection refused)'
-                             '; giving up in 19 s')
+                             '; giving up in 19 s' + NO_PRIMARY)
     assert 3 <= len(waiting(c)) <= 20 / limits.WAITING_SAID + 1
     c.wait(1)
     assert isinstance(ready.error, ClusterUnavailable)
     assert str(ready.error) == (
         "cluster 'test' was not available for 20 s: waiting for the primary master "
-        "(127.0.0.1:10000: Connection refused)")
+        "(127.0.0.1:10000: Connection refused)" + NO_PRIMARY)
 
 
 @pytest.mark.parametrize('reason, advice', [

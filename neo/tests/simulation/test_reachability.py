@@ -180,6 +180,17 @@ def test_read_only_clients_have_no_say():
     assert stays_unchanged(sim) and check(sim)[0] == health.WARNING
 
 
+@pytest.mark.parametrize('clients', [1, 2, 3])
+def test_clients_that_were_opened_read_only_have_no_say(clients):
+    sim = cluster(clients=clients)
+    for name in CLIENTS[:clients][:2]:
+        sim.world.node(name).read_only = True
+        cut(sim, [name], 'S3')
+    assert stays_unchanged(sim)
+    status, text = check(sim)
+    assert status == health.WARNING and 'S3: unreachable' in text and 'commit' not in text
+
+
 @pytest.mark.parametrize('replicas, targets', [(0, ['S3']), (1, ['S2', 'S3'])])
 def test_the_last_copy_stays_and_monitoring_is_critical(replicas, targets):
     sim = cluster(replicas=replicas)
@@ -290,6 +301,35 @@ def test_clients_that_cannot_reach_the_primary_are_reported(clients, status, how
     sim.neoctl.ask(SetPrimary(primary.id, False))
     recovers(sim)
     assert sim.primary() is not primary
+
+
+def test_read_only_certificates_that_cannot_reach_the_primary_are_a_warning():
+    sim = cluster(masters=3, stateful=('M1', 'M2', 'M3'))
+    primary = sim.primary()
+    others = [sim.world.node(name) for name in ('M1', 'M2', 'M3') if name != primary.name]
+
+    def certify_new_connections():
+        for node in others:
+            for peer in node.peers.values():
+                if not peer.identified:
+                    peer.role = READER
+    cut(sim, CLIENTS, primary.name)
+    sim.run_for(30, certify_new_connections)
+    status, text = check(sim)
+    assert status == health.WARNING and '%s: unreachable at' % primary.id in text
+    assert 'commit' not in text
+
+
+@pytest.mark.parametrize('how', ['to', 'from', 'both'])
+def test_a_client_says_that_it_cannot_reach_the_only_master(how):
+    sim = cluster()
+    cut(sim, ['C1'], 'M1', how)
+    commit(sim, 'C1')                   # it votes, and then waits much longer for its outcome
+    sim.run_for(30)
+    assert logged(sim, 'no primary master at m1:10000') and logged(sim, 'firewalls')
+    waiting = sim.commit('C1', o5=1)
+    sim.wait(waiting, seconds=32)
+    assert 'm1:10000' in str(waiting.error) and 'firewalls' in str(waiting.error)
 
 
 def test_a_failover_reports_no_unreachable_primary():
