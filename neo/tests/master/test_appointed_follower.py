@@ -1,4 +1,6 @@
 """Only the client that the primary has appointed may change a standby."""
+from typing import Any
+
 import pytest
 
 from neo.cluster import roles
@@ -23,37 +25,39 @@ STOP = SetClusterState(ClusterState.STOPPING_BACKUP)
 class Standby(Checked):
     """The operator has ordered STARTING_BACKUP, and `client` is appointed."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         super().__init__()
         self.admin.say(START)
         assert self.applies(self.client)
 
-    def applies(self, client, trouble='', behind=0, milliseconds=0):
+    def applies(
+            self, client: Any, trouble: str = '', behind: int = 0, milliseconds: int = 0) -> Any:
         client.say(Follow(Lag(milliseconds, behind, False, trouble)))
         return client.take(Follow.Answer)[0].appointed
 
-    def change(self, upstream=PARIS, keep=None, pack=NO_PACK, behind=0, message='', last_pack=None,
-               dry_run=False):
+    def change(self, upstream: Any = PARIS, keep: int | None = None, pack: Any = NO_PACK,
+               behind: int = 0, message: str = '', last_pack: Any = None,
+               dry_run: bool = False) -> Any:
         return SetUpstream(upstream, self.told - behind, keep, pack, message, last_pack, dry_run)
 
-    def accepts(self, client, packet):
+    def accepts(self, client: Any, packet: Any) -> Any:
         client.say(packet)
         write_all(*self.storages)
         return client.take(SetUpstream.Answer)
 
-    def refuses(self, client, packet):
+    def refuses(self, client: Any, packet: Any) -> Any:
         """The error code; nothing was written."""
         client.say(packet)
         assert not any(storage.hears(WriteTable) for storage in self.storages)
         return refusal(client)
 
-    def passes(self, seconds):
+    def passes(self, seconds: float) -> None:
         """Only the timer that looks for a follower runs."""
         self.talk.node.now = self.talk.now = self.talk.now + seconds
         if 'start following' in self.talk.timers:
             self.talk.fire('start following')
 
-    def recovers(self):
+    def recovers(self) -> Any:
         """The table that is being written begins another history."""
         history = self.talk.node.cluster.history
         table = write_all(*self.storages)[0].table
@@ -63,11 +67,11 @@ class Standby(Checked):
         return table.cuts[-1].tid
 
     @property
-    def lag(self):
+    def lag(self) -> Any:
         return self.talk.node.serving.following.lag()
 
 
-def following():
+def following() -> Any:
     desk = Standby()
     desk.accepts(desk.client, desk.change())
     assert desk.table.follows and desk.admin.take(SetClusterState.Answer)
@@ -76,7 +80,7 @@ def following():
 
 @pytest.mark.parametrize('make', [Standby, following])
 @pytest.mark.parametrize('keep', [None, 0])
-def test_another_client_may_not_set_the_upstream(make, keep):
+def test_another_client_may_not_set_the_upstream(make: Any, keep: Any) -> None:
     desk = make()
     other, change = desk.talk.client(), desk.change(PARIS._replace(cluster='rome'), keep)
     assert desk.refuses(other, change) == ErrorCode.NOT_READY
@@ -84,7 +88,7 @@ def test_another_client_may_not_set_the_upstream(make, keep):
     assert desk.refuses(other, change) == ErrorCode.NOT_READY
 
 
-def test_a_follower_that_was_replaced_may_not_set_the_upstream():
+def test_a_follower_that_was_replaced_may_not_set_the_upstream() -> None:
     desk = following()
     other = desk.talk.client()
     assert desk.applies(desk.client, 'the upstream cluster is away') and desk.applies(other)
@@ -92,20 +96,20 @@ def test_a_follower_that_was_replaced_may_not_set_the_upstream():
     desk.accepts(other, desk.change())
 
 
-def test_a_follower_that_has_left_is_replaced():
+def test_a_follower_that_has_left_is_replaced() -> None:
     desk = following()
     desk.client.leave()
     assert desk.applies(desk.talk.client())
 
 
-def test_the_appointment_ends_when_the_operator_cancels_the_order():
+def test_the_appointment_ends_when_the_operator_cancels_the_order() -> None:
     desk = Standby()
     desk.order(STOP)
     assert desk.refuses(desk.client, desk.change(keep=0)) == ErrorCode.NOT_READY
     assert not desk.applies(desk.client)
 
 
-def test_an_application_is_never_appointed():
+def test_an_application_is_never_appointed() -> None:
     desk = following()
     desk.client.leave()
     application = desk.talk.client(role=roles.CLIENT)
@@ -114,7 +118,7 @@ def test_an_application_is_never_appointed():
     assert desk.applies(desk.talk.client(role=roles.ADMIN))
 
 
-def test_the_follower_must_know_the_last_transaction():
+def test_the_follower_must_know_the_last_transaction() -> None:
     desk = Standby()
     assert desk.refuses(desk.client, desk.change(behind=1)) == ErrorCode.REFUSED
     other = desk.talk.client()
@@ -123,7 +127,7 @@ def test_the_follower_must_know_the_last_transaction():
     assert desk.refuses(desk.client, desk.change()) == ErrorCode.REFUSED
 
 
-def test_the_follower_may_name_nothing_above_the_last_transaction():
+def test_the_follower_may_name_nothing_above_the_last_transaction() -> None:
     desk = following()
     above = desk.told + 1
     for change in (desk.change(keep=above), desk.change(pack=Pack(above, above, 0)),
@@ -132,7 +136,7 @@ def test_the_follower_may_name_nothing_above_the_last_transaction():
         assert desk.refuses(desk.client, change) == ErrorCode.REFUSED
 
 
-def test_a_pack_limits_what_the_follower_may_remove():
+def test_a_pack_limits_what_the_follower_may_remove() -> None:
     desk = following()
     pack = Pack(desk.told, desk.told, 0)
     desk.accepts(desk.client, desk.change(pack=pack))
@@ -143,7 +147,7 @@ def test_a_pack_limits_what_the_follower_may_remove():
     desk.accepts(desk.client, desk.change())
 
 
-def test_only_the_follower_commits_to_a_standby():
+def test_only_the_follower_commits_to_a_standby() -> None:
     desk = following()
     other = desk.talk.client()
     finish(other, begin(other), desk.storages, oids=(0, 1))
@@ -153,19 +157,19 @@ def test_only_the_follower_commits_to_a_standby():
     assert not desk.applies(desk.client)        # until that commit has ended
 
 
-def test_a_standby_is_neither_packed_nor_truncated_by_an_order():
+def test_a_standby_is_neither_packed_nor_truncated_by_an_order() -> None:
     desk = following()
     assert desk.refuses(desk.client, OrderPack(desk.told, 0)) == ErrorCode.READ_ONLY
     assert desk.refuses(desk.admin, Truncate(0)) == ErrorCode.READ_ONLY
 
 
 # -- STARTING_BACKUP and STOPPING_BACKUP ----------------------------------------------------------
-def test_a_second_order_to_follow_changes_nothing():
+def test_a_second_order_to_follow_changes_nothing() -> None:
     assert 'is in progress' in Standby().refusal(START)
     assert following().order(START).message == 'the cluster follows cluster paris already'
 
 
-def test_the_order_waits_as_long_as_the_follower_is_there():
+def test_the_order_waits_as_long_as_the_follower_is_there() -> None:
     desk = Standby()
     assert desk.applies(desk.client)
     desk.passes(FOLLOWER_WAIT)
@@ -175,7 +179,7 @@ def test_the_order_waits_as_long_as_the_follower_is_there():
     assert desk.admin.take(Error)[0].message == NOBODY
 
 
-def test_the_order_fails_with_the_trouble_of_the_follower():
+def test_the_order_fails_with_the_trouble_of_the_follower() -> None:
     desk = Standby()
     assert not desk.applies(desk.client, 'no such cluster')
     assert desk.admin.take(Error)[0].message == 'no such cluster'
@@ -183,7 +187,7 @@ def test_the_order_fails_with_the_trouble_of_the_follower():
     assert desk.applies(desk.talk.client()) and not desk.applies(desk.client)
 
 
-def test_an_operator_who_has_left_gets_no_refusal():
+def test_an_operator_who_has_left_gets_no_refusal() -> None:
     desk = Standby()
     desk.admin.leave()
     desk.admin.open = True              # to see what is sent to the closed connection
@@ -191,13 +195,13 @@ def test_an_operator_who_has_left_gets_no_refusal():
     assert not desk.admin.hears(Error)
 
 
-def test_no_cluster_follows_while_a_node_of_an_older_release_is_connected():
+def test_no_cluster_follows_while_a_node_of_an_older_release_is_connected() -> None:
     desk = Desk()
     desk.talk.client(version=NEO_2_0)
     assert desk.refusal(START).startswith('C1: an older release')
 
 
-def test_nothing_is_decided_while_the_upstream_is_being_changed():
+def test_nothing_is_decided_while_the_upstream_is_being_changed() -> None:
     desk = Standby()
     desk.client.say(desk.change())
     desk.admin.say(STOP)
@@ -205,7 +209,7 @@ def test_nothing_is_decided_while_the_upstream_is_being_changed():
 
 
 @pytest.mark.parametrize('make', [Standby, following])
-def test_the_follower_can_take_the_cluster_back(make):
+def test_the_follower_can_take_the_cluster_back(make: Any) -> None:
     desk = make()
     desk.client.say(desk.change(keep=0, message='back to the branch point'))
     assert desk.talk.logged[-1].count('back to the branch point') == 1
@@ -214,7 +218,7 @@ def test_the_follower_can_take_the_cluster_back(make):
         assert desk.admin.take(SetClusterState.Answer)[0].message == 'back to the branch point'
 
 
-def test_a_change_without_a_message_is_not_logged():
+def test_a_change_without_a_message_is_not_logged() -> None:
     desk = following()
     desk.talk.logged.clear()
     desk.client.say(desk.change())
@@ -223,7 +227,7 @@ def test_a_change_without_a_message_is_not_logged():
 
 @pytest.mark.parametrize('behind, warning', [
     (0, ''), (3, 'has later transactions'), (None, 'may have later transactions')])
-def test_a_standby_that_takes_over_says_what_it_lacks(behind, warning):
+def test_a_standby_that_takes_over_says_what_it_lacks(behind: int, warning: Any) -> None:
     desk = following()
     desk.applies(desk.client, behind=behind)
     desk.admin.say(STOP)
@@ -233,7 +237,7 @@ def test_a_standby_that_takes_over_says_what_it_lacks(behind, warning):
 
 
 # -- what applications and operators see ----------------------------------------------------------
-def test_an_incomplete_state_is_not_shown_and_does_not_survive_a_takeover():
+def test_an_incomplete_state_is_not_shown_and_does_not_survive_a_takeover() -> None:
     desk = following()
     desk.accepts(desk.client, desk.change(PARIS._replace(whole=0)))
     desk.applies(desk.client, behind=5)
@@ -245,7 +249,7 @@ def test_an_incomplete_state_is_not_shown_and_does_not_survive_a_takeover():
     assert 'it has nothing of' in desk.admin.take(SetClusterState.Answer)[0].message
 
 
-def test_applications_reconnect_only_when_a_later_state_is_complete():
+def test_applications_reconnect_only_when_a_later_state_is_complete() -> None:
     desk = following()
     application = desk.talk.client()
     for whole in None, 0, 0:
@@ -255,7 +259,7 @@ def test_applications_reconnect_only_when_a_later_state_is_complete():
     assert desk.client.open and not application.open
 
 
-def test_the_lag_grows_while_the_follower_is_silent():
+def test_the_lag_grows_while_the_follower_is_silent() -> None:
     desk = following()
     desk.passes(100)
     assert 100_000 <= desk.lag.milliseconds < 101_000 and not desk.lag.trouble
@@ -272,7 +276,7 @@ def test_the_lag_grows_while_the_follower_is_silent():
 
 
 @pytest.mark.parametrize('empty', [True, False])
-def test_the_lag_is_unknown_without_a_transaction_in_the_past(empty):
+def test_the_lag_is_unknown_without_a_transaction_in_the_past(empty: bool) -> None:
     desk = following()
     if empty:
         desk.accepts(desk.client, desk.change(PARIS._replace(whole=0)))
@@ -282,7 +286,7 @@ def test_the_lag_is_unknown_without_a_transaction_in_the_past(empty):
 
 
 @pytest.mark.parametrize('whole', [None, 0])
-def test_applications_get_no_invalidation_of_an_incomplete_state(whole):
+def test_applications_get_no_invalidation_of_an_incomplete_state(whole: Any) -> None:
     desk = following()
     desk.accepts(desk.client, desk.change(PARIS._replace(whole=whole)))
     application = desk.talk.client()
@@ -293,7 +297,7 @@ def test_applications_get_no_invalidation_of_an_incomplete_state(whole):
 
 
 # -- dry runs, and followers of NEO 2.1 -----------------------------------------------------------
-def planning():
+def planning() -> Any:
     desk = Standby()
     desk.order(STOP)
     desk.talk.logged.clear()
@@ -303,7 +307,7 @@ def planning():
 
 
 @pytest.mark.parametrize('keep', [None, 0])
-def test_a_dry_run_changes_nothing(keep):
+def test_a_dry_run_changes_nothing(keep: int | None) -> None:
     desk = planning()
     table = desk.table
     desk.accepts(desk.client, desk.change(keep=keep, message='the plan', dry_run=True))
@@ -313,7 +317,7 @@ def test_a_dry_run_changes_nothing(keep):
     assert desk.client.take(Follow.Answer)[0] == Follow.Answer(False, desk.told, False)
 
 
-def test_an_operator_who_has_left_gets_no_plan():
+def test_an_operator_who_has_left_gets_no_plan() -> None:
     desk = planning()
     desk.admin.leave()
     desk.admin.open = True              # to see what is sent to the closed connection
@@ -321,18 +325,18 @@ def test_an_operator_who_has_left_gets_no_plan():
     assert not desk.admin.hears(PlanFollowing.Answer)
 
 
-def test_a_dry_run_on_a_standby_removes_nothing():
+def test_a_dry_run_on_a_standby_removes_nothing() -> None:
     assert not following().order(PlanFollowing()).removes
 
 
-def test_the_real_order_is_logged_and_accepts_a_follower_of_2_1():
+def test_the_real_order_is_logged_and_accepts_a_follower_of_2_1() -> None:
     desk = Standby()
     assert any('is to follow' in line for line in desk.talk.logged)
     desk.client.leave()
     assert desk.applies(desk.talk.client(version=NEO_2_1))
 
 
-def test_a_follower_that_has_checked_the_pack_may_go_back_beyond_it():
+def test_a_follower_that_has_checked_the_pack_may_go_back_beyond_it() -> None:
     desk = following()
     desk.accepts(desk.client, desk.change(pack=Pack(desk.told, desk.told, 0)))
     desk.client.say(TableTaken(desk.table.key))

@@ -1,4 +1,6 @@
 """A departing cell stays as long as it may hold the last intact copy of a record."""
+from typing import Any
+
 import pytest
 
 from neo.cluster.partition_table import LETTERS, PartitionTable
@@ -14,24 +16,24 @@ from .test_retiring import DROP, Spare
 STATES = {letter: state for state, letter in LETTERS.items()}
 
 
-def cells(letters):
+def cells(letters: str) -> Any:
     """One partition: a letter for each of S1, S2 and so on, or a dot for no cell."""
     return {'S%d' % number: STATES[letter] for number, letter in enumerate(letters, 1)
             if letter != '.'}
 
 
-def table(*partitions, replicas=0):
+def table(*partitions: Any, replicas: int = 0) -> Any:
     return PartitionTable(1, 1, replicas, list(map(cells, partitions)))
 
 
-def corrupt(desk, number, *partitions, without=()):
+def corrupt(desk: Any, number: int, *partitions: Any, without: Any = ()) -> None:
     """Storage `number` reports corrupt records, and which copies do not have them either."""
     desk.storages[number - 1].say(ConditionChanged(
-        'broken data' * bool(partitions), partitions, [RowCopy(*it) for it in without]))
+        'broken data' * bool(partitions), partitions, tuple([RowCopy(*it) for it in without])))
     write_all(*[storage for storage in desk.storages if storage.open])
 
 
-def put_in_force(desk, *partitions):
+def put_in_force(desk: Any, *partitions: Any) -> None:
     tables = desk.talk.node.tables
     tables.write(tables.newest.next(list(map(cells, partitions))))
     desk.talk.act()
@@ -39,7 +41,7 @@ def put_in_force(desk, *partitions):
 
 
 # -- corrupt records ------------------------------------------------------------------------------
-def test_a_departing_cell_stays_until_the_remaining_copy_is_repaired():
+def test_a_departing_cell_stays_until_the_remaining_copy_is_repaired() -> None:
     desk = Desk(2, replicas=1, partitions=2)
     corrupt(desk, 2, 0)
     desk.order(SetReplicas(0))
@@ -52,7 +54,7 @@ def test_a_departing_cell_stays_until_the_remaining_copy_is_repaired():
     assert desk.letters() == ['S2 UU'] and not desk.storages[0].open
 
 
-def test_a_departing_cell_goes_if_it_lacks_the_corrupt_records_too():
+def test_a_departing_cell_goes_if_it_lacks_the_corrupt_records_too() -> None:
     desk = Desk(2, replicas=1, partitions=2)
     corrupt(desk, 2, 0, 1, without=[(1, 'S1')])
     desk.order(SetReplicas(0))
@@ -61,7 +63,7 @@ def test_a_departing_cell_goes_if_it_lacks_the_corrupt_records_too():
     assert desk.letters() == ['S1 F.', 'S2 UU']
 
 
-def test_a_departing_cell_stays_if_the_new_copy_has_corrupt_records():
+def test_a_departing_cell_stays_if_the_new_copy_has_corrupt_records() -> None:
     desk = Spare(partitions=2)
     desk.order(DROP)
     corrupt(desk, 3, 1)
@@ -69,7 +71,7 @@ def test_a_departing_cell_stays_if_the_new_copy_has_corrupt_records():
     assert desk.letters() == ['S1 .F', 'S2 UU', 'S3 UU']
 
 
-def test_corrupt_records_of_the_departing_cell_do_not_keep_it():
+def test_corrupt_records_of_the_departing_cell_do_not_keep_it() -> None:
     desk = Spare(partitions=2)
     corrupt(desk, 1, 0, 1)
     desk.order(DROP)
@@ -77,7 +79,7 @@ def test_corrupt_records_of_the_departing_cell_do_not_keep_it():
     assert desk.letters() == ['S2 UU', 'S3 UU']
 
 
-def test_a_storage_that_another_one_needs_is_not_dropped_at_once():
+def test_a_storage_that_another_one_needs_is_not_dropped_at_once() -> None:
     desk = Spare(partitions=2)
     corrupt(desk, 2, 1)
     assert desk.refusal(DropStorage('S1')).startswith(
@@ -86,7 +88,7 @@ def test_a_storage_that_another_one_needs_is_not_dropped_at_once():
     desk.order(DropStorage('S2'))       # only its own records are corrupt
 
 
-def test_an_out_of_date_copy_with_corrupt_records_needs_no_particular_storage():
+def test_an_out_of_date_copy_with_corrupt_records_needs_no_particular_storage() -> None:
     desk = Spare(partitions=1)
     desk.order(DROP)
     corrupt(desk, 3, 0)
@@ -96,7 +98,8 @@ def test_an_out_of_date_copy_with_corrupt_records_needs_no_particular_storage():
 
 @pytest.mark.parametrize('letters, without, named', [
     ('FUU', [], ['S1']), ('FUU', [(0, 'S1')], []), ('FUO', [], []), ('UUU', [], [])])
-def test_a_tweak_names_only_the_cells_that_stay_for_a_repair(letters, without, named):
+def test_a_tweak_names_only_the_cells_that_stay_for_a_repair(
+        letters: str, without: Any, named: Any) -> None:
     desk = Desk(3, replicas=2, partitions=1)
     corrupt(desk, 2, 0, without=without)
     text = desk.talk.node.serving.last_copies.kept_text(table(letters, replicas=1))
@@ -104,7 +107,8 @@ def test_a_tweak_names_only_the_cells_that_stay_for_a_repair(letters, without, n
 
 
 @pytest.mark.parametrize('remaining, stays', [('.UU', True), ('.OU', False)])
-def test_an_unfinished_new_cell_stays_only_beside_a_readable_corrupt_copy(remaining, stays):
+def test_an_unfinished_new_cell_stays_only_beside_a_readable_corrupt_copy(
+        remaining: Any, stays: bool) -> None:
     """The corrupt copy may have more corrupt records, which nobody has read yet."""
     desk = Desk(3, replicas=2, partitions=1)
     put_in_force(desk, '.UU')
@@ -114,12 +118,12 @@ def test_an_unfinished_new_cell_stays_only_beside_a_readable_corrupt_copy(remain
     assert kept == (({0: cells('O')}, [0]) if stays else ({}, []))
 
 
-def test_the_only_copy_of_a_partition_can_be_drained_to_a_spare_storage():
+def test_the_only_copy_of_a_partition_can_be_drained_to_a_spare_storage() -> None:
     assert Desk(2).refusal(DropStorage('S1')).endswith('To make copies elsewhere: neoctl drain S1')
 
 
 # -- copies that differ ---------------------------------------------------------------------------
-def test_no_cell_goes_while_nobody_knows_which_copy_is_right():
+def test_no_cell_goes_while_nobody_knows_which_copy_is_right() -> None:
     desk = Checked()
     desk.newcomer()
     desk.check((1, None))
@@ -134,7 +138,7 @@ def test_no_cell_goes_while_nobody_knows_which_copy_is_right():
     assert serving.last_copies.reason('S3') == ''
 
 
-def test_the_copy_that_the_operator_has_named_stays_even_if_the_others_were_read():
+def test_the_copy_that_the_operator_has_named_stays_even_if_the_others_were_read() -> None:
     desk = Checked()
     desk.check((1, 'S1'))
     serving = desk.talk.node.serving
@@ -154,25 +158,27 @@ def test_the_copy_that_the_operator_has_named_stays_even_if_the_others_were_read
 @pytest.mark.parametrize('letters, present, wrong', [
     ('UUO', ['S1', 'S2'], ['S2', 'S3']), ('UUC', ['S1', 'S2'], ['S2']),
     ('OUU', ['S1', 'S2'], []), ('UUU', ['S2', 'S3'], [])])
-def test_cells_are_condemned_only_if_a_good_copy_can_be_read(letters, present, wrong):
+def test_cells_are_condemned_only_if_a_good_copy_can_be_read(
+        letters: str, present: Any, wrong: Any) -> None:
     now = table(letters)
     assert condemned(now, present, 0, {'S2'}, {'S1'}, Untouched(now)) == [(0, id) for id in wrong]
 
 
 @pytest.mark.parametrize('before, bad, wrong', [
     ('UUU', {'S2'}, ['S2']), ('UUO', {'S2'}, ['S2', 'S3']), ('UUU', {'S2', 'S3'}, ['S2', 'S3'])])
-def test_an_absent_copy_is_spared_unless_it_is_wrong_or_may_have_replicated(before, bad, wrong):
+def test_an_absent_copy_is_spared_unless_it_is_wrong_or_may_have_replicated(
+        before: Any, bad: Any, wrong: Any) -> None:
     untouched, now, present = Untouched(table(before)), table('UUO'), ['S1', 'S2']
     untouched.table_changed(now, present)
     assert condemned(now, present, 0, bad, {'S1'}, untouched) == [(0, id) for id in wrong]
 
 
 # -- whether the remaining copies were read -------------------------------------------------------
-def test_only_unreadable_cells_are_remembered_as_unwanted():
+def test_only_unreadable_cells_are_remembered_as_unwanted() -> None:
     assert taken(table('..UO'), table('FOUO')) == {(0, 'S2')}
 
 
-def test_an_unwanted_cell_is_remembered_until_it_is_gone():
+def test_an_unwanted_cell_is_remembered_until_it_is_gone() -> None:
     desk = Desk(2, replicas=1, partitions=2)
     departures = desk.talk.node.serving.departures
     put_in_force(desk, 'OU', 'OU')
@@ -181,7 +187,7 @@ def test_an_unwanted_cell_is_remembered_until_it_is_gone():
     assert departures.out_of_date(desk.table) == {(0, 'S1')}
 
 
-def test_a_comparison_counts_only_for_the_departure_during_which_it_was_made():
+def test_a_comparison_counts_only_for_the_departure_during_which_it_was_made() -> None:
     desk = Desk(2, replicas=1, partitions=1)
     departures = desk.talk.node.serving.departures
     departures.compared(0, ['S1', 'S2'])
@@ -195,7 +201,7 @@ def test_a_comparison_counts_only_for_the_departure_during_which_it_was_made():
 
 
 # -- open transactions ----------------------------------------------------------------------------
-def test_a_cell_stays_until_every_client_knows_that_its_successor_is_readable():
+def test_a_cell_stays_until_every_client_knows_that_its_successor_is_readable() -> None:
     desk = Spare(partitions=1)
     client, kept_cells = desk.talk.client(), desk.talk.node.serving.kept_cells
     desk.order(DROP)
@@ -209,7 +215,7 @@ def test_a_cell_stays_until_every_client_knows_that_its_successor_is_readable():
     assert desk.letters() == ['S2 U', 'S3 U']
 
 
-def test_no_client_is_waited_for_unless_a_cell_stays_for_it():
+def test_no_client_is_waited_for_unless_a_cell_stays_for_it() -> None:
     desk = Spare(partitions=1)
     desk.talk.client()
     kept_cells = desk.talk.node.serving.kept_cells
@@ -226,7 +232,7 @@ def test_no_client_is_waited_for_unless_a_cell_stays_for_it():
 
 
 # -- orders that would drop a needed copy ---------------------------------------------------------
-def test_an_absent_storage_that_another_one_needs_is_not_retired():
+def test_an_absent_storage_that_another_one_needs_is_not_retired() -> None:
     desk = Desk(2, replicas=1, partitions=1)
     corrupt(desk, 2, 0)
     assert 'drop --now' not in desk.refusal(DROP)

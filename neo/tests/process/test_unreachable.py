@@ -2,6 +2,7 @@
 import signal
 import sys
 from contextlib import closing
+from typing import Any
 
 import pytest
 import ZODB
@@ -14,14 +15,14 @@ from ..daemons import Cluster, wait_for
 from ..network import Network, NoNetwork
 
 
-def main(arguments=None):
+def main(arguments: Any = None) -> None:
     """Stay connected, as a second application process."""
     masters, name = arguments or sys.argv[1:]
     with closing(Storage(master_nodes=masters, name=name)):
         signal.pause()
 
 
-def commits(db):
+def commits(db: Any) -> Any:
     try:
         with db.transaction() as connection:
             connection.root()['pages'] = [PersistentMapping() for _ in range(24)]
@@ -30,7 +31,7 @@ def commits(db):
     return True
 
 
-def test_applications_continue_without_a_storage_behind_a_firewall():
+def test_applications_continue_without_a_storage_behind_a_firewall() -> None:
     try:
         network = Network(2)
     except NoNetwork as error:

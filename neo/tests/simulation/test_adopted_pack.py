@@ -1,4 +1,6 @@
 """All copies of a partition carry out an adopted pack alike, also during an upgrade."""
+from typing import Any
+
 import pytest
 
 from neo.client.core.facts import Adopt
@@ -8,7 +10,7 @@ from neo.simulation.simulation import Simulation
 
 
 @pytest.mark.parametrize('is_mixed', [False, True])
-def test_a_storage_of_2_1_gets_a_real_pack(is_mixed):
+def test_a_storage_of_2_1_gets_a_real_pack(is_mixed: bool) -> None:
     """For a pack with the tid 0, it would remove collected objects that its replica keeps."""
     sim = Simulation(storages=2, replicas=1, partitions=2, clients=1)
     if is_mixed:
@@ -19,7 +21,7 @@ def test_a_storage_of_2_1_gets_a_real_pack(is_mixed):
     client = sim.applications['C1'].client
     tid = client.last_tid
 
-    def adopt():
+    def adopt() -> Any:
         yield client.attempt(Adopt(Facts(tid, tid)))
     sim.wait(sim.do('C1', adopt()))
     sim.run_for(2)

@@ -1,4 +1,6 @@
 """Nodes that run and cannot be reached: what is reported, and when the cluster does without."""
+from typing import Any
+
 import pytest
 
 from neo.admin.alerts import Alerts
@@ -14,11 +16,11 @@ from .clusters import Neoctl, letters
 CLIENTS = 'C1', 'C2', 'C3'
 
 
-def cluster(previous=(), **options):
+def cluster(previous: Any = (), **options: Any) -> Any:
     """Start a cluster in which the nodes named in `previous` speak the protocol of NEO 2.1."""
-    lines = []
-    sim = Simulation(**dict(storages=3, replicas=1, partitions=3, clients=3) | options,
-                     show=lines.append)
+    lines: list[str] = []
+    sim: Any = Simulation(**dict(storages=3, replicas=1, partitions=3, clients=3) | options,
+                          show=lines.append)
     sim.verifies_addresses, sim.lines = True, lines
     for name in previous:
         sim.world.machines[name].versions = OLDEST, NEO_2_1
@@ -29,26 +31,26 @@ def cluster(previous=(), **options):
     return sim
 
 
-def commit(sim, client):
+def commit(sim: Any, client: Any) -> Any:
     return sim.commit(client, o0=1, o1=1, o2=1)
 
 
-def commits(sim, client):
+def commits(sim: Any, client: Any) -> Any:
     sim.run_for(.5)                     # for the invalidations of the previous commit
     outcome = commit(sim, client)
     sim.wait(outcome)
     return outcome.error is None
 
 
-def check(sim):
+def check(sim: Any) -> Any:
     return health.check(sim.neoctl.ask(DescribeCluster()))
 
 
-def logged(sim, text):
+def logged(sim: Any, text: str) -> Any:
     return [line for line in sim.lines if ' logs: ' in line and text in line]
 
 
-def cut(sim, sources, target, how='both', undo=False):
+def cut(sim: Any, sources: Any, target: str, how: str = 'both', undo: bool = False) -> None:
     change = sim.world.network.mend if undo else sim.world.network.cut
     for source in sources:
         if how != 'from':
@@ -57,7 +59,7 @@ def cut(sim, sources, target, how='both', undo=False):
             change(target, source)
 
 
-def recovers(sim, seconds=40):
+def recovers(sim: Any, seconds: float = 40) -> None:
     sim.run_for(seconds)
     assert 'O' not in letters(sim) and check(sim)[0] == health.OK
     assert commits(sim, 'C1')
@@ -65,14 +67,14 @@ def recovers(sim, seconds=40):
     assert not sim.judge()
 
 
-def stays_unchanged(sim, seconds=45):
+def stays_unchanged(sim: Any, seconds: float = 45) -> Any:
     key = sim.primary().tables.newest.key
     sim.run_for(seconds)
     return sim.primary().tables.newest.key == key
 
 
 @pytest.mark.parametrize('how', ['to', 'from', 'both'])
-def test_the_cluster_continues_without_a_storage_that_no_client_reaches(how):
+def test_the_cluster_continues_without_a_storage_that_no_client_reaches(how: str) -> None:
     sim = cluster()
     cut(sim, CLIENTS, 'S3', how)
     waiting = [commit(sim, client) for client in CLIENTS]
@@ -89,7 +91,7 @@ def test_the_cluster_continues_without_a_storage_that_no_client_reaches(how):
 
 
 @pytest.mark.parametrize('how', ['to', 'from', 'both'])
-def test_one_badly_connected_client_is_reported_and_degrades_nothing(how):
+def test_one_badly_connected_client_is_reported_and_degrades_nothing(how: str) -> None:
     sim = cluster()
     cut(sim, ['C2'], 'S3', how)
     assert stays_unchanged(sim, 15)
@@ -102,7 +104,7 @@ def test_one_badly_connected_client_is_reported_and_degrades_nothing(how):
     recovers(sim)
 
 
-def test_a_client_that_cannot_commit_takes_no_locks_and_blames_no_healthy_storage():
+def test_a_client_that_cannot_commit_takes_no_locks_and_blames_no_healthy_storage() -> None:
     sim = cluster()
     cut(sim, ['C2'], 'S3')
     sim.run_for(30)
@@ -117,7 +119,7 @@ def test_a_client_that_cannot_commit_takes_no_locks_and_blames_no_healthy_storag
 
 
 @pytest.mark.parametrize('ending', ['repair', 'exclusion'])
-def test_a_vote_that_was_held_back_continues(ending):
+def test_a_vote_that_was_held_back_continues(ending: str) -> None:
     sim = cluster()
     cut(sim, ['C1'], 'S3')
     sim.run_for(30)
@@ -132,16 +134,16 @@ def test_a_vote_that_was_held_back_continues(ending):
     assert waiting.error is None
 
 
-def test_a_vote_that_has_taken_its_locks_is_not_held_back():
+def test_a_vote_that_has_taken_its_locks_is_not_held_back() -> None:
     """The vote of the unreachable storage counts, and a resolved conflict does not concern it."""
     sim = cluster(replicas=0)
     first, second = sim.work('C2'), sim.work('C1', resolve=lambda old, committed, new: new)
 
-    def vote_first():
+    def vote_first() -> Any:
         yield from first.change(0, 2)
         yield from first.vote((yield first.client.begin()))
 
-    def commit_second():
+    def commit_second() -> Any:
         yield from second.change(0, 3)
         yield from second.change(2, 3)
         yield from second.commit()
@@ -154,7 +156,7 @@ def test_a_vote_that_has_taken_its_locks_is_not_held_back():
     assert waiting.error is None
 
 
-def test_the_only_client_is_not_believed_alone():
+def test_the_only_client_is_not_believed_alone() -> None:
     sim = cluster(clients=1)
     cut(sim, ['C1'], 'S3')
     assert stays_unchanged(sim, 15)
@@ -164,7 +166,7 @@ def test_the_only_client_is_not_believed_alone():
     assert sim.run_for(20, lambda: 'O' in letters(sim)) and commits(sim, 'C1')
 
 
-def test_many_clients_of_one_machine_count_once():
+def test_many_clients_of_one_machine_count_once() -> None:
     sim = cluster()
     for name, host in zip(CLIENTS, ('one', 'one', 'two')):
         sim.primary().members.clients[sim.world.node(name).id].address = host, 1
@@ -172,7 +174,7 @@ def test_many_clients_of_one_machine_count_once():
     assert stays_unchanged(sim) and check(sim)[0] == health.WARNING
 
 
-def test_read_only_clients_have_no_say():
+def test_read_only_clients_have_no_say() -> None:
     sim = cluster()
     for name in 'C1', 'C2':
         sim.primary().members.clients[sim.world.node(name).id].role = READER
@@ -181,7 +183,7 @@ def test_read_only_clients_have_no_say():
 
 
 @pytest.mark.parametrize('clients', [1, 2, 3])
-def test_clients_that_were_opened_read_only_have_no_say(clients):
+def test_clients_that_were_opened_read_only_have_no_say(clients: Any) -> None:
     sim = cluster(clients=clients)
     for name in CLIENTS[:clients][:2]:
         sim.world.node(name).read_only = True
@@ -192,7 +194,7 @@ def test_clients_that_were_opened_read_only_have_no_say(clients):
 
 
 @pytest.mark.parametrize('replicas, targets', [(0, ['S3']), (1, ['S2', 'S3'])])
-def test_the_last_copy_stays_and_monitoring_is_critical(replicas, targets):
+def test_the_last_copy_stays_and_monitoring_is_critical(replicas: int, targets: list[str]) -> None:
     sim = cluster(replicas=replicas)
     alerts, sent = Alerts(), []
     for target in targets:
@@ -207,7 +209,7 @@ def test_the_last_copy_stays_and_monitoring_is_critical(replicas, targets):
     assert 'CRITICAL' in alert and 'S3: unreachable' in alert
 
 
-def test_a_storage_that_answers_nobody_is_not_called_unreachable():
+def test_a_storage_that_answers_nobody_is_not_called_unreachable() -> None:
     sim = cluster(replicas=0)
     sim.freeze('S3')
     sim.run_for(15)
@@ -216,7 +218,7 @@ def test_a_storage_that_answers_nobody_is_not_called_unreachable():
     assert not logged(sim, 'unreachable at')
 
 
-def test_each_relapse_doubles_the_wait():
+def test_each_relapse_doubles_the_wait() -> None:
     sim = cluster()
     waits = []
     for _ in range(3):
@@ -229,7 +231,7 @@ def test_each_relapse_doubles_the_wait():
     assert [round(wait / 15) for wait in waits] == [1, 2, 4]
 
 
-def test_an_excluded_storage_stays_excluded_across_its_restart():
+def test_an_excluded_storage_stays_excluded_across_its_restart() -> None:
     sim = cluster()
     cut(sim, CLIENTS, 'S3')
     assert sim.run_for(20, lambda: 'O' in letters(sim))
@@ -239,7 +241,7 @@ def test_an_excluded_storage_stays_excluded_across_its_restart():
     assert stays_unchanged(sim) and commits(sim, 'C1')
 
 
-def test_a_storage_that_returns_unreachable_does_not_become_readable():
+def test_a_storage_that_returns_unreachable_does_not_become_readable() -> None:
     sim = cluster()
     sim.kill('S3')
     assert commits(sim, 'C1') or commits(sim, 'C1')
@@ -251,7 +253,7 @@ def test_a_storage_that_returns_unreachable_does_not_become_readable():
 
 
 @pytest.mark.parametrize('leads_to', ['nothing', 'S1'])
-def test_an_unreachable_storage_is_not_added(leads_to):
+def test_an_unreachable_storage_is_not_added(leads_to: str) -> None:
     sim = cluster(storages=1, replicas=0)
     sim._add('S2', sim._storage, Disk(sim.world.rnd))
     listeners = sim.world.network.listeners
@@ -265,7 +267,7 @@ def test_an_unreachable_storage_is_not_added(leads_to):
     sim.neoctl.ask(AddStorages(()))
 
 
-def test_a_storage_is_not_added_in_the_second_after_its_address_has_failed():
+def test_a_storage_is_not_added_in_the_second_after_its_address_has_failed() -> None:
     sim = cluster(storages=1, replicas=0)
     sim._add('S2', sim._storage, Disk(sim.world.rnd))
     sim.world.start('S2')
@@ -277,7 +279,7 @@ def test_a_storage_is_not_added_in_the_second_after_its_address_has_failed():
     assert 'S2 cannot be added: unreachable at ' in sim.neoctl.refused(AddStorages(()))
 
 
-def test_a_cut_between_two_storages_is_reported_without_any_client():
+def test_a_cut_between_two_storages_is_reported_without_any_client() -> None:
     sim = cluster()
     sim.kill(*CLIENTS)
     cut(sim, ['S1'], 'S3')
@@ -288,7 +290,8 @@ def test_a_cut_between_two_storages_is_reported_without_any_client():
 
 @pytest.mark.parametrize('clients, status', [(['C1'], health.WARNING), (CLIENTS, health.CRITICAL)])
 @pytest.mark.parametrize('how', ['to', 'from'])
-def test_clients_that_cannot_reach_the_primary_are_reported(clients, status, how):
+def test_clients_that_cannot_reach_the_primary_are_reported(
+        clients: Any, status: int, how: str) -> None:
     sim = cluster(masters=3, stateful=('M1', 'M2', 'M3'), previous=['C1'])
     primary = sim.primary()
     cut(sim, clients, primary.name, how)
@@ -303,12 +306,12 @@ def test_clients_that_cannot_reach_the_primary_are_reported(clients, status, how
     assert sim.primary() is not primary
 
 
-def test_read_only_certificates_that_cannot_reach_the_primary_are_a_warning():
+def test_read_only_certificates_that_cannot_reach_the_primary_are_a_warning() -> None:
     sim = cluster(masters=3, stateful=('M1', 'M2', 'M3'))
     primary = sim.primary()
     others = [sim.world.node(name) for name in ('M1', 'M2', 'M3') if name != primary.name]
 
-    def certify_new_connections():
+    def certify_new_connections() -> None:
         for node in others:
             for peer in node.peers.values():
                 if not peer.identified:
@@ -321,7 +324,7 @@ def test_read_only_certificates_that_cannot_reach_the_primary_are_a_warning():
 
 
 @pytest.mark.parametrize('how', ['to', 'from', 'both'])
-def test_a_client_says_that_it_cannot_reach_the_only_master(how):
+def test_a_client_says_that_it_cannot_reach_the_only_master(how: str) -> None:
     sim = cluster()
     cut(sim, ['C1'], 'M1', how)
     commit(sim, 'C1')                   # it votes, and then waits much longer for its outcome
@@ -332,7 +335,7 @@ def test_a_client_says_that_it_cannot_reach_the_only_master(how):
     assert 'm1:10000' in str(waiting.error) and 'firewalls' in str(waiting.error)
 
 
-def test_a_failover_reports_no_unreachable_primary():
+def test_a_failover_reports_no_unreachable_primary() -> None:
     sim = cluster(masters=3, stateful=('M1', 'M2', 'M3'))
     sim.world.kill(sim.primary().name, silently=True)
     sim.run_for(60)
@@ -340,7 +343,7 @@ def test_a_failover_reports_no_unreachable_primary():
 
 
 @pytest.mark.parametrize('previous', [['S3', 'C3', 'A1'], ['S1', 'S2']])
-def test_nodes_of_the_previous_release_take_part(previous):
+def test_nodes_of_the_previous_release_take_part(previous: Any) -> None:
     sim = cluster(previous)
     cut(sim, CLIENTS, 'S3')
     assert sim.run_for(20, lambda: 'O' in letters(sim))
@@ -349,7 +352,7 @@ def test_nodes_of_the_previous_release_take_part(previous):
     recovers(sim)
 
 
-def test_clients_of_the_previous_release_are_presumed_to_be_connected():
+def test_clients_of_the_previous_release_are_presumed_to_be_connected() -> None:
     sim = cluster(['C2', 'C3'])
     cut(sim, ['C1'], 'S3')
     assert stays_unchanged(sim)
