@@ -121,7 +121,7 @@ class ProtectionTold:
 class CannotReach:
     """All running storages that the sender cannot reach; replaces its previous report."""
     storages: List(Unreached, MAX_NODES)
-    read_only: Bool                 # the sender was opened read-only
+    read_only: New(Bool, False, since=3)        # the sender was opened read-only
 
 
 @packet(code=124, since=3, route='master -> master')
@@ -130,7 +130,7 @@ class ClientRedirected:
     identity: Uuid
     name: Label
     host: Optional(Name)
-    read_only: Bool                 # by its certificate or secret
+    read_only: New(Bool, False, since=3)        # by its certificate or secret
 
 
 @request(code=125, since=3, route='master -> storage')

@@ -83,13 +83,13 @@ class ProtectionTold(_Packet):
 
 class CannotReach(_Packet):
     storages: tuple[Unreached, ...]
-    read_only: bool
+    read_only: bool = ...
 
 class ClientRedirected(_Packet):
     identity: bytes
     name: str
     host: str | None
-    read_only: bool
+    read_only: bool = ...
 
 class ProbeStorage(_Packet):
     storage: str
