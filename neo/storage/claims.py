@@ -6,6 +6,7 @@ Raises Refused before anything is changed.
 from ..cluster.ids import highest_oid, term_of
 from ..cluster.node import Refused, refused
 from ..protocol.checksum import checksum
+from ..protocol.packets import Vote
 from ..protocol.types import CHUNKS, MAX_TID, ErrorCode
 from .conditions import look
 from .transaction import OPEN, RESERVED
@@ -46,9 +47,17 @@ def open_for_stores(node, peer, packet):
                           amounts.max_open)
         if term_of(ttid) != node.term:
             raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x is of another term' % ttid)
-        if node.draining:
+        if node.draining and not _may_be_successor(client, packet):
             raise Refused(ErrorCode.NOT_READY, 'the cluster is stopping')
     return txn
+
+
+def _may_be_successor(client, packet):
+    """A stop lets voted transactions finish, even those that must be begun again.  Only a vote
+    names its predecessors."""
+    if type(packet) is Vote:
+        return bool(packet.formers)
+    return any(txn.state is RESERVED for txn in client.transactions.values())
 
 
 def stores(node, peer, txn, packet):

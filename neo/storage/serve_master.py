@@ -16,7 +16,7 @@ from ..protocol.types import (MAX_OID, MAX_TID, ClusterState, ErrorCode, NodeKin
                               RowTid, TableKey)
 from . import backups, claims, serve_clients, truncation
 from .conditions import look
-from .transaction import LOCKED, VOTED
+from .transaction import LOCKED, RESERVED, VOTED
 
 CLEAN = 'clean'                 # name of background work: what was dropped
 
@@ -323,7 +323,7 @@ def drain(node, peer, packet, request_id):
 
 def end_draining(node):
     """Answer, if all that was voted has come to an end."""
-    if not any(txn.state is VOTED for txn in node.transactions.by_ttid.values()):
+    if not any(txn.state in (VOTED, RESERVED) for txn in node.transactions.by_ttid.values()):
         request_id, node.drain_request = node.drain_request, None
         node.answer(node.master, request_id, Drain.Answer())
 

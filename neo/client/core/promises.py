@@ -38,8 +38,10 @@ class Promises:
         promise = self._make(client, transaction)
         if promise is None:
             return False
-        for storage in transaction.parts:
-            if transaction.ttid in promise.ttids:
+        for storage, part in transaction.parts.items():
+            # The storage counts these locks and those of the successor toward its limit.
+            fits = 2 * (len(part.oids) + 2 * len(transaction.checks)) <= client.amounts.max_locked
+            if fits and transaction.ttid in promise.ttids:
                 promise.claimed[storage, transaction.ttid] = None
             else:
                 client.links.abort(client, storage, transaction.ttid)

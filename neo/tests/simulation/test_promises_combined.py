@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 
 from neo.client.exception import TransactionFailed
-from neo.protocol.limits import CLIENT_PATIENCE
-from neo.protocol.packets import Truncate
+from neo.protocol.limits import AMOUNTS, CLIENT_PATIENCE, STOP_GRACE
+from neo.protocol.packets import SetClusterState, Truncate
+from neo.protocol.types import ClusterState
 from neo.protocol.versions import NEO_2_1, OLDEST
 from neo.simulation.application import GaveUp, load, prepare_undo, record_of
 from neo.simulation.simulation import Simulation
@@ -75,6 +76,32 @@ def test_a_refused_finish_keeps_the_locks_that_it_still_has() -> None:
     other = sim.commit('C2', **{'o%d' % oid: 2})
     sim.wait(voted, other, seconds=9)
     assert voted.tid and isinstance(other.error, GaveUp) and not sim.judge()
+
+
+@pytest.mark.parametrize('fault', ['crash', 'restarts'])
+def test_a_successor_does_not_count_twice_toward_the_limit_of_locks(fault: str) -> None:
+    sim = cluster(storages=3, partitions=3, amounts=AMOUNTS._replace(max_locked=3))
+    voted = vote_everywhere(sim)        # two locks on each storage
+    if fault == 'crash':
+        crash(sim)
+    else:
+        for name in 'S1', 'S2':
+            restart_storage(sim, name)
+    sim.wait(voted, seconds=9)
+    assert voted.tid and not sim.judge()
+
+
+@pytest.mark.parametrize('large', [False, True])
+def test_a_stop_lets_a_reserved_vote_finish(large: bool) -> None:
+    """With three storages, the successor may need one on which nothing is reserved."""
+    amounts = AMOUNTS._replace(store_batch_records=1) if large else AMOUNTS
+    sim = cluster(storages=3, partitions=3, replicas=0, amounts=amounts)
+    voted = vote(sim, 'C1', 4)
+    leave(sim)
+    sim.run_for(2)
+    Neoctl(sim).ask(SetClusterState(ClusterState.STOPPING))
+    assert sim.run_for(STOP_GRACE, lambda: voted.done) and voted.tid
+    assert sim.run_for(.5, lambda: not any(map(sim.world.node, sim.storage_names)))
 
 
 def test_a_new_standby_does_not_wait_for_a_voted_transaction() -> None:
