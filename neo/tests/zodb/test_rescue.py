@@ -1,0 +1,70 @@
+"""What a standby saves before it removes the end of its history."""
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from ZODB.Connection import TransactionMetaData
+from ZODB.FileStorage import FileStorage
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64, u64, z64
+
+from ...client.exception import NEOStorageError
+from ...client.filestorage_limits import LONGEST
+from ...client.following.rescue import rescue
+from ..backup.sites import Site, contents
+from ..daemons import Cluster
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    with Cluster() as cluster:
+        (tmp_path / 'backup').mkdir()
+        yield Site(cluster, tmp_path)
+
+
+def saved(site: Site, after: int, last: int) -> tuple[Path, Any]:
+    path = Path(rescue(site.storage, after, last, str(site.folder)))
+    assert list(site.folder.iterdir()) == [path]
+    return path, closing(FileStorage(str(path / 'Data.fs'), blob_dir=str(path / 'blobs')))
+
+
+def test_records_blobs_and_deletions_are_saved(site: Site) -> None:
+    shared = site.commit({0: b'shared', 1: b'one'})
+    first = site.commit({2: b'two'}, {3: b'blob'})
+    last = site.commit({1: None})
+    expected = {oid: found for oid, found in site.contents().items() if oid}
+    site.commit({2: b'later'})
+    path, opened = saved(site, shared, last)
+    with opened as file:
+        assert [(u64(it.tid), {u64(record.oid) for record in it}) for it in file.iterator()] == [
+            (first, {2, 3}), (last, {1})]
+        assert contents(file, Site.OIDS) == expected
+        with pytest.raises(POSKeyError):
+            file.loadBlob(p64(2), p64(first))
+    assert not list(path.glob('0*'))
+
+
+def test_long_metadata_is_saved_in_files(site: Site) -> None:
+    storage, text = site.storage, b'x' * (LONGEST + 1)
+    transaction = TransactionMetaData(b'anna', text, {'note': text})
+    storage.tpc_begin(transaction)
+    storage.store(z64, z64, b'data', '', transaction)
+    storage.tpc_vote(transaction)
+    tid = u64(storage.tpc_finish(transaction))
+    path, opened = saved(site, 0, tid)
+    with opened as file:
+        assert [(it.user, it.description, it.extension) for it in file.iterator()] == [
+            (b'anna', text[:LONGEST], {})]
+    assert {it.suffix: it.read_bytes() for it in path.glob('%016x.*' % tid)} == {
+        '.description': text, '.extension': transaction.extension_bytes}
+
+
+def test_nothing_is_left_of_an_incomplete_copy(site: Site) -> None:
+    last = site.commit({0: b'data'})
+    with pytest.raises(NEOStorageError, match='has changed'):
+        rescue(site.storage, 0, last + 1, str(site.folder))
+    with pytest.raises(NEOStorageError, match='rescue-dir'):
+        rescue(site.storage, 0, last, str(site.folder / 'missing'))
+    assert not list(site.folder.iterdir())
