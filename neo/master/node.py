@@ -418,6 +418,7 @@ class Master(Node):
         serving.truncation.answer()
         self.start_orders.answer()
         serving.filling.settle()        # a former primary may have kept what nobody needs
+        serving.packing.go_on()         # the previous primary may have accepted a pack
         serving.retiring.go_on()
         serving.settle_masters()
 

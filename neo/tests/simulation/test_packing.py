@@ -127,6 +127,20 @@ def test_an_undo_that_has_begun_ends_before(sim):
     judged(sim)
 
 
+def test_a_new_primary_without_clients_begins_an_ordered_pack(sim):
+    written = tids(sim)
+    sim.freeze('C2')                    # the pack waits for this client
+    pack(sim, written[2])
+    assert sim.run_for(1, lambda: sim.primary().tables.in_force.packed)
+    assert not sim.primary().tables.in_force.last_pack.tid
+    sim.kill('M1', 'C1', 'C2')
+    sim.restart('M1')
+    sim.run_for(5)
+    assert {len(it) for it in sim.past().revisions.values()} == {3}
+    Neoctl(sim).ask(Truncate(written[3]))
+    assert tids(sim)[-1] == written[3]
+
+
 def test_it_can_not_be_brought_back_to_what_is_gone(sim):
     written, neoctl = tids(sim), Neoctl(sim)
     sim.wait(pack(sim, written[2]))
