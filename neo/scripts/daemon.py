@@ -16,7 +16,7 @@ from ..runtime.protection import ProtectionError, protection
 from ..runtime.service_manager import ServiceManager
 from ..runtime.tls import ACCEPT, CONNECT, ONLY
 from ..storage.engine.interface import EngineError
-from . import own_page
+from . import following, own_page
 from .arguments import keep_private
 from .certificate_watch import CertificateWatch
 from .checks import check_http, check_surroundings, exposed
@@ -79,8 +79,7 @@ def _serve(options, make, listen, secured):
         warning = exposed(options)
         if warning:
             node.log('%s', warning, level=logging.WARNING)
-        if secured:
-            CertificateWatch(node, secured, options.bind[0], log)
+        CertificateWatch(node, secured, options.bind[0], log, lambda: following.warnings(options))
         manager = ServiceManager(loop, node)
         if hasattr(node, 'engine'):
             node.engine.gets_on = manager.gets_on
@@ -93,7 +92,7 @@ def doubts(options, secured):
     """What an operator should know of who may connect."""
     kind = NodeKind[options.daemon.removeprefix('neo').upper()]
     found = [secured.doubt(options.bind[0], kind)] if secured else []
-    return [*filter(None, [*found, exposed(options)])]
+    return [*filter(None, [*found, *following.warnings(options), exposed(options)])]
 
 
 def protection_of(options):

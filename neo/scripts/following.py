@@ -4,6 +4,7 @@ from argparse import Namespace
 from collections.abc import Callable
 from threading import Thread
 
+from ..runtime import clock, validity
 from ..runtime.protection import ProtectionError, protection
 from .options import UsageError
 
@@ -23,6 +24,15 @@ def check(options: Namespace) -> None:
     folder = options.rescue_dir
     if folder is not None and not (os.path.isdir(folder) and os.access(folder, os.W_OK)):
         raise UsageError('--rescue-dir: %s is no folder that can be written to' % folder)
+
+
+def warnings(options: Namespace) -> list[str]:
+    """Return what expires soon in `upstream-ca` and `upstream-cert`.  Only admin nodes have them.
+    """
+    if getattr(options, 'upstream_ca', None) is None:
+        return []
+    return ['upstream: ' + text for text in validity.warnings(
+        options.upstream_ca, options.upstream_cert, clock.now())]
 
 
 def _files(options: Namespace, prefix: str = '') -> dict[str, str]:

@@ -204,3 +204,19 @@ def test_a_secret_instead(tmp_path: Path) -> None:
         shown = [str(refused.value), *[daemon.log() for daemon in cluster.daemons], *[
             Path('/proc/%d/cmdline' % daemon.pid).read_text() for daemon in cluster.daemons]]
         assert 'known to' not in ''.join(shown)
+
+
+def test_an_admin_node_warns_of_its_upstream_certificate(folder: Path) -> None:
+    """It does so although its own cluster has no TLS, and follows nothing yet."""
+    issue(folder, 'lyon', 'read-only client', [], 365, False,
+          datetime.now(timezone.utc) - timedelta(345))
+    ours = files(folder, 'lyon')
+    with Cluster(admin=True, start=False) as cluster:
+        cluster.admin = cluster.daemon(
+            'neoadmin', 'admin', '--bind', cluster.admin_port, '--upstream-cluster', 'paris',
+            '--upstream-masters', cluster.masters,
+            *[word for key, file in ours.items() for word in ('--upstream-' + key, file)])
+        cluster.start()
+        cluster.wait_running()
+        wait_for(lambda: 'upstream: %s ends on ' % ours['cert'] in show.summary(
+            cluster.describe())['trouble'].get('A1', ''), 'the warning')
