@@ -201,6 +201,8 @@ class Mending:
         it: one of before the pack, or that the object was collected, as far as that counts."""
         node, (tid, oid) = self._node, place
         pack = node.table.last_pack
+        if not pack.tid:                # an adopted pack removes nothing
+            return False
         if oid is None or tid >= max(pack.tid, pack.collected) or node.packing.lacks([row]):
             return False
         try:

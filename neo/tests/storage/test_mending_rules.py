@@ -199,6 +199,7 @@ def deletion(encoding: int) -> Record:
     (deletion(0), (13, 1), Pack(12, 15, 15)),                   # deleted, but not collected
     (deletion(Encoding.COLLECTED), (14, 1), Pack(12, 15, 15)),  # the mark of the collection
     (record(1, 13)._replace(encoding=Encoding.COLLECTED), (13, 1), Pack(12, 15, 15)),   # has data
+    (deletion(Encoding.COLLECTED), (13, 1), Pack(0, 15, 15)),   # an adopted pack removes nothing
     (record(9), (14, 9), Pack(12, 15, 15)),                     # created after the pack time
     (record(2), (12, None), Pack(14, 15, 15))])                 # metadata
 def test_a_corrupt_record_that_the_pack_keeps_is_not_removed(
