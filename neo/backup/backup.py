@@ -98,7 +98,7 @@ class Backup:
                 lost = True
             except Interrupted:
                 break
-        self._folder.record_extent()
+        self._record_extent()
 
     def _follow(self) -> None:
         chores: Iterator[None] | None = None
@@ -152,8 +152,18 @@ class Backup:
             if self._folder.remove(branch.names):
                 self._say('the disk is full: removed the unfinished full backup %d' % branch.copy)
 
+    def _record_extent(self) -> None:
+        """A full disk must not keep the chores from making room: the previous extent is valid."""
+        try:
+            self._folder.record_extent()
+        except OSError as error:
+            if error.errno not in FULL_DISK:
+                raise
+            self._say('%s: %s. The backup is complete, but the extent is not recorded: make room'
+                      % (self._folder.path, error.strerror))
+
     def _report(self, state: State) -> None:
-        self._folder.record_extent()
+        self._record_extent()
         if state.last or not self._folder.branches:     # else it was emptied, and is not backed up
             warning = report_backup(self.copying.source.storage, state.last,
                                     time.time() - state.time)
@@ -195,7 +205,7 @@ class Backup:
         self._replaced = [it for it in self._folder.branches if it.copy == before.copy
                           and it.complete][-1]
         yield from self._compare()
-        self._folder.record_extent()
+        self._record_extent()
 
     def _compare(self) -> Iterator[None]:
         """Check that a new full copy lacks no live object of the one that it has replaced.  If it

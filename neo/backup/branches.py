@@ -10,7 +10,7 @@ from operator import attrgetter
 
 from ..cluster.ids import tid_text
 from .errors import BackupError
-from .files import Extent, Hole, Name, Summary
+from .files import DISCARDED, Extent, Hole, Name, Summary
 
 Span = tuple[int, int]          # moments: the first and the last one
 
@@ -86,16 +86,19 @@ class Branch:
 def branches_of(names: Iterable[Name], extents: Iterable[Extent],
                 whole: Mapping[Name, Summary]) -> list[Branch]:
     """The newest one last.  An older branch without any file was removed on purpose."""
-    recorded = {extent.branch: extent for extent in sorted(extents)}
+    extents = sorted(extents)
+    discarded = {extent.branch: extent.last for extent in extents if extent.copy == DISCARDED}
+    recorded = {extent.branch: extent for extent in extents if extent.copy != DISCARDED}
     found: dict[int, Branch] = {}
     in_order = sorted(names, key=attrgetter('branch', 'after', 'last'))
     for number, own in groupby(in_order, attrgetter('branch')):
         files = list(own)
         last = max(it.last for it in [*files, recorded.get(number, files[0])])
-        found[number] = Branch(files, Extent(files[0].copy, number, last), whole, found)
+        if last > discarded.get(number, -1):    # NEO 2.1 may have used the number again
+            found[number] = Branch(files, Extent(files[0].copy, number, last), whole, found)
     newest = max(found, default=0)
     for number in sorted(recorded):
-        if number > newest:
+        if number > newest and recorded[number].last > discarded.get(number, -1):
             found[number] = Branch([], recorded[number], whole, found)
     return list(found.values())
 

@@ -131,7 +131,7 @@ class Copying:
         return tid <= state.last and self.source.metadata(tid) is not None
 
     def _new_copy(self) -> Tip:
-        number = max([branch.number for branch in self._folder.branches], default=0) + 1
+        number = self._folder.next_number()
         return Tip(number, number)
 
     # -- one file ---------------------------------------------------------------------------------

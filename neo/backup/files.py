@@ -26,6 +26,7 @@ SUMMARY = (1 << 64) - 1         # its number as a frame
 PLAIN, ZLIB = b'\0', b'\1'
 UNFINISHED = '.unfinished-'     # how the name of a file begins while it is written
 NAME = re.compile(r'(\d{4,})-(\d{4,})-([0-9a-f]{16})-([0-9a-f]{16})\.neobackup')
+DISCARDED = 0                   # in place of the number of a full copy: see Extent
 EXTENT = re.compile(r'0000-(\d{4,})-(\d{4,})-([0-9a-f]{16})\.extent')
 
 
@@ -47,7 +48,8 @@ class Name(NamedTuple):
 
 class Extent(NamedTuple):
     """The name of an empty file: this branch has reached `last`.  It sorts before all other files,
-    so a copy of the directory that was cut short has it."""
+    so a copy of the directory that was cut short has it.  With the copy DISCARDED, the branch was
+    removed at that point."""
     copy: int
     branch: int
     last: int

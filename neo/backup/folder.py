@@ -7,8 +7,8 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from .branches import Branch, branches_of
 from .entries import TRANSACTION, Entry
 from .errors import BackupError, Damaged
-from .files import (UNFINISHED, Extent, Name, Summary, Writer, read_entries, read_frames,
-                    read_summary, sync_folder)
+from .files import (DISCARDED, UNFINISHED, Extent, Name, Summary, Writer, read_entries,
+                    read_frames, read_summary, sync_folder)
 
 LOCK = 'lock'                   # a file
 
@@ -158,11 +158,18 @@ class Folder:
         """Record how far the current branch goes."""
         current = self.current
         if current is not None and not current.problem:
-            extent = Extent(current.copy, current.number, current.last)
-            if extent not in self.extents:
-                open(os.path.join(self.path, str(extent)), 'ab').close()
-                sync_folder(self.path)
-                self.extents.add(extent)
+            self._add_extent(Extent(current.copy, current.number, current.last))
+
+    def _add_extent(self, extent: Extent) -> None:
+        if extent not in self.extents:
+            open(os.path.join(self.path, str(extent)), 'ab').close()
+            sync_folder(self.path)
+            self.extents.add(extent)
+
+    def next_number(self) -> int:
+        """Return a number that no branch has had, not even a discarded one."""
+        return max([0, *[it.number for it in self.branches],
+                    *[it.branch for it in self.extents]]) + 1
 
     def remove_extents(self, extents: Iterable[Extent]) -> None:
         for extent in list(extents):
@@ -177,6 +184,10 @@ class Folder:
         names = set(names)
         gone = {branch.number for branch in self.branches
                 if branch.names and names.issuperset(branch.names)}
+        newest = max([it.number for it in self.branches if it.number not in gone], default=0)
+        # A mirror of the directory may keep these, and must not take them for the latest backup.
+        discarded = [Extent(DISCARDED, it.number, max(name.last for name in it.names))
+                     for it in self.branches if it.number > newest]
         with suppress(BlockingIOError), _locked(
                 self.path, os.O_RDONLY, fcntl.LOCK_EX | fcntl.LOCK_NB):
             self.remove_extents([extent for extent in self.extents if extent.branch in gone])
@@ -184,6 +195,8 @@ class Folder:
                 with suppress(FileNotFoundError):
                     os.remove(os.path.join(self.path, str(name)))
                 self._forget(name)
+            for extent in discarded:
+                self._add_extent(extent)
             return True
         return False
 

@@ -58,9 +58,11 @@ def remove_merged(folder: Folder, now: float) -> Iterator[None]:
 
 
 def remove_old_extents(folder: Folder, now: float) -> None:
-    """Keep the last extent of each branch, and those that were the last one a short while ago."""
+    """Keep the last extent of each branch, and those that were the last one a short while ago.
+    That of a discarded branch stays until there is a newer branch."""
     branches = {branch.number for branch in folder.branches}
-    old = [extent for extent in folder.extents if extent.branch not in branches]
+    old = [extent for extent in folder.extents
+           if extent.branch not in branches and extent.branch < max(branches, default=0)]
     for extent, following in pairwise(sorted(folder.extents)):
         with suppress(FileNotFoundError):
             if extent.branch == following.branch and now - folder.stat(following).st_mtime >= GRACE:

@@ -25,6 +25,12 @@ class SmallDisk:
     def resize(self, size):
         self._mount('-o', 'remount,size=%d' % size, self.folder)
 
+    def leave_inodes(self, count):
+        """Allow so many more files."""
+        found = os.statvfs(self.folder)
+        self._mount('-o', 'remount,nr_inodes=%d' % (found.f_files - found.f_ffree + count),
+                    self.folder)
+
     def protect(self):
         """Read-only, as a disk becomes that has errors."""
         self._mount('-o', 'remount,ro', self.folder)

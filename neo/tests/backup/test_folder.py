@@ -125,6 +125,24 @@ def test_a_full_disk(site: Site) -> None:
         disk.close()
 
 
+def test_a_backup_counts_although_its_extent_does_not_fit(site: Site) -> None:
+    disk = SmallDisk(site.directory / 'disk', MiB)
+    try:
+        site.folder = Path(disk.folder, 'backup')
+        site.commit({0: b'root'})
+        site.back_up()
+        last = site.commit({1: b'one'})
+        disk.leave_inodes(1)
+        assert 'the extent is not recorded' in site.back_up()
+        assert site.cluster.describe().backup.last.tid == last
+        assert site.restored() == site.contents()
+        disk.leave_inodes(1)
+        site.back_up()
+        assert list(site.folder.glob('*-%016x.extent' % last))
+    finally:
+        disk.close()
+
+
 def test_an_unfinished_full_backup_makes_room_for_increments(site: Site) -> None:
     disk = SmallDisk(site.directory / 'disk', 3 * MiB)
     try:

@@ -1,5 +1,6 @@
 """A record that a storage has lost without a trace is not mistaken for a pack."""
 import pickle
+import shutil
 import sqlite3
 import time
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from neo.backup.errors import LostObjects
+from neo.backup.folder import Folder
 from neo.client.exception import BrokenData
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import CHUNKS
@@ -179,7 +181,7 @@ def test_a_full_backup_that_lacks_a_live_object_is_not_kept(single: Site) -> Non
     advice = said[said.index('--restore'):said.index('. The new')].replace('OID', '0x1')
     succeeds(site.folder, *address(site.cluster), *advice.split())
     site.back_up('--full')
-    assert copies_after_expiry(site, 91) == {2} and site.restored()[1][1] == PICKLE
+    assert copies_after_expiry(site, 91) == {3} and site.restored()[1][1] == PICKLE
 
 
 def test_the_last_backup_of_a_live_object_does_not_expire(single: Site) -> None:
@@ -224,3 +226,26 @@ def test_an_old_backup_without_a_readable_file_expires(single: Site) -> None:
     for path in site.folder.glob('0001-*'):
         path.write_bytes(b'')
     assert copies_after_expiry(site, 91) == {2}
+
+
+def test_a_mirror_that_keeps_a_removed_full_backup_restores_the_latest_state(single: Site) -> None:
+    """A mirror such as `rsync` without `--delete` has copied the full backup before its removal."""
+    site, mirror = single, single.directory / 'mirror'
+    site.commit({0: b'root 1', 1: b'one'})
+    site.back_up()
+    site.back_up('--full')
+    shutil.copytree(site.folder, mirror)
+    with Folder(str(site.folder)).writing() as folder:
+        assert folder.remove(folder.branches[-1].names)
+    kept = site.commit({1: b'two'})
+    site.commit({1: b'truncated'})
+    for truncates in False, True:
+        if truncates:
+            site.truncate(kept)         # this begins a branch
+            site.commit({1: b'three'})
+        site.back_up()
+        shutil.copytree(site.folder, mirror, dirs_exist_ok=True)
+        original, site.folder = site.folder, mirror
+        assert site.restored() == site.contents()
+        site.folder = original
+    assert {path.name[:9] for path in site.files()} == {'0001-0001', '0001-0003'}
