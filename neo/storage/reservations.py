@@ -81,14 +81,6 @@ class Reservations:
             if ttids:
                 self._node.ask(client.peer, HasVoted(ttids), Claim(client, ttids))
 
-    def release(self, client: Any, ttids: Iterable[int]) -> None:
-        """End reservations, and votes of this term whose *finish* the primary has refused."""
-        for ttid in ttids:
-            txn = client.transactions.get(ttid)
-            if txn is not None and self._node.transactions.by_ttid.get(ttid) is txn and (
-                    txn.state in (RESERVED, VOTED)):
-                serve_clients.forget(self._node, [txn])
-
     def expire(self) -> None:
         """Clients that are not back by now are taken for dead."""
         unclaimed, self._unclaimed = self._unclaimed, {}
@@ -119,6 +111,6 @@ class Claim(Context):
         self._keep(node, set())
 
     def _keep(self, node: Any, needed: set[int]) -> None:
-        node.reservations.release(self._client,
-                                  [ttid for ttid in self._ttids if ttid not in needed])
+        serve_clients.end_transactions(node, self._client,
+                                       [ttid for ttid in self._ttids if ttid not in needed])
         serve_clients.tell(node)

@@ -210,7 +210,7 @@ def vote(node, peer, packet, request_id):
         node.space.promise(packet.ttid, size + described, packet.records, packet.transactions)
     txn = keep(node, peer, packet, txn, SUCCESSOR if packet.formers else VOTER)
     if packet.formers:
-        node.reservations.release(peer.data, packet.formers)
+        end_transactions(node, peer.data, [it for it in packet.formers if it != txn.ttid])
     node.transactions.vote(txn, request_id, packet.transactions, described)
     tell(node)
 
@@ -228,17 +228,22 @@ def gave_way(node, peer, packet, request_id):
 
 @handles(Abort, sender=CLIENT, phase=RUNNING)
 def abort(node, peer, packet, request_id):
-    for ttid in packet.ttids if node.space.without else ():
+    end_transactions(node, peer.data, packet.ttids)
+    tell(node)
+
+
+def end_transactions(node, client, ttids):
+    """Forget these transactions and reservations of a connected client, unless they have a tid."""
+    for ttid in ttids if node.space.without else ():
         node.space.without.pop(ttid, None)
     ended = list(dict.fromkeys(
-        txn for txn in map(node.transactions.by_ttid.get, packet.ttids)
-        if txn is not None and txn.client is peer.data and txn.tid is None))
+        txn for txn in map(node.transactions.by_ttid.get, ttids)
+        if txn is not None and txn.client is client and txn.tid is None))
     for txn in ended:
         if txn.vote is not None:
-            node.refuse(peer, txn.vote, ErrorCode.UNKNOWN_TTID, 'aborted')
+            node.refuse(client.peer, txn.vote, ErrorCode.UNKNOWN_TTID, 'aborted')
             txn.vote = None
     forget(node, ended)
-    tell(node)
 
 
 def tell(node):

@@ -22,6 +22,13 @@ class Promise:
         self.ttids: tuple[int, ...] = ()        # under which storages may have reserved locks
         self.claimed: dict[tuple[str, int], None] = {}      # (storage, ttid) of those that have
 
+    def add(self, transaction: Any) -> None:
+        # An older storage would not let the successor go first, and all must agree on the order.
+        if transaction.ttid not in self.ttids and all(
+                part.peer is None or part.peer.knows(HasVoted)
+                for part in transaction.parts.values()):
+            self.ttids += transaction.ttid,
+
 
 class Promises:
 
@@ -33,11 +40,16 @@ class Promises:
         self._make(client, transaction)
 
     def finish_refused(self, client: Any, transaction: Any) -> bool:
-        """Some storages have lost its vote.  The others keep its locks for its successor.  Return
-        whether it may be begun again."""
-        promise = self._make(client, transaction)
-        if promise is None:
+        """Some storages have lost its vote.  Return whether it may be begun again."""
+        if self._make(client, transaction) is None:
             return False
+        self.keep_locks(client, transaction)
+        return True
+
+    def keep_locks(self, client: Any, transaction: Any) -> None:
+        """It is begun again under the same primary, and leaves its locks to its successor."""
+        promise = transaction.promise
+        promise.add(transaction)
         for storage, part in transaction.parts.items():
             # The storage counts these locks and those of the successor toward its limit.
             fits = 2 * (len(part.oids) + 2 * len(transaction.checks)) <= client.amounts.max_locked
@@ -46,7 +58,6 @@ class Promises:
             else:
                 client.links.abort(client, storage, transaction.ttid)
         transaction.parts.clear()
-        return True
 
     def _make(self, client: Any, transaction: Any) -> Promise | None:
         if transaction.error is not None or transaction.abandoned:
@@ -58,11 +69,7 @@ class Promises:
             transaction.promise = Promise(transaction, client.outcomes.era)
             self.open[transaction.promise] = None
         promise: Promise = transaction.promise
-        # An older storage would not let the successor go first, and all must agree on the order.
-        if transaction.ttid not in promise.ttids and all(
-                part.peer is None or part.peer.knows(HasVoted)
-                for part in transaction.parts.values()):
-            promise.ttids += transaction.ttid,
+        promise.add(transaction)
         return promise
 
     def end(self, client: Any, promise: Promise | None, holder: Any) -> None:

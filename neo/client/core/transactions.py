@@ -320,9 +320,11 @@ class Transaction:
     def abort(self, client):
         self.fail(client, TransactionFailed('aborted'))
         self.become(ENDED)
-        if isinstance(self.error, PrimaryLost) and self.promise is not None and (
-                self.promise.holder is not self):
-            return                      # it is begun again, and storages keep its locks for that
+        if self.promise is not None and self.promise.holder is not self:    # it is begun again
+            if isinstance(self.error, PrimaryLost):
+                return                  # storages reserve its locks
+            if self.described and self.parts:       # its vote may have ended the reservations
+                client.promises.keep_locks(client, self)
         for part in self.parts.values():
             if part.peer is not None:
                 # After a lost connection too: what was voted is kept until this is told.

@@ -91,6 +91,26 @@ def test_a_successor_does_not_count_twice_toward_the_limit_of_locks(fault: str) 
     assert voted.tid and not sim.judge()
 
 
+@pytest.mark.parametrize('arrived', [False, True])
+@pytest.mark.parametrize('seed', range(4))
+def test_a_second_vote_keeps_its_locks_if_a_connection_breaks(seed: int, arrived: bool) -> None:
+    sim = cluster(seed=seed)
+    voted = vote(sim, 'C1', 4)
+    other = sim.commit('C2', o0=2)
+    crash(sim)
+    client, storage = sim.applications['C1'].client, sim.world.node('S1')
+    assert sim.run_for(5, lambda: any(
+        it.promise and it.error is None and it.described
+        and (it.ttid in storage.transactions.by_ttid) == arrived
+        for it in client.transactions.values()))
+    sim.world.network.reset(next(end for end in sim.world.network.ends
+                                 if (end.machine.name, end.peer_machine.name) == ('C1', 'S1')))
+    sim.wait(voted, other, seconds=5)
+    assert voted.tid and isinstance(other.error, GaveUp) and not sim.judge()
+    sim.run_for(1)
+    assert not any(sim.world.node(name).transactions.by_ttid for name in sim.storage_names)
+
+
 @pytest.mark.parametrize('large', [False, True])
 def test_a_stop_lets_a_reserved_vote_finish(large: bool) -> None:
     """With three storages, the successor may need one on which nothing is reserved."""
