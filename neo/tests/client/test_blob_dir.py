@@ -12,7 +12,8 @@ import pytest
 
 from neo.client.blob_dir import KNOWN, MARK, PROCESSES, TEMPORARY_LIMIT, BlobDir
 from neo.client.exception import NEOStorageError
-from neo.client.temporary_blob_dir import NEW, PREFIX, OwnFolder, _remove, places, remove_abandoned
+from neo.client.temporary_blob_dir import (NEW, PREFIX, OwnFolder, _is_local, _remove, places,
+                                           remove_abandoned)
 
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
@@ -288,18 +289,19 @@ def test_the_first_usable_place_is_taken_and_only_its_owner_removes_it(tmp_path:
     assert not os.listdir(tmp_path) and not own._locks
 
 
-def test_only_abandoned_directories_of_this_machine_are_removed(tmp_path: Path) -> None:
-    own = OwnFolder([str(tmp_path)])
+def test_only_abandoned_directories_of_this_machine_are_removed(disk: Path) -> None:
+    own = OwnFolder([str(disk)])
     live = os.path.basename(own.path)
     boot, host, _ = live.removeprefix(PREFIX).split('-')
     kept = {live, 'photos', PREFIX + 'other-machine-1', NEW + PREFIX + 'recent'}
     gone = {PREFIX + boot + '-container-1', PREFIX + 'rebooted-%s-1' % host, PREFIX + 'unnamed',
             NEW + PREFIX + 'old'}
     for name in kept | gone:
-        (tmp_path / name).mkdir(exist_ok=True)
+        (disk / name).mkdir(exist_ok=True)
         if 'recent' not in name:
-            os.utime(tmp_path / name, (1, 1))
-    remove_abandoned(str(tmp_path))
-    assert set(os.listdir(tmp_path)) == kept
+            os.utime(disk / name, (1, 1))
+    remove_abandoned(str(disk))
+    assert set(os.listdir(disk)) == kept
     own.remove()
     assert boot != host                 # containers on one kernel have different host names
+    assert not _is_local(PREFIX + 'clone-%s-1' % host, '/proc')     # it may be shared, as NFS is

@@ -10,7 +10,7 @@ import pytest
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
 from neo.client.following import lineage
 from neo.client.following.batch import Reading
-from neo.client.following.sites import State
+from neo.client.following.sites import Site, State
 from neo.protocol.packets import SetPackGc, SetUpstream
 from neo.protocol.types import MAX_TID, NO_PACK, REMOVED_BY_PACK, Cut, Pack, Upstream
 from neo.simulation.two_sites import START
@@ -330,9 +330,14 @@ def test_an_undo_points_only_to_data_that_no_pack_removes(short: Case) -> None:
     metadata = next(site.transactions(tids[5], tids[6]))._replace(oids=(999,))
     stored = next(site.records(tids[5], tids[6]))._replace(oid=999)
 
-    def copied(**fields: Any) -> Any:
-        reading = Reading(site, packed(short.there, tids[2]), tids[5])
-        reading._records = iter([stored._replace(**fields)])
+    def copied(ordered_at: int = tids[6], **fields: Any) -> Any:
+        undo = stored._replace(**fields)
+
+        class OneRecord(Site):
+            def scan(self, storage: Any, rows: Any, start: int, stop: int) -> Any:
+                return iter([undo] if start <= undo.tid < stop else [])
+        there = changed(short.there, packed=tids[2], last_pack=Pack(tids[2], ordered_at, 0))
+        reading = Reading(OneRecord(site.session), there, tids[5])
         record, = reading.records_of(metadata)
         return record.data, record.data_tid
     assert copied(data_tid=tids[3]) == (stored.data, tids[3])
@@ -340,3 +345,6 @@ def test_an_undo_points_only_to_data_that_no_pack_removes(short: Case) -> None:
     assert copied(data=None) == (None, None)
     with pytest.raises(BrokenData, match='a part of transaction'):
         copied(data=None, data_tid=tids[3])
+    assert copied(data=None, data_tid=tids[1]) == (None, None)      # its deletion was packed away
+    with pytest.raises(BrokenData, match='a part of transaction'):
+        copied(ordered_at=tids[5], data=None, data_tid=tids[1])     # the undo came after the pack
