@@ -130,7 +130,7 @@ class Finishing(Operation):
         if self.transaction is not None:
             self.transaction.become(ENDED)
             client.forget_transaction(self.transaction)
-            if self.transaction.error is None:
+            if self.transaction.promise is not None and self.transaction.error is None:
                 client.promises.end(client, self.transaction.promise, self.transaction)
 
     def finished(self, client):
