@@ -33,8 +33,10 @@ class PackSlices:
         self._early = frozenset()       # rows that are packed though they lack something
         # Rows on their way, after which revision to go on, and how many were removed.
         self._rows, self._after, self._removed = node.state.packing
-        if self.pack != Pack(*node.state.marked):
-            node.state.put(marked=self.pack, unmarked=self.pack)
+        # An older release may have finished this pack, or replicated packed partitions.
+        table = node.state.in_force
+        if self.pack != NO_PACK and (table.term, table.ptid) != node.state.marked:
+            node.state.put(unmarked=self.pack)
         node.engine.unmarked_pack = Pack(*node.state.unmarked)
 
     def lacks(self, rows):
@@ -50,7 +52,9 @@ class PackSlices:
         if table.last_pack != self.pack:
             self.pack, self._done = table.last_pack, frozenset()
             self._rows, self._after, self._removed = (), START, 0
-            self._node.state.put(passed=(), marked=self.pack)
+            self._node.state.put(passed=())
+        if self.pack != NO_PACK:
+            self._node.state.put(marked=tuple(table.key))
         self._let_go(self._done.union(self._rows).difference(self._here()))
         self.go_on()
 

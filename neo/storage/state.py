@@ -55,8 +55,8 @@ class State:
         'packed': (NO_PACK, ()),
         'packing': ((), (0, 0), 0),
         'passed': (),           # rows in which it had to leave something, as that was broken
-        'marked': NO_PACK,      # the last types.Pack that marks undos of deletions …
-        'unmarked': NO_PACK,    # … and the last one of an older release, which did not
+        'marked': (),           # key of the last table in force under which undos were marked
+        'unmarked': NO_PACK,    # the last types.Pack under an older release, which marks none
         'cells_packed': NO_PACK,    # the last types.Pack, when that was told of those:
         'cells': (),            # what is being filled: ((tid up to which it is complete, rows)…)
     }

@@ -14,7 +14,7 @@ from abc import ABC, abstractmethod
 from collections import namedtuple
 
 from ...protocol.limits import FREE_SPACE_RESERVE, MAX_OBJECT, MiB
-from ...protocol.types import MAX_ID, NO_PACK, REMOVED_BY_PACK
+from ...protocol.types import MAX_ID, NO_PACK
 
 # Bytes: `free` for more data, on the disk and in unused pages of the file; `reserved` beside that,
 # so that a commit never meets a full disk; `promised` to open transactions.
@@ -36,8 +36,9 @@ COMMIT_ABOVE = 8 * MiB      # bytes that wait for a commit before it should not 
 LARGE_COMMIT = 2 * MiB      # bytes, at worst, of one that `checkpoint` is to be called after
 COPIED = -1     # in place of a ttid: what is copied from other storages
 UNREADABLE_TTID = 0     # of metadata that are broken wherever they were copied from
-# The stored encoding of an undo that points to a deletion which may be gone.  Readers get PLAIN.
-TO_DELETION = int(REMOVED_BY_PACK)
+# The named value that marks the undo (oid, tid) as pointing to a deletion, which may be gone.  The
+# record itself stays as it is, because older releases would serve and compare a mark in it.
+TO_DELETION = 'to deletion %x %x'
 
 
 class EngineError(Exception):
@@ -63,13 +64,17 @@ class Engine(ABC):
     # What may take seconds calls this again and again, unless it hangs.  Who drives the storage
     # replaces it.
     gets_on = staticmethod(lambda: None)
-    # The last Pack that NEO 2.1 or 2.0 ran on this database.  They did not write TO_DELETION.
+    # The last Pack under which NEO 2.1 or 2.0 served this database.  They do not write TO_DELETION.
     unmarked_pack = NO_PACK
 
-    def _points_to_deletion(self, tid, encoding, data_tid):
+    def _points_to_deletion(self, oid, tid, data_tid):
         """Return whether the missing target of this undo was a deletion, rather than lost data."""
         pack = self.unmarked_pack
-        return encoding == TO_DELETION or data_tid <= pack.tid and tid <= pack.last
+        return (data_tid <= pack.tid and tid <= pack.last
+                or self.get(TO_DELETION % (oid, tid)) == data_tid)
+
+    def _mark_deletion(self, oid, tid, data_tid):
+        self.put(TO_DELETION % (oid, tid), data_tid)
 
     # -- life -----------------------------------------------------------------------------
     @property

@@ -11,8 +11,7 @@ from ...protocol.checksum import NO_DATA
 from ...protocol.limits import FREE_SPACE_RESERVE
 from ...protocol.types import MAX_ID, Encoding, Metadata, Record, RowTid, StoredMetadata, Unfinished
 from .hidden import Hidden
-from .interface import (COPIED, LOOKED_AT, METHODS, TO_DELETION, BrokenData, EngineError,
-                        Packed, Space)
+from .interface import COPIED, LOOKED_AT, METHODS, BrokenData, EngineError, Packed, Space
 from .memory_reads import MemoryReads, size_of
 
 ROW = 100       # bytes, roughly: what a row takes beside its data
@@ -349,9 +348,10 @@ class MemoryEngine(MemoryReads):
 
     def _pointer(self, oid, tid, revision):
         """Without its data, if they are there where it points to."""
-        _, sum, data, data_tid = revision
+        *_, data, data_tid = revision
         if data is None and data_tid is not None:
-            return TO_DELETION, sum, None, data_tid
+            self._mark_deletion(oid, tid, data_tid)
+            return revision
         pointer = 0, NO_DATA, None, data_tid
         try:
             return pointer if self._follow(oid, tid, pointer) == tuple(revision) else revision
@@ -457,7 +457,7 @@ class MemoryEngine(MemoryReads):
                 except BrokenData:
                     continue            # it stays corrupt, until another copy repairs it
                 if found[-1] is None:
-                    self._set(self._data, (oid, other), (TO_DELETION, *before[1:]))
+                    self._mark_deletion(oid, other, tid)
                 else:
                     revision = *found, None
                     self._used += size_of(revision) - size_of(before)

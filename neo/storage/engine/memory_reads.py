@@ -2,7 +2,7 @@
 from bisect import bisect_left, bisect_right
 
 from ...cluster.ids import without_chunks
-from ...protocol.checksum import NO_DATA, checksum
+from ...protocol.checksum import checksum
 from ...protocol.limits import SCAN_ROWS
 from ...protocol.types import (MAX_ID, Encoding, Loaded, RecordPosition, Revision,
                                StoredRecord)
@@ -48,12 +48,12 @@ class MemoryReads(Engine):
             if there < at and (oid, there) in self._data and not self._hidden.around(there):
                 at = there
                 encoding, sum, data, there = self._data[oid, at]
-            elif there < at and self._points_to_deletion(at, encoding, there):
+            elif there < at and self._points_to_deletion(oid, at, there):
                 break
             else:
                 raise BrokenData('object %#x is broken at %#x: the revision that this undo restores'
                                  ' is missing' % (oid, tid), (tid, oid))
-        return (0, *revision[1:]) if data is None else (encoding, sum, data, data_tid)
+        return revision if data is None else (encoding, sum, data, data_tid)
 
     def small(self, oids, before):
         return [found for oid in oids if (found := self._small(oid, before))]
@@ -154,7 +154,7 @@ class MemoryReads(Engine):
 
     def _last_of(self, oid, tid):
         encoding, sum, *_ = self._data[oid, tid]
-        if encoding == Encoding.CHUNK and sum != NO_DATA:
+        if encoding == Encoding.CHUNK:
             return StoredRecord(oid, tid, encoding, sum, None, None)
         return StoredRecord(oid, tid, *self._whole(oid, tid))
 

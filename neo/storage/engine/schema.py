@@ -94,7 +94,6 @@ STATEMENTS = dict(
     pointing=f'SELECT {_special} FROM obj WHERE {POINTING} AND oid = ? AND tid > ?',
     take_data='UPDATE obj SET encoding = ?, checksum = ?, data = ?, data_tid = NULL, large = ?'
               ' WHERE oid = ? AND tid = ?',
-    set_encoding='UPDATE obj SET encoding = ? WHERE oid = ? AND tid = ?',
 
     lock_journal='SELECT number, changes, checksum FROM lock_journal ORDER BY number',
     add_to_journal='INSERT INTO lock_journal (number, changes, checksum) VALUES (?, ?, ?)',

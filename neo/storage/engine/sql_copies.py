@@ -3,7 +3,7 @@ rows that are not needed here any more."""
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import MAX_ID
 from . import rows as packing
-from .interface import COPIED, TO_DELETION, UNREADABLE_TTID, BrokenData, Engine
+from .interface import COPIED, UNREADABLE_TTID, BrokenData, Engine
 from .schema import INLINE
 from .sql_reads import map_of
 from .sql_writes import EVERYTHING
@@ -61,7 +61,8 @@ class SqlCopies(Engine):
     def _pointer(self, record):
         """Without its data, if they are there where it points to."""
         if record.data is None:
-            return record._replace(encoding=TO_DELETION)
+            self._mark_deletion(record.oid, record.tid, record.data_tid)
+            return record
         oid, tid, *wanted = record
         pointer = record._replace(encoding=0, checksum=NO_DATA, data=None)
         try:

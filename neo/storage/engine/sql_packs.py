@@ -5,7 +5,7 @@ A small one has those that are deletions, or have their data elsewhere.
 """
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import Encoding
-from .interface import LOOKED_AT, TO_DELETION, BrokenData, Engine, Packed
+from .interface import LOOKED_AT, BrokenData, Engine, Packed
 from .schema import INLINE
 from .sql_reads import map_of
 from .sql_writes import ROW_OF_DATA
@@ -106,7 +106,7 @@ class SqlPacks(Engine):
             except BrokenData:
                 return                  # it stays corrupt, until another copy repairs it
             if found is None:
-                self._write(self._sql.set_encoding, (TO_DELETION, oid, tid))
+                self._mark_deletion(oid, tid, data_tid)
                 return
             _, encoding, sum, data, large = found
             if large is not None:

@@ -12,7 +12,6 @@ from .interface import SMALL, BrokenData, Engine, Outline
 from .rows import KEYS, as_json, parts, read_metadata
 
 _new = tuple.__new__        # of a named tuple, in half of the time
-PLAIN = int(Encoding.PLAIN)
 
 
 class SqlReads(Engine):
@@ -64,9 +63,7 @@ class SqlReads(Engine):
         if data is None:
             if large is None and data_tid is not None:
                 found = self._follow(oid, tid, data_tid)
-                if found is None:
-                    encoding = PLAIN
-                else:
+                if found is not None:
                     at, encoding, sum, data, large = found
             if large is not None:
                 data = self._large(large)
@@ -87,9 +84,7 @@ class SqlReads(Engine):
             target = ends.get(data_tid, data_tid)
             row = self._execute(self._sql.revision, (oid, target)).fetchone()
             if row is None or self._hidden.around(target):
-                # The undo itself is not there yet while it is being replicated.
-                undo = self._execute(self._sql.revision, (oid, tid)).fetchone()
-                if undo and self._points_to_deletion(tid, undo[0], data_tid):
+                if self._points_to_deletion(oid, tid, data_tid):
                     data_tid = None
                 break
             tid = target
@@ -136,9 +131,7 @@ class SqlReads(Engine):
     def _outline(self, oid, tid, encoding, sum, has_data, data_tid):
         if not has_data and data_tid is not None:
             found = self._follow(oid, tid, data_tid)
-            if found is None:
-                encoding = PLAIN
-            else:
+            if found is not None:
                 has_data, (_, encoding, sum, _, _) = True, found
         return Outline(tid, encoding, sum, bool(has_data))
 
@@ -319,7 +312,7 @@ class SqlReads(Engine):
             if tid is None:
                 return None
             revision = self._execute(self._sql.revision, (oid, tid)).fetchone()
-        if revision[0] == Encoding.CHUNK and revision[1] != NO_DATA:
+        if revision[0] == Encoding.CHUNK:
             return StoredRecord(oid, tid, Encoding.CHUNK, revision[1], None, None)
         return StoredRecord(oid, tid, *self._whole(oid, tid, *revision))
 

@@ -3,7 +3,7 @@ from ...cluster.ids import without_chunks
 from ...protocol.limits import KiB
 from ...protocol.types import MAX_ID, Unfinished
 from . import rows as packing
-from .interface import BrokenData, Engine, EngineError
+from .interface import TO_DELETION, BrokenData, Engine, EngineError
 from .schema import INLINE, NOT_IMPOSED
 
 # Data of so many bytes cost as much as a row when they are removed: the pages are looked at.
@@ -278,6 +278,11 @@ class SqlWrites(Engine):
             self._objects, self._forgotten, self._hidden.ranges = objects, forgotten, hidden
             self._removed.clear()
             raise self._broken(error, None) from error
+
+    def _mark_deletion(self, oid, tid, data_tid):
+        # `put` skips a value that it knows, even if `_carefully` has rolled that back.
+        self._values.pop(TO_DELETION % (oid, tid), None)
+        super()._mark_deletion(oid, tid, data_tid)
 
     def _clean(self, amount):
         # One after the other, or a slice with little to do would be followed by one that is too

@@ -131,7 +131,7 @@ def test_an_imported_undo_may_point_to_a_deletion(single: Site) -> None:
     site.storage.pack(time.time() + 1, None, gc=False)
     for by_older_release in False, True:
         if by_older_release:
-            lose(site, 'data_tid', by='UPDATE obj SET encoding = 0')
+            lose(site, "name LIKE 'to deletion %'", by='DELETE FROM config')
             lose(site, "name = 'marked'", by='DELETE FROM config')
         with pytest.raises(POSKeyError):
             site.storage.load(p64(1))

@@ -1,12 +1,16 @@
 """A cluster of the former release is upgraded node by node, and goes back, while clients commit."""
 import random
 import socket
+import time
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 import ZODB
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64
 
+from ...cluster.ids import tid_at
 from ...protocol.versions import NEO_2_0, NEO_2_1, OLDER, PREAMBLE_SIZE, PRESENT
 from ..daemons import Cluster, wait_for
 from ..former import Releases
@@ -133,3 +137,40 @@ def test_what_was_stored_is_there(releases: Releases) -> None:
         wait_for(lambda: cluster.ctl('print', 'cluster') == ('RUNNING', 0), 'neoctl sees it')
         stop(cluster)
         check_copies(cluster)
+
+
+@pytest.mark.parametrize('replicated', [False, True])
+def test_an_undo_that_points_to_a_packed_deletion(releases: Releases, replicated: bool) -> None:
+    """Each release reads what the other one has packed or replicated, and the copies are equal."""
+    releases.upgraded.update(['master', 'admin', *map('ctl{}'.format, range(9))])
+    releases.upgraded.add('storage2' if replicated else 'storage1')
+    with Cluster(storages=2, replicas=1, partitions=1, admin=True, spawn=releases) as cluster:
+        def verify(times: int) -> None:
+            assert cluster.ctl('check', ':')[1] == 0
+            cluster.wait_log(cluster.master, 'the check of 1 rows has ended', times)
+            assert cluster.master.log().count('all copies are equal') == times
+            with pytest.raises(POSKeyError):
+                storage.load(p64(1))
+
+        wait_complete(cluster)
+        first, second = cluster.storages
+        if replicated:
+            assert second.stop() == 0
+        storage, tid = cluster.client(cache_size=0), tid_at(time.time() - 60)
+        list(storage.import_transactions([
+            [(tid + step, ' ', b'', b'', b'', [(1, data, data_tid)], {})]
+            for step, (data, data_tid) in enumerate([
+                (b'one', None), (None, None), (b'one', tid), (None, tid + 1)])]))
+        storage.pack(time.time(), None, gc=False)
+        cluster.wait_log(first, '3 revisions were removed')
+        if replicated:
+            second.start()
+            wait_complete(cluster)
+        cluster.wait_log(second, 'revisions were removed')
+        newer, older = (second, first) if replicated else (first, second)
+        verify(1)
+        go_back(cluster, releases, newer)
+        verify(2)
+        upgrade(cluster, releases, older)
+        upgrade(cluster, releases, newer)
+        verify(3)

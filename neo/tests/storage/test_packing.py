@@ -106,7 +106,7 @@ def test_the_engine_learns_of_the_last_pack_of_an_older_release(script, older):
     order(script)
     script.slices()
     if older:
-        script.node.state.put(marked=NO_PACK)       # it does not write this value
+        script.node.state.put(marked=(1, 0))        # it has served under a later table
         script.node.durable()
         script.act()
     script.crash()
