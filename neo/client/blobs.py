@@ -8,6 +8,7 @@ from functools import partial
 
 from ZODB.blob import BlobFile
 from ZODB.POSException import POSKeyError
+from ZODB.utils import p64
 
 from ..protocol.checksum import checksum
 from ..protocol.limits import BLOB_CHUNK
@@ -91,6 +92,8 @@ class Blobs:
                     except (POSKeyError, BrokenData) as error:
                         if self._access.core.outcomes.era != era:
                             raise TimelineChanged(CHANGED) from error
+                        if isinstance(error, BrokenData) and self._reads.is_packed_away(oid, tid):
+                            raise POSKeyError(p64(oid)) from error
                         raise
         return place
 

@@ -133,6 +133,18 @@ class Reads:
             raise POSKeyError(p64(oid))
         return blob_record.parse(data)
 
+    def is_packed_away(self, oid, tid):
+        """Return whether a pack removes this revision.  The cache may still have it."""
+        packed = self._access.ready().core.table.packed
+        if tid > packed:
+            return False
+        try:
+            self._access.run(Client.load_before, oid, MAX_ID)       # or it was collected
+            kept = self._access.run(Client.object_history, oid, packed + 1, 1)
+        except NoObject:
+            return True
+        return not kept or kept[0].tid != tid
+
     def chunks(self, session, oids, tid):
         """The bytes of each of these chunks of a blob, as of `tid`; some are asked for ahead."""
         coming = deque()

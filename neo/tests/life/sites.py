@@ -1,5 +1,5 @@
 """A cluster of real daemons, with its application, and what the model expects of it."""
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -134,7 +134,11 @@ class Site:
     def db(self) -> Any:
         """The application, which keeps running, with its caches, whatever happens."""
         if self._db is None:
-            self._db = ZODB.DB(self.client(server_sync=True, retry_after_vote=False), pool_size=20)
+            with ExitStack() as on_error:
+                storage = on_error.enter_context(closing(
+                    self.client(server_sync=True, retry_after_vote=False)))
+                self._db = ZODB.DB(storage, pool_size=20)
+                on_error.pop_all()
         return self._db
 
     def close_application(self) -> None:

@@ -33,7 +33,7 @@ def test_a_storage_of_2_1_gets_a_real_pack(is_mixed: bool) -> None:
     assert table.last_pack.tid == (tid if is_mixed else 0)
 
 
-def test_a_storage_of_2_1_that_was_down_keeps_the_same_revisions():
+def test_a_storage_of_2_1_that_was_down_keeps_the_same_revisions() -> None:
     """It runs the adopted pack, but only a real pack leaves collected objects to remove."""
     sim = Simulation(storages=2, replicas=1, partitions=2, clients=1)
     sim.world.machines['S2'].versions = OLDEST, NEO_2_1
@@ -47,7 +47,7 @@ def test_a_storage_of_2_1_that_was_down_keeps_the_same_revisions():
     sim.kill('S2')
     sim.run_for(1)
 
-    def adopt():
+    def adopt() -> Any:
         yield client.attempt(Adopt(Facts(tid, tid)))
     sim.wait(sim.do('C1', adopt()))
     pack = sim.primary().tables.in_force.last_pack

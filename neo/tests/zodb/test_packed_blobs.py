@@ -8,8 +8,10 @@ import pytest
 import transaction
 import ZODB
 from ZODB.blob import Blob
+from ZODB.POSException import POSKeyError
 from ZODB.serialize import referencesf
 
+from ...client.exception import BrokenData
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import Encoding
 from ..daemons import Cluster, wait_for
@@ -94,3 +96,36 @@ def test_an_undone_change(cluster, db):
     transaction.commit()
     pack(cluster, db, 1)
     assert read(db, 'blob') == first
+
+
+@pytest.mark.parametrize('is_garbage', [False, True])
+def test_a_cached_revision_that_was_packed_away_is_not_corrupt(cluster, db, is_garbage):
+    write(db, blob=os.urandom(SIZE))
+    with db.transaction() as connection:
+        blob = connection.root()['blob']
+        blob._p_activate()
+    oid, serial, reader = blob._p_oid, blob._p_serial, cluster.client()
+    reader.loadSerial(oid, serial)              # caches the record, and not the file
+    if is_garbage:
+        with db.transaction() as connection:
+            del connection.root()['blob']
+    else:
+        write(db, blob=b'later')
+    db.pack(time.time())
+    with pytest.raises(POSKeyError):
+        reader.loadBlob(oid, serial)
+
+
+def test_a_lost_chunk_of_a_packed_blob_is_corrupt(cluster, db):
+    write(db, blob=os.urandom(SIZE))
+    with db.transaction() as connection:
+        blob = connection.root()['blob']
+        blob._p_activate()
+    db.pack(time.time())
+    stop(cluster)
+    for path in cluster.databases:
+        with closing(sqlite3.connect(path)) as connection, connection:
+            connection.execute('DELETE FROM obj WHERE encoding = ?', (Encoding.CHUNK,))
+    cluster.start()
+    with pytest.raises(BrokenData):
+        cluster.client().loadBlob(blob._p_oid, blob._p_serial)

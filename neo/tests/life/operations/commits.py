@@ -58,7 +58,12 @@ def begin_request(life: Life) -> None:
     site = life.live
     if life.other.upstream and life.rnd.random() < .3 and life.other.head is not EMPTY:
         site = life.other
-    request = Request(site, life.unique('request'), Random(life.rnd.random()))
+    try:
+        request = Request(site, life.unique('request'), Random(life.rnd.random()))
+    except ReadOnlyError:
+        if not site.upstream:
+            raise
+        return                          # the standby has just been emptied, and has no root
     life.requests.append(request)
     life.say('%s at %s' % (request.name, site))
     try:
