@@ -333,7 +333,10 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             raise ReadOnlyError()
         table = self._access.core.table
         if table is not None and table.follows:
-            raise ReadOnlyError(read_only_text(table))
+            self._access.run(Client.sync)       # the standby may have taken over just now
+            table = self._history.table()
+            if table.follows:
+                raise ReadOnlyError(read_only_text(table))
 
     def tpc_begin(self, transaction, tid=None, status=' '):
         """With `tid`, which must be above the last one, that will be its tid."""

@@ -4,6 +4,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from ZODB.POSException import ReadOnlyError
 
 from neo.cluster.ids import time_of
 
@@ -65,6 +66,20 @@ def test_a_standby_that_was_packed_in_a_trial_waits_for_the_operator(life: Life)
     assert OPERATIONS['copy_again'].when(life)
     life.do('copy_again')
     assert life.offered_by(standby) is before
+
+
+def test_an_application_can_write_as_soon_as_its_standby_serves(life: Life) -> None:
+    """A takeover disconnects the client, whose partition table still says read-only."""
+    life.do('follow')
+    life.do('catch_up')
+    standby = life.other
+    with closing(standby.client()) as storage:
+        storage.lastTransaction()
+        with pytest.raises(ReadOnlyError):
+            storage.new_oid()
+        standby.must('set', 'cluster', 'STOPPING_BACKUP')
+        storage.new_oid()
+        assert not storage.isReadOnly()
 
 
 def test_a_forced_start_just_after_a_restore_keeps_it(life: Life) -> None:
