@@ -21,7 +21,7 @@ RESCUE_TIMEOUT = 3600       # seconds for the operator to make room for a rescue
 RESCUE_RETRY = 1.0
 RESCUE_MARGIN = 32 * MiB    # left free for others
 STEP = 8 * MiB
-_state = attrgetter('st_dev', 'st_ino', 'st_size', 'st_mtime_ns')
+_state = attrgetter('st_size', 'st_mtime_ns')
 
 
 def left_behind(path: str) -> list[str]:
@@ -33,10 +33,9 @@ def left_behind(path: str) -> list[str]:
 class OpenFile:
     """The file that had this path when the database was opened."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, mode: int) -> None:
         self.path = path
-        # Closing any other kind of descriptor would release SQLite's locks.
-        self.descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)
+        self.descriptor = os.open(path, mode | os.O_CLOEXEC)
         self.link = '/proc/%d/fd/%d' % (os.getpid(), self.descriptor)
         self.seen = os.fstat(self.descriptor)
 
@@ -57,14 +56,35 @@ class OpenFile:
         return None
 
 
+class Log(OpenFile):
+    """The write-ahead log.  A commit must not `stat` it: since Linux 6.13, the next write would get
+    a new timestamp, which can cost the fsync another write to the disk."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path, os.O_RDONLY)     # SQLite holds no locks on the log
+        self.written = self.size()
+
+    def size(self) -> int:
+        return os.lseek(self.descriptor, 0, os.SEEK_END)
+
+    def is_in_place(self) -> bool:
+        try:
+            if os.readlink(self.link) == self.path:
+                return True
+        except OSError:                 # /proc is not mounted
+            pass
+        return self.at(self.path) is not None
+
+
 class Files:
     """The database at `path`, and its write-ahead log if it `has_log`.  `version()` identifies the
     contents of the file without its log."""
 
     def __init__(self, path: str, has_log: bool, version: Callable[[], object]) -> None:
         self._path, self._version = path, version
-        self._file = OpenFile(path)
-        self._log = OpenFile(path + '-wal') if has_log else None
+        # Closing any other kind of descriptor would release SQLite's locks.
+        self._file = OpenFile(path, os.O_PATH)
+        self._log = Log(path + '-wal') if has_log else None
         self._contents = version() if has_log else None
 
     def close(self) -> None:
@@ -75,28 +95,19 @@ class Files:
         """Note what SQLite has written: with a log, only a checkpoint changes the file."""
         file, log = self._file, self._log
         if log is not None:
-            log.seen, found = os.fstat(log.descriptor), os.fstat(file.descriptor)
+            log.written, found = log.size(), os.fstat(file.descriptor)
             if _state(found) != _state(file.seen):
                 file.seen, self._contents = found, self._version()
 
     def are_intact(self) -> bool:
         """Return whether a restart would find what is committed now."""
-        log = self._log
-        try:                            # the usual case, which every commit pays for
-            if (log is not None and _state(os.stat(self._path)) == _state(self._file.seen)
-                    and _state(os.stat(log.path)) == _state(log.seen)):
-                return True
-        except OSError:
-            pass
-        file = self._file.at(self._path)
+        file, log = self._file.at(self._path), self._log
         if file is None or log is None:
             return file is not None
-        found = log.at(log.path)
-        return found is not None and not self._is_overwritten(file, found)
+        return log.is_in_place() and not self._is_overwritten(file, log)
 
-    def _is_overwritten(self, file: os.stat_result, log: os.stat_result) -> bool:
-        assert self._log is not None
-        if log.st_size < self._log.seen.st_size or (
+    def _is_overwritten(self, file: os.stat_result, log: Log) -> bool:
+        if log.size() < log.written or (
                 _state(file) != _state(self._file.seen) and (
                     file.st_size != self._file.seen.st_size or self._version() != self._contents)):
             return True
@@ -109,7 +120,7 @@ class Files:
         path, log = self._path, self._log
         stamp = time.strftime('%Y%m%d-%H%M%S', time.gmtime())
         found = self._file.at(path)
-        if found and log and self._is_overwritten(found, os.fstat(log.descriptor)):
+        if found and log and self._is_overwritten(found, log):
             # SQLite applies no log to a file that has moved, neither now nor at the next start.
             aside = path + OVERWRITTEN + stamp
             os.rename(path, aside)
