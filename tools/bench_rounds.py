@@ -11,6 +11,7 @@ from bench_work import make_file
 from bench_workloads import Scale, Workload
 
 ENOUGH = 600                # seconds that no round of a peer should take
+PAIRED = 10                 # rounds that are enough for a confidence interval
 
 
 class Servers:
@@ -67,23 +68,27 @@ class Servers:
         return figures
 
 
-def medians(rounds: list[list[float]]) -> list[float]:
-    return [statistics.median(figures) for figures in zip(*rounds)]
+class Medians(list[float]):
+    """The median of each figure over these `rounds`."""
+
+    def __init__(self, rounds: list[list[float]]) -> None:
+        super().__init__(statistics.median(figures) for figures in zip(*rounds))
+        self.rounds = rounds
 
 
 def measure(workload: Workload, kinds: list[type[Peer]], servers: Servers,
-            options: Any) -> dict[str, list[float]]:
+            options: Any) -> dict[str, Medians]:
     """{name of a peer: figures}."""
     rounds = options.rounds or (1 if options.quick or options.profile else workload.rounds)
     found: dict[str, list[list[float]]] = {kind.name: [] for kind in kinds}
-    for _ in range(rounds):
-        for kind in kinds:
+    for number in range(rounds):
+        for kind in reversed(kinds) if number % 2 else kinds:
             found[kind.name].append(servers.round(workload, kind, options.scale))
-    return {name: medians(rounds) for name, rounds in found.items()}
+    return {name: Medians(rounds) for name, rounds in found.items()}
 
 
 def measure_within(seconds: float, workload: Workload, kinds: list[type[Peer]], servers: Servers,
-                   options: Any) -> dict[str, list[float]]:
+                   options: Any) -> dict[str, Medians]:
     """The same, with as many rounds as there is time for.  No figures: that peer was too slow, or
     failed.  Who is fast leaves its time to the next one."""
     began = time.monotonic()
@@ -103,23 +108,35 @@ def measure_within(seconds: float, workload: Workload, kinds: list[type[Peer]], 
         now = time.monotonic()
         if now + (now - start) > began + seconds:
             break
-    return {kind.name: medians(rounds) for kind, rounds in found.items()}
+    return {kind.name: Medians(rounds) for kind, rounds in found.items()}
 
 
 def times_as_fast(unit: str, one: float, other: float) -> float:
     return other / one if unit in ('ms', 's') else one / other
 
 
+def comparison(unit: str, number: int, ours: Medians, theirs: Medians) -> str:
+    """Format a speed ratio.  With many rounds, it is the median of the ratios within each round,
+    with its 95 % confidence interval: the speed of a shared machine drifts between rounds."""
+    if len(ours.rounds) < PAIRED:
+        return 'x %.2f' % times_as_fast(unit, ours[number], theirs[number])
+    ratios = sorted(times_as_fast(unit, one[number], other[number])
+                    for one, other in zip(ours.rounds, theirs.rounds))
+    outside = int((len(ratios) - 1.96 * len(ratios) ** .5) / 2) - 1
+    return 'x %.2f (%.2f to %.2f)' % (statistics.median(ratios), ratios[outside],
+                                      ratios[-1 - outside])
+
+
 def figure(value: float) -> str:
     return '%.2f' % value if value < 100 else '%.0f' % value
 
 
-def show(workload: Workload, found: dict[str, list[float]], kinds: list[type[Peer]]) -> None:
+def show(workload: Workload, found: dict[str, Medians], kinds: list[type[Peer]]) -> None:
     """For people."""
     (first, ours), *others = [(kind.name, found[kind.name]) for kind in kinds]
     for number, (title, unit) in enumerate(workload.figures):
         line = '%-40s %s %8s %-9s' % (title, first, figure(ours[number]), unit)
         for name, theirs in others:
-            line += '  %s %8s  x %.2f' % (
-                name, figure(theirs[number]), times_as_fast(unit, ours[number], theirs[number]))
+            line += '  %s %8s  %s' % (
+                name, figure(theirs[number]), comparison(unit, number, ours, theirs))
         print(line, flush=True)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from bench_peers import NEO, PEERS, Peer
-from bench_rounds import Servers, measure_within, times_as_fast
+from bench_rounds import Medians, Servers, measure_within, times_as_fast
 from bench_workloads import WORKLOADS, Workload
 
 PART = 5                    # of a whole round, that one has here
@@ -19,7 +19,7 @@ def number(value: float) -> str:
     return '%.1f' % value if value < 100 else '%.0f' % value if value < 10_000 else f'{value:,.0f}'
 
 
-def rows(workload: Workload, found: dict[str, list[float]],
+def rows(workload: Workload, found: dict[str, Medians],
          kinds: list[type[Peer]]) -> Iterator[str]:
     """Lines of markdown."""
     ours = found[kinds[0].name]
