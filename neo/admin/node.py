@@ -1,5 +1,5 @@
 """The admin node: it knows what the primary says of the cluster, and passes orders on to it."""
-from ..cluster import seek, vitals
+from ..cluster import discovery, vitals
 from ..cluster.activity import INTERVAL
 from ..cluster.addresses import readable
 from ..cluster.context import Context
@@ -9,7 +9,7 @@ from ..protocol import limits
 from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
                                 Identify, ProtectionTold)
 from ..protocol.types import BackupAge, ClusterState, ErrorCode, NodeKind
-from . import follow, serve
+from . import primary as follow, serve
 from .activity import Activity
 
 CTL, MASTER = NodeKind.CTL, NodeKind.MASTER
@@ -66,7 +66,7 @@ class Admin(Node):
         super().__init__(rnd)
         self.backup_max_age = backup_max_age    # seconds; 0: no limit
         self.cluster, self.address, self.name = cluster, address, name
-        self.seek = seek.Seek(masters, remind=True)
+        self.seek = discovery.Seek(masters, remind=True)
         self.ids = None                 # the last DescribeIds.Answer, if there is a page
         self.activity = Activity()
         self.id = None
@@ -125,7 +125,7 @@ class Admin(Node):
         self._forget()
 
     def timer(self, name):
-        if name == seek.TIMER:
+        if name == discovery.TIMER:
             self.seek.connect(self)
         elif name == LOOK:
             if self.primary is not None and not self.primary.silent:

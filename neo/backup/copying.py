@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 from ZODB.POSException import POSError
 
-from ..cluster.cuts import since
 from ..cluster.facts import Facts
 from ..cluster.ids import tid_text
+from ..cluster.timelines import since
 from ..migrate.migration import Interrupted
 from ..protocol.limits import MiB
 from .branches import Branch

@@ -16,7 +16,7 @@ from hashlib import blake2b
 from itertools import chain
 from typing import IO, Any, BinaryIO
 
-from ..client.blob_imports import ForeignBlob
+from ..client.blobs.imports import ForeignBlob
 from ..migrate.sides import Past
 from ..protocol.limits import MiB
 

@@ -15,9 +15,9 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64, z64
 
 from ..client.packing.references import of_record
-from ..cluster.cuts import since
 from ..cluster.ids import tid_text
 from ..cluster.references import class_name
+from ..cluster.timelines import since
 from ..protocol.types import Encoding
 from .branches import Branch
 from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION

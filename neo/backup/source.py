@@ -6,15 +6,15 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from ..client import blob_record
 from ..client.all_copies import AllCopies, is_dangling
+from ..client.blobs import record as blob_record
 from ..client.core.client import Client
-from ..client.core.scans import RowsRead
+from ..client.core.reads.scans import RowsRead
 from ..client.exception import BrokenData, NoObject, NoRevision
 from ..client.facts import ClusterFacts
 from ..client.records import unpack
-from ..cluster.cuts import since
 from ..cluster.ids import without_chunks
+from ..cluster.timelines import since
 from ..protocol.checksum import checksum
 from ..protocol.packets import Load, ObjectHistory
 from ..protocol.types import CHUNKS, REMOVED_BY_PACK, Cut, Encoding, StoredMetadata, StoredRecord

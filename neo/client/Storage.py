@@ -28,9 +28,9 @@ from ..runtime.forks import at_first_use, begin_anew, here
 from ..runtime.protection import ProtectionError, protection
 from . import compression, imports
 from .access import Access
-from .blob_dir import BlobDir
-from .blob_helper import BlobHelper
-from .blobs import Blobs
+from .blobs.directory import BlobDir
+from .blobs.fshelper import BlobHelper
+from .blobs.transfer import Blobs
 from .cache_file import CacheFile
 from .commits import Commits
 from .core.client import Client

@@ -11,8 +11,8 @@ from itertools import chain, groupby
 from ..cluster.partition_table import PartitionTable
 from ..protocol.checksum import checksum
 from ..protocol.types import Encoding, StoredRecord
-from .blob_record import chunks_of
-from .core.scans import PLACE
+from .blobs.record import chunks_of
+from .core.reads.scans import PLACE
 from .exception import BrokenData
 
 # Called with (storage, partitions, start, stop).  Without a storage, any copy is read.

@@ -23,7 +23,7 @@ from ..protocol.limits import MiB
 from ..runtime.forks import is_master
 from ..runtime.locks import Once
 from .core.client import Client
-from .core.cache_refresh import AsOf
+from .core.reads.cache_refresh import AsOf
 from .exception import NEOStorageError, StorageClosed
 
 MAGIC = b'NEO client cache 1\n'         # with the version of the format

@@ -14,13 +14,13 @@ from ..protocol import limits
 from ..runtime import clock
 from ..runtime.forks import begin_anew, here
 from . import compression
-from .core.begin_again import TIMES, BeginAgain
 from .core.client import Client, to_repeat
+from .core.commit.part import RECORD_OVERHEAD, size_of
+from .core.commit.retry import TIMES, BeginAgain
 from .core.operation import DONE
-from .core.part import RECORD_OVERHEAD, size_of
+from .delivery import Own
 from .exception import (ClientReplaced, FailedAfterVote, NEOStorageError, OutcomeUnknown, Reentered,
                         StorageClosed, StoreAgain)
-from .delivery import Own
 from .ids import oid_to_write, serial_to_write, tid_to_impose
 from .records import pack
 

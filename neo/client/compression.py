@@ -4,7 +4,7 @@ import zlib
 from ..cluster import zstd
 from ..protocol.limits import COMPRESS_ABOVE, MAX_OBJECT
 from ..protocol.types import Encoding
-from . import blob_record
+from .blobs import record as blob_record
 from .exception import BrokenData
 
 NO_ZSTD = 'zstd needs the package zstandard, or Python 3.14'

@@ -5,7 +5,7 @@ from ..cluster.facts import Facts
 from ..cluster.ids import tid_text
 from .core.client import Client
 from .core.facts import Adopt, ReadFacts
-from .core.pack_orders import KeepGarbage
+from .core.pack_requests import KeepGarbage
 from .exception import RequestRefused
 from .packing.deletions import METADATA, is_of_pack
 

@@ -10,10 +10,10 @@ from ZODB.utils import p64
 
 from ..protocol import limits
 from ..protocol.types import CHUNKS
-from . import blob_record
 from .asked import Asked
+from .blobs import record as blob_record
 from .core.client import Client
-from .core.scans import Regroup
+from .core.reads.scans import Regroup
 from .exception import BrokenData, NoObject
 from .ids import bound, oid_to_read
 from .iteration import Iterator, Objects, Transactions, merged, stored_records

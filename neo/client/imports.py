@@ -7,13 +7,13 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
 from ..protocol.types import MAX_OID
-from .blob_imports import Upload, blobs_of
+from .blobs.imports import Upload, blobs_of
 from .commits import checked_status, described
-from .core.batching import are_enough
-from .core.begin_again import TIMES
 from .core.client import Client
+from .core.commit.batching import are_enough
+from .core.commit.part import pointer
+from .core.commit.retry import TIMES
 from .core.operation import failed
-from .core.part import pointer
 from .exception import ClientReplaced, StoreAgain
 from .records import pack
 

@@ -14,7 +14,7 @@ from ZODB.BaseStorage import DataRecord, TransactionRecord
 
 from ..protocol.limits import ITERATION_MEMORY
 from ..protocol.types import CHUNKS, MAX_ID
-from .core.scans import Regroup
+from .core.reads.scans import Regroup
 from .exception import NEOStorageError
 
 RECORD_OVERHEAD = 100           # bytes that are kept of a record beside its data

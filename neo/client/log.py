@@ -2,7 +2,7 @@
 import logging
 import sys
 
-from ..cluster.printable import printable
+from ..cluster.formatting import printable
 from ..runtime.logs import Formatter
 
 LOGGER = logging.getLogger('neo.client')

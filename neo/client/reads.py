@@ -10,11 +10,11 @@ from ..protocol.checksum import checksum
 from ..protocol.limits import BLOB_CHUNKS_AHEAD, PREFETCHED_AT_ONCE
 from ..protocol.types import MAX_ID, MAX_OID, Encoding
 from ..runtime.forks import here
-from . import blob_record
+from .blobs import record as blob_record
 from .compression import decompress
-from .core.cache import MAX_USES
 from .core.client import Client
-from .core.loads import LoadObject
+from .core.reads.cache import MAX_USES
+from .core.reads.loads import LoadObject
 from .exception import BrokenData, NEOStorageError, NoObject, NoRevision
 from .ids import SIZE, bound, oid_to_read, serial_to_read
 

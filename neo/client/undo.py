@@ -11,7 +11,7 @@ from ZODB.utils import p64
 
 from ..protocol.limits import UNDO_OBJECTS, UNDO_WINDOW
 from .core.client import Client
-from .core.scans import Regroup
+from .core.reads.scans import Regroup
 from .exception import NoRevision
 from .history import describe, wait_for
 from .records import unpack

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 from ..cluster.references import class_name
 from ..protocol.limits import TOP_CLASSES
 from ..protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord, as_label
-from . import blob_record
 from .asked import Asked
+from .blobs import record as blob_record
 from .core.client import Client
 from .iteration import merged
 

@@ -3,8 +3,8 @@ from collections.abc import Callable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any
 
+from ..cluster.formatting import printable
 from ..cluster.ids import utc
-from ..cluster.printable import printable
 from ..protocol.packets import DescribeConflicts
 from .show import count, duration
 

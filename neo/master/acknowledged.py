@@ -7,7 +7,7 @@ memory only, on purpose: a cluster that was stopped as a whole may be restored t
 from collections.abc import Iterable
 from typing import Any
 
-from ..cluster import cuts
+from ..cluster import timelines
 from ..cluster.node import Node, Peer, handles
 from ..cluster.partition_table import PartitionTable
 from ..protocol import limits
@@ -56,9 +56,9 @@ class Acknowledged:
         start, the operator has given up whatever was missing before it."""
         found: Tids = {}
         for other, tids in self._timelines.items():
-            if cuts.knows(table.cuts, timeline, other) and not cuts.forced(
-                    cuts.since(table.cuts, other)):
-                _merge(found, [RowTid(partition, cuts.as_of_now(table.cuts, other, tid))
+            if timelines.knows(table.cuts, timeline, other) and not timelines.forced(
+                    timelines.since(table.cuts, other)):
+                _merge(found, [RowTid(partition, timelines.as_of_now(table.cuts, other, tid))
                                for partition, tid in tids.items() if partition < table.partitions])
         return found
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from ..cluster.node import Peer
 from ..protocol.types import ClusterState, NodeKind
-from .serving import orders
+from .serving import commands
 
 
 def lost(master: Any, peer: Peer, reason: str) -> None:
@@ -26,7 +26,7 @@ def lost(master: Any, peer: Peer, reason: str) -> None:
     if peer.kind == NodeKind.STORAGE:
         _storage_lost(master, peer)
         if master.serving is not None:
-            master.handle_late(orders.add, master.serving.orders.take_parked())
+            master.handle_late(commands.add, master.serving.orders.take_parked())
     if master.phase == ClusterState.STOPPING:
         master.stopping.progress()
 

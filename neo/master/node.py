@@ -23,6 +23,7 @@ from typing import Any
 from ..cluster import vitals as own_vitals
 from ..cluster.ids import tid_text
 from ..cluster.node import Node, handler_table
+from ..cluster.quorum import agree, half
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import ClusterState, NodeKind
@@ -37,23 +38,22 @@ from .conflicts import ConflictHistory
 from .leading import candidate, confirmation, hand_over, voter
 from .leading.candidate import PATIENCE, Candidate
 from .leading.election import CANVASS, Election
-from .leading.fellows import Fellows
 from .leading.hand_over import HAND_OVER, HandOver
 from .leading.links import Links
+from .leading.peer_masters import Fellows
 from .leading.redirected_clients import RedirectedClients
 from .leading.redirection import Redirection
 from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
-from .quorum import agree, half
-from .serving import (commits, facts, filling, following, orders, outcomes, packing, reachability,
-                      reports, retiring, truncation)
+from .serving import (commands, commits, facts, outcomes, packing, reachability, replication,
+                      reports, retiring, standby, truncation)
 from .serving.parts import Serving
 from .starting import forcing
 from .starting.creation import Creation
 from .starting.forcing import Forcing
 from .starting.recovery import GRACE, Recovery
-from .starting.start_orders import StartOrders
+from .starting.start_requests import StartOrders
 from .starting.verification import Verification
 from .status import PRIMARY, REMIND, SERVING, Status
 from .stopping import STOP, Stopping
@@ -297,7 +297,7 @@ class Master(Node):
             serving.filling.holds(peer)
             serving.reachability.storage_came()
             serving.checking.table_changed()
-            self.handle_late(orders.add, serving.orders.take_parked())
+            self.handle_late(commands.add, serving.orders.take_parked())
             serving.retiring.go_on()
 
     # -- tables ---------------------------------------------------------------------------------
@@ -427,7 +427,7 @@ class Master(Node):
         later.  Clients are closed, and come back by themselves."""
         serving, self.serving = self.serving, None
         if serving is not None:
-            self.handle_late(orders.add, serving.orders.take_parked())
+            self.handle_late(commands.add, serving.orders.take_parked())
             serving.give_up()
             self.acknowledged.next_oid = serving.oids.next
         clients = list(self.members.clients.values())
@@ -442,6 +442,6 @@ class Master(Node):
 
     handlers = handler_table(
         acknowledged,
-        activity, backups, candidate, commits, confirmation, conflicts, facts, filling, following,
-        forcing, hand_over, orders, outcomes, outdating, own_vitals, packing, reachability, reports,
-        retiring, truncation, vitals, voter)
+        activity, backups, candidate, commits, confirmation, conflicts, facts, replication, standby,
+        forcing, hand_over, commands, outcomes, outdating, own_vitals, packing, reachability,
+        reports, retiring, truncation, vitals, voter)

@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Set
 from typing import Any
 
-from ..cluster import cuts
+from ..cluster import timelines
 from ..cluster.context import Context
 from ..cluster.node import Node, Peer, Refused
 from ..cluster.partition_table import PartitionTable
+from ..cluster.quorum import Quorum, agree, all_of, half, majority
 from ..protocol import limits
 from ..protocol.packets import Error, TableChanged, TableInForce, WriteTable
 from ..protocol.types import Cut, ErrorCode, NodeKind, TableKey
@@ -20,7 +21,6 @@ from .cluster import Cluster
 from .leading.state import State
 from .members import Members
 from .past_cells import PastCells
-from .quorum import Quorum, agree, all_of, half, majority
 from .round import Round
 
 PENDING = 'pending'             # timer
@@ -114,14 +114,14 @@ class Tables:
     @property
     def history(self) -> bytes | None:
         """The present one."""
-        return cuts.history_of(self.cuts, self._cluster.history)
+        return timelines.history_of(self.cuts, self._cluster.history)
 
     def history_of(self, table: PartitionTable) -> bytes:
-        return cuts.history_of(table.cuts, self._cluster.history)
+        return timelines.history_of(table.cuts, self._cluster.history)
 
     def has_had(self, history: bytes) -> bool:
         """Is that the history of the newest table, or one of before?"""
-        return cuts.knows(self.newest.cuts, self._cluster.history, history)
+        return timelines.knows(self.newest.cuts, self._cluster.history, history)
 
     # -- what is known ------------------------------------------------------------------------
     def abandon(self) -> None:
@@ -158,7 +158,7 @@ class Tables:
                     later[table[:2]] = PartitionTable.unpack(table)
             # A start that was being forced, and is not known to be in force, has to be forced anew.
             self.later = [later[key] for key in sorted(later) if key > self.base.key
-                          and cuts.forced(later[key].cuts) == cuts.forced(self.base.cuts)]
+                          and timelines.forced(later[key].cuts) == timelines.forced(self.base.cuts)]
             known = [state for state in states if state.table is not None]
             for state in sorted(known, key=lambda state: state.table[:2]):
                 self._members.adopt(state.members)

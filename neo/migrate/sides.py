@@ -18,12 +18,12 @@ from ZODB.interfaces import IBlobStorageRestoreable, IStorageRestoreable
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
-from ..client.blob_imports import blobs_of
+from ..client.blobs.imports import blobs_of
 from ..client.filestorage_limits import fitted, is_file, may_be_file
 from ..cluster.addresses import parse_list
 from ..cluster.facts import Facts
+from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
-from ..cluster.printable import printable
 from ..protocol.limits import MAX_OBJECT, MiB
 from .missing_files import MissingFiles
 

@@ -6,7 +6,7 @@ import sys
 import time
 from datetime import datetime, timezone
 
-from ..cluster.printable import printable
+from ..cluster.formatting import printable
 
 
 class Formatter(logging.Formatter):

@@ -7,7 +7,7 @@ from math import inf
 from socket import AF_UNIX, MSG_DONTWAIT, SOCK_DGRAM, socket
 from typing import Any
 
-from ..cluster.printable import printable
+from ..cluster.formatting import printable
 from ..protocol.types import ClusterState
 from . import clock
 from .loop import Loop

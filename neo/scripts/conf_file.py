@@ -7,7 +7,7 @@ from configparser import (ConfigParser, DuplicateOptionError, DuplicateSectionEr
                           MissingSectionHeaderError, ParsingError)
 from difflib import get_close_matches
 
-from ..cluster.printable import printable
+from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain
 
 # The marks of UTF-32 begin with those of UTF-16.

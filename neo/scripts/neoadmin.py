@@ -8,13 +8,13 @@ from .. import admin
 from ..admin import web
 from ..admin.node import Admin
 from ..runtime.http import Answer
-from . import alerting, following, own_page
-from .daemon import run_daemon
+from .daemon import alerting, metrics, standby
+from .daemon.lifecycle import run_daemon
 from .options import ADMIN
 
 
 def check(options):
-    following.check(options)
+    standby.check(options)
     return alerting.check(options)
 
 
@@ -28,15 +28,15 @@ def make(options, address):
 def listen(options, node, loop):
     """For browsers and monitoring; and tell people by itself."""
     alerting.begin(options, node, logging.getLogger().log)
-    following.begin(options, logging.getLogger().log)
+    standby.begin(options, logging.getLogger().log)
     if options.http is not None:
         page = resources.files(admin).joinpath('page.html').read_text('utf-8')
 
         def answer(path, query):
             text, kind, status = web.answer(node.latest, node.activity, page, path, query)
-            return Answer(text + own_page.metrics(node) if kind == web.METRICS else text, kind,
+            return Answer(text + metrics.metrics(node) if kind == web.METRICS else text, kind,
                           status)
-        node.log('status page on http://%s/', own_page.serve(options, loop, answer))
+        node.log('status page on http://%s/', metrics.serve(options, loop, answer))
 
 
 def main(arguments=None):

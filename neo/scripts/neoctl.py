@@ -8,7 +8,7 @@ from contextlib import redirect_stderr
 from difflib import get_close_matches
 
 from .. import __version__
-from ..cluster.printable import printable
+from ..cluster.formatting import printable
 from ..cluster.summary import Nothing
 from ..ctl import completion, top
 from ..ctl.commands import Misused, NotAvailable, add_commands, message, named, names_nodes
@@ -16,10 +16,10 @@ from ..protocol.packets import DescribeCluster, ForceStart, PlanFollowing, PlanF
 from ..protocol.types import ClusterState
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.protection import ProtectionError, protection
-from .admin_connection import Admins, admin_addresses, tls_files
-from .confirmation import confirmed, is_terminal
+from .ctl.admin_connection import Admins, admin_addresses, tls_files
+from .ctl.confirmation import confirmed, is_terminal
+from .ctl.waiting import wait
 from .options import ADMIN_PORT, Parser, UsageError, seconds, typed
-from .waiting import wait
 
 
 UNKNOWN = 3                     # status of `--check`, as monitoring plug-ins have it
@@ -68,7 +68,7 @@ def add_general(parser, hidden=False):
 
 def pack(options, answers, tls):
     # Most commands need no client.
-    from . import packing
+    from .ctl import packing
     garbage = packing.pack(answers(DescribeCluster()), options.timeout, options.days, options.gc,
                            options.dry_run, tls)
     if getattr(options, 'json', False):
@@ -78,7 +78,7 @@ def pack(options, answers, tls):
 
 
 def show_top(options, answers, tls):
-    from .top import survey
+    from .ctl.top import survey
     found = survey(options, answers, tls)
     if getattr(options, 'json', False):
         print(json.dumps(found, indent=2, ensure_ascii=False))
@@ -89,7 +89,7 @@ def show_top(options, answers, tls):
 def certify(options):
     """What needs no cluster, but a package that nothing else needs."""
     try:
-        from . import certificates
+        from .ctl import certificates
     except ImportError:
         raise UsageError('`neoctl cert` needs cryptography 42 or later: pip install cryptography')
     lines, data = certificates.run(options)
@@ -101,7 +101,7 @@ def certify(options):
 
 def truncates(options, tid, answers, tls):
     """Is it to be done?  Else it was shown what it would do; raises Nothing if it is not meant."""
-    from . import truncation
+    from .ctl import truncation
     if not options.dry_run and (options.yes or not is_terminal()):
         return True
     description = answers(DescribeCluster())
@@ -178,7 +178,7 @@ def run(options):
         show_top(options, answers, tls)
         return 0
     if options.command == 'watch':
-        from . import watching
+        from .ctl import watching
         watching.watch(answers, answers.until)
         return 0
     if names_nodes(options):

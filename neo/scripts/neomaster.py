@@ -4,11 +4,11 @@ import random
 import sys
 
 from ..cluster.addresses import readable
-from ..master.node import Master
 from ..master.leading.state import State, StateError
+from ..master.node import Master
 from ..runtime.statefile import SavedState, StateFile
-from .checks import check_writable
-from .daemon import run_daemon
+from .daemon.checks import check_writable
+from .daemon.lifecycle import run_daemon
 from .options import MASTER, UsageError, ask
 
 

@@ -197,7 +197,7 @@ def interrupt(number, frame):
 def make_certificates(folder, roles):
     """One for each, called like its role; those that are there are kept."""
     try:
-        from . import certificates
+        from .ctl import certificates
     except ImportError:
         raise ClusterError('--tls needs cryptography 42 or later: pip install cryptography')
     now = datetime.now(timezone.utc)

@@ -6,7 +6,7 @@ from ..storage import engine
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
 from .arguments import hide
-from .daemon import run_daemon
+from .daemon.lifecycle import run_daemon
 from .options import STORAGE, UsageError, ask, default_database
 
 NOWHERE = '0.0.0.0', '::'

@@ -4,8 +4,8 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any
 
-from ..client.core.begin_again import BeginAgain
 from ..client.core.client import to_repeat
+from ..client.core.commit.retry import BeginAgain
 from ..client.exception import StoreAgain
 from ..protocol.limits import CLIENT_PATIENCE, LOCK_PATIENCE
 from ..protocol.packets import HasVoted

@@ -10,7 +10,7 @@ from msgpack import packb, unpackb
 from ZODB.utils import p64
 
 from ..client.core.operation import failed
-from ..client.core.scans import Regroup
+from ..client.core.reads.scans import Regroup
 from ..client.exception import NoObject, NoRevision, OutcomeUnknown, TransactionFailed
 from ..cluster.ids import term_of, tid_at
 from ..protocol.checksum import checksum

@@ -2,9 +2,9 @@
 from collections.abc import Callable, Generator
 from typing import Any
 
-from ..client.following.follower import Follower
-from ..client.following.sites import Core
 from ..protocol.limits import UPSTREAM_TIMEOUT
+from ..standby.follower import Follower
+from ..standby.sites import Core
 from .simulation import CLUSTER
 from .turns import Wait, in_turns
 from .world import Machine

@@ -2,8 +2,8 @@
 `History`, with what the engines hold, a `Past`.  Each oracle yields complaints."""
 from bisect import bisect_right
 
-from ..cluster.cuts import is_removed, was_removed
 from ..cluster.ids import term_of
+from ..cluster.timelines import is_removed, was_removed
 from . import packs
 from .application import attempt_of, unpack
 from .history import ABORTED, COMMITTED, OPEN

@@ -26,7 +26,7 @@ from ..cluster.balance import settled
 from ..protocol.limits import (CONNECT_TIMEOUT, PING_INTERVAL, RECONNECT_DELAY_MAX, RETIREMENT,
                                SHUTDOWN_GRACE, STOP_GRACE)
 from ..protocol.versions import NEO_2_0, NEO_2_1
-from ..storage.moved_rows import WAIT
+from ..storage.replication.cleanup import WAIT
 from . import oracles
 from .ambush import Ambush
 from .application import load

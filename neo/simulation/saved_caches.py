@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator, Iterable
 from random import Random
 from typing import Any
 
-from ..client.core.cache_refresh import AsOf
+from ..client.core.reads.cache_refresh import AsOf
 from ..client.exception import NEOStorageError
 
 BLOCK = 5                       # revisions

@@ -3,7 +3,7 @@ from random import Random
 
 from ..admin.node import Admin
 from ..client.core.client import Client
-from ..cluster.going_back import stored
+from ..cluster.downgrade import stored
 from ..master.node import Master
 from ..protocol.limits import AMOUNTS, AROUND, LOCK_PATIENCE
 from ..protocol.types import ClusterState

@@ -16,12 +16,12 @@ from msgpack import packb, unpackb
 from ZODB.POSException import ReadOnlyError
 
 from ..client.exception import NEOStorageError, NoObject, NoRevision
-from ..client.following.follower import Follower
 from ..ctl.node import Ctl
 from ..protocol.checksum import NO_DATA, checksum
 from ..protocol.limits import AMOUNTS
 from ..protocol.packets import Lock, SetClusterState, Truncate
 from ..protocol.types import CHUNKS, ClusterState, Encoding, Record
+from ..standby.follower import Follower
 from .following import SimulatedHost
 from .run import Result
 from .simulation import Simulation

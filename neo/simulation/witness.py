@@ -2,8 +2,8 @@
 the world can."""
 from operator import attrgetter
 
-from ..cluster.cuts import was_removed
 from ..cluster.ids import term_of
+from ..cluster.timelines import was_removed
 from ..protocol.limits import LOCK_PATIENCE
 from ..protocol.packets import (ClientIsSilent, DiskFull, Error, Filled, Finish, Load, Lock,
                                 NodesChanged, RemoveAbove, RequestTerm, ReserveOids, Settle,

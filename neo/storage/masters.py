@@ -1,8 +1,8 @@
 """The connections of a storage to all masters: it joins each, and obeys the one to which it has
 promised its term last.  Of those that it was not given it is told by the others."""
+from ..cluster.discovery import TIMER, Seek
 from ..cluster.node import handles
 from ..cluster.partition_table import FORGETS, would_forget
-from ..cluster.seek import TIMER, Seek
 from ..protocol import limits
 from ..protocol.packets import MastersKnown
 from ..protocol.types import NodeKind

@@ -5,26 +5,27 @@ from ..cluster.partition_table import FORGETS, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify, Load
 from ..protocol.types import ClusterState, NodeKind
-from . import (activity, backups, checking, filling, links, masters, reads, serve_clients,
-               serve_master, shrinking, truncation, undo)
+from . import (activity, backups, masters, reads, serve_clients, serve_master, shrinking,
+               truncation, undo)
 from .activity import Activity
-from .blind_writes import BLIND, Blind
+from .commit.preparing import PREPARE, Preparing
+from .commit.reservations import Reservations
+from .commit.silent_clients import SILENCE, Silence
+from .commit.transactions import Transactions
 from .conditions import Conditions
 from .engine.interface import COMMIT_ABOVE, LARGE_COMMIT, BrokenData
-from .filling import FILL, Filling
 from .full_disk import SPACE, Space
-from .lending import SCAN, Lending
 from .masters import Masters
-from .mending import MEND, Mending
-from .moved_rows import LEFTOVERS, MovedRows
 from .pack_slices import PACK, PackSlices
-from .preparing import PREPARE, Preparing
-from .reservations import Reservations
+from .replication import digests, links, replicator
+from .replication.blind_writes import BLIND, Blind
+from .replication.cleanup import LEFTOVERS, MovedRows
+from .replication.repair import MEND, Mending
+from .replication.replicator import FILL, Filling
+from .replication.throttle import SCAN, Lending
 from .serve_master import CLEAN
-from .silent_clients import SILENCE, Silence
 from .state import State
 from .stopwatch import Stopwatch
-from .transactions import Transactions
 
 COMMIT = 'commit'               # timer
 CHECKPOINT = 'checkpoint'       # timer
@@ -78,7 +79,7 @@ class Storage(Node):
         self.lending = Lending()
         self.scans = Lending(SCAN, background_share)
         self.blind = Blind(self)
-        self.compared = checking.Compared(self)
+        self.compared = digests.Compared(self)
         self.mending = Mending(self)
         self.moved_rows = MovedRows(self)
         self.packing = PackSlices(self)
@@ -314,11 +315,11 @@ class Storage(Node):
             self.filling.timer(self)
         elif name == MEND:
             self.mending.timer()
-        elif name == checking.COMPARED:
+        elif name == digests.COMPARED:
             self.compared.timer()
         elif name == SILENCE:
             self.silence.look()
 
     handlers = handler_table(
-        activity, backups, checking, filling, links, masters, reads, serve_clients, serve_master,
+        activity, backups, digests, replicator, links, masters, reads, serve_clients, serve_master,
         shrinking, truncation, undo, vitals)

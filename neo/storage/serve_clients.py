@@ -6,9 +6,9 @@ from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, MayBeAhead, Store,
                                 Vote)
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
-from . import claims
+from .commit import validation
+from .commit.transaction import OPEN, RESERVED, SUCCESSOR, VOTER, VOTING, WRITER
 from .read_ahead import told_at_once
-from .transaction import OPEN, RESERVED, SUCCESSOR, VOTER, VOTING, WRITER
 
 CLIENT = NodeKind.CLIENT
 RUNNING = ClusterState.RUNNING
@@ -189,8 +189,8 @@ def imports_may_be_ahead(node, peer, packet, request_id):
 @handles(Store, sender=CLIENT, phase=RUNNING)
 def store(node, peer, packet, request_id):
     node.space.check(packet.ttid)
-    txn = claims.open_for_stores(node, peer, packet)
-    size = claims.stores(node, peer, txn, packet)
+    txn = validation.open_for_stores(node, peer, packet)
+    size = validation.stores(node, peer, txn, packet)
     if packet.records:
         node.space.promise(packet.ttid, size, packet.records)
     txn = keep(node, peer, packet, txn, WRITER)
@@ -204,8 +204,9 @@ def store(node, peer, packet, request_id):
 @handles(Vote, sender=CLIENT, phase=RUNNING)
 def vote(node, peer, packet, request_id):
     node.space.check(packet.ttid)
-    txn = claims.open_for_stores(node, peer, packet)
-    size, described = claims.stores(node, peer, txn, packet), claims.vote(node, peer, txn, packet)
+    txn = validation.open_for_stores(node, peer, packet)
+    size = validation.stores(node, peer, txn, packet)
+    described = validation.vote(node, peer, txn, packet)
     if size or described or packet.records or packet.transactions:
         node.space.promise(packet.ttid, size + described, packet.records, packet.transactions)
     txn = keep(node, peer, packet, txn, SUCCESSOR if packet.formers else VOTER)

@@ -1,12 +1,12 @@
 """What a storage does for its primary: obey a term, keep tables, settle, lock and unlock."""
 import logging
 
-from ..cluster.cuts import LEFT_OUT, forced, history_of, is_left_out, knows
+from ..cluster.discovery import FINAL
 from ..cluster.ids import LETTERS, tid_text, without_chunks
 from ..cluster.moves import changes_text
 from ..cluster.node import Refused, handles
 from ..cluster.partition_table import PartitionTable
-from ..cluster.seek import FINAL
+from ..cluster.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Drain, DropLocked,
                                 Error, FindTransactions, Identify, Leave, Lock, NodesChanged,
@@ -14,9 +14,10 @@ from ..protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Drain
                                 TableInForce, Unlock, WhatBecameOf, WriteTable)
 from ..protocol.types import (MAX_OID, MAX_TID, ClusterState, ErrorCode, NodeKind, NodeState,
                               RowTid, TableKey)
-from . import backups, claims, serve_clients, truncation
+from . import backups, serve_clients, truncation
+from .commit import validation
+from .commit.transaction import LOCKED, RESERVED, VOTED
 from .conditions import look
-from .transaction import LOCKED, RESERVED, VOTED
 
 CLEAN = 'clean'                 # name of background work: what was dropped
 
@@ -356,7 +357,7 @@ def lock(node, peer, packet, request_id):
     if txn is None or txn.state is not VOTED:
         raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x was not voted here' % ttid)
     try:
-        claims.lock(node, txn, packet)
+        validation.lock(node, txn, packet)
     except Refused:
         # It can't be locked like this, by nobody: no recovery is to take it for one that can.
         serve_clients.forget(node, [txn])

@@ -1,6 +1,6 @@
 """What a storage remembers for life, as named values of its engine (docs/architecture.md, "Who may
 serve")."""
-from ..cluster.going_back import going_back_text, obstacles_in, of_stored, oldest_reader, stored
+from ..cluster.downgrade import going_back_text, obstacles_in, of_stored, oldest_reader, stored
 from ..cluster.partition_table import of_first_version
 from ..protocol.types import NO_PACK, Member, TableKey
 from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2

@@ -1,8 +1,8 @@
 """What a storage does for truncations beside `RemoveAbove` (docs/design/history.md)."""
 from typing import Any
 
-from ..cluster.cuts import as_of_now
 from ..cluster.node import Peer, Refused, handles
+from ..cluster.timelines import as_of_now
 from ..protocol.packets import FindLast
 from ..protocol.types import MAX_TID, ErrorCode, NodeKind
 from .conditions import look

@@ -108,7 +108,7 @@ def test_a_check():
 
 def test_a_slowdown_among_noise(modules):
     """Others disturb most of the parts of each turn, and all of some turns."""
-    import bench_check as check
+    from benchmarks import check
     random = Random(1)
 
     def turns(seconds):
@@ -126,7 +126,7 @@ def test_a_slowdown_among_noise(modules):
 
 def test_a_made_up_site(modules):
     """It has the shape that its docstring says."""
-    from bench_site import LONG, SHORT, Site
+    from benchmarks.site import LONG, SHORT, Site
     site = Site()
     assert [len(page) for page in site.pages] == [*SHORT, *LONG]
     follows = [any(number in site.objects[other].references for other in page[max(0, i - 50):i])

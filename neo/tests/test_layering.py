@@ -16,7 +16,7 @@ BASE = {'neo.protocol', 'neo.cluster'}
 ENGINE_BASE = BASE | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
-                      'neo.migrate', 'neo.backup', 'neo.local'}
+                      'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local'}
 MAY_IMPORT = {
     'neo.protocol': {'neo.protocol'},
     'neo.cluster': BASE,
@@ -28,9 +28,10 @@ MAY_IMPORT = {
     'neo.admin': BASE | {'neo.admin'},
     'neo.ctl': BASE | {'neo.ctl'},
     'neo.runtime': BASE | ROLES | {'neo.runtime'},
-    'neo.simulation': BASE | ROLES | {'neo.simulation'},
+    'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby'},
     'neo.migrate': BASE | {'neo.client', 'neo.migrate'},
     'neo.backup': BASE | {'neo.client', 'neo.migrate', 'neo.backup'},
+    'neo.standby': BASE | {'neo.client', 'neo.migrate', 'neo.runtime', 'neo.standby'},
     'neo.local': BASE | {'neo.runtime', 'neo.local'},
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,

@@ -4,7 +4,7 @@ from typing import Any
 from ...protocol.packets import ReportBackup
 from ...protocol.types import ClusterState
 from ..exception import RequestRefused
-from .pack_orders import Order
+from .pack_requests import Order
 
 
 class BackupReport(Order):

@@ -14,15 +14,16 @@ from ...protocol.packets import ListObjects, ListRecords, ListTransactions, Obje
 from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
-from . import cache_refresh, id_blocks, loads, measurement, scans, sync, undo_reads
+from . import id_blocks, sync
 from .backup_report import BackupReport
-from .finish import Finishing
-from .import_batch import Import
+from .commit.finish import Finishing
+from .commit.import_batch import Import
+from .commit.states import FINISHING, VOTED
+from .commit.transaction_waits import Begin
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
-from .pack_orders import PackOrder
-from .states import FINISHING, VOTED
-from .transaction_waits import Begin
+from .pack_requests import PackOrder
+from .reads import cache_refresh, loads, measurement, scans, undo_reads
 
 
 class Client(ClientNode):

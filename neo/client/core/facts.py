@@ -4,7 +4,7 @@ from typing import Any
 from ...cluster.facts import Facts
 from ...protocol.packets import AdoptFacts, MayBeAhead, NextOid
 from ...protocol.types import ClusterState
-from .pack_orders import Order
+from .pack_requests import Order
 
 
 class ReadFacts(Order):

@@ -4,8 +4,8 @@ from collections import deque
 
 from ...cluster.addresses import readable
 from ...cluster.context import Context
+from ...cluster.discovery import BackOff
 from ...cluster.node import check_announced
-from ...cluster.seek import BackOff
 from ...protocol import limits
 from ...protocol.packets import Abort, Ping
 from ...protocol.types import NodeKind, NodeState

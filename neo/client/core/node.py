@@ -32,30 +32,31 @@ Each part keeps its own state, and is given the client with each call:
 
 client.py is what applications call.
 """
-from ...cluster import seek
+from ...cluster import discovery
 from ...cluster.node import Node, handler_table
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind
-from . import (activity, begin_again, catching_up, finish, id_blocks, idle, links, outages,
-               pack_orders, primary, promises, transactions)
+from . import activity, id_blocks, links, pack_requests, primary
 from .activity import Activity
-from .ahead import Ahead
-from .batching import Batching
-from .cache import Cache
-from .changes import Changes
+from .commit import finish, idle, outages, promises, retry, transactions
+from .commit.batching import Batching
+from .commit.finish import Finishing, Outcomes
+from .commit.import_batch import ImportQueue
+from .commit.promises import Promises
+from .commit.transactions import Transaction
+from .commit.write_routing import Routing
 from .conflicts import ConflictReports
-from .finish import Finishing, Outcomes
-from .import_batch import ImportQueue
+from .inherited_state import legacy_of
 from .invalidations import Invalidations
-from .legacy import legacy_of
 from .links import Links
 from .operation import Operation
-from .promises import Promises
+from .reads import catching_up
+from .reads.cache import Cache
+from .reads.changes import Changes
+from .reads.read_ahead import Ahead
 from .slow import Slow
-from .transactions import Transaction
 from .wait_timeout import LATE, RETRY, Operations
-from .write_routing import Routing
 
 RUNNING = ClusterState.RUNNING
 NO_PRIMARY = ('. If the masters are running, check their addresses, and the firewalls and routes'
@@ -66,7 +67,7 @@ class ClientNode(Node):
     """`masters` are (host, port), `name` is what the operator reads of this process."""
 
     kind = NodeKind.CLIENT
-    handlers = handler_table(primary, promises, transactions, finish, idle, pack_orders, activity)
+    handlers = handler_table(primary, promises, transactions, finish, idle, pack_requests, activity)
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='', around=0,
@@ -74,7 +75,7 @@ class ClientNode(Node):
         super().__init__(rnd)
         self.phase = ClusterState.RECOVERING
         self.cluster, self.name, self.read_only = cluster, name, read_only
-        self.seek = seek.Seek(masters)
+        self.seek = discovery.Seek(masters)
         self.wait_timeout, self.amounts = wait_timeout, amounts
         # what the primary has said
         self.id = self.cluster_id = self.history = None
@@ -123,7 +124,7 @@ class ClientNode(Node):
         self.seek.know(legacy.masters)
         self.outcomes.inherit(legacy)
         if legacy.keeps_garbage:
-            self.keeping = pack_orders.KeepGarbage(False)
+            self.keeping = pack_requests.KeepGarbage(False)
 
     @property
     def past(self):
@@ -193,7 +194,7 @@ class ClientNode(Node):
         elif name == RETRY:
             self.operations.retry(self)
             self.running()
-        elif name == seek.TIMER:
+        elif name == discovery.TIMER:
             self.seek.connect(self)
         elif name == primary.KEPT:
             primary.kept_waiting(self)
@@ -236,7 +237,7 @@ class ClientNode(Node):
         self.taken = None
         self.ttids.clear()
         self.outcomes.primary_lost()
-        begin_again.primary_lost(self, reason)
+        retry.primary_lost(self, reason)
         for transaction in self.transactions.values():
             transaction.primary_lost()
         self.links.primary_lost(self)

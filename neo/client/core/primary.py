@@ -1,15 +1,15 @@
 """The connection of a client to the primary master, and what that says of the cluster."""
 from ...cluster.context import Context
+from ...cluster.discovery import FINAL
 from ...cluster.node import handles
 from ...cluster.partition_table import PartitionTable
-from ...cluster.seek import FINAL
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, HoldFinish, MastersKnown, NodesChanged,
                                  TableChanged)
 from ...protocol.types import MAX_ID, ClusterState, NodeKind
 from ..exception import ClusterRefused
-from . import begin_again, finish
+from .commit import finish, retry
 
 
 KEPT = 'kept waiting'           # timer
@@ -92,7 +92,7 @@ def masters_known(client, peer, packet, request_id):
 def hold_finish(client, peer, packet, request_id):
     # Nothing begins any more either: this primary gives no ttids.
     client.ttids.clear()
-    begin_again.primary_lost(client, 'it is stopping, and another one takes over')
+    retry.primary_lost(client, 'it is stopping, and another one takes over')
     client.answer(peer, request_id, HoldFinish.Answer())
 
 

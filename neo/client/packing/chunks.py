@@ -2,7 +2,7 @@
 from collections import deque
 
 from ..asked import Asked
-from ..core.scans import Regroup
+from ..core.reads.scans import Regroup
 
 
 def chunks(access, fetch, groups, position):

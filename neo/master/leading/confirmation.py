@@ -9,10 +9,10 @@ from typing import Any
 
 from ...cluster.context import Context
 from ...cluster.node import Node, Peer, handles
+from ...cluster.quorum import agree, half
 from ...protocol.packets import ConfirmTerm, Error
 from ...protocol.types import NodeKind
 from ..members import Members
-from ..quorum import agree, half
 from ..tables import Tables
 
 Then = Callable[[], None]

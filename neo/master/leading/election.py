@@ -16,7 +16,7 @@ from ...protocol.types import ClusterState
 from ..members import Members
 from ..starting.creation import Creation
 from ..starting.obstacles import absent_text
-from ..starting.start_orders import StartOrders
+from ..starting.start_requests import StartOrders
 from ..tables import Tables
 from .candidate import Candidate
 from .redirection import Redirection

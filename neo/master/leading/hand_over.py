@@ -12,12 +12,12 @@ from typing import Any
 from ...cluster.context import Context, Gathering
 from ...cluster.ids import node_order
 from ...cluster.node import Node, Peer, Refused, handles, refused
+from ...cluster.quorum import agree, majority
 from ...protocol.limits import STOP_GRACE
 from ...protocol.packets import Error, HoldFinish, SetPrimary, TakeOver
 from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ..announcements import ordered
 from ..members import Members
-from ..quorum import agree, majority
 from ..tables import Tables
 from .redirection import Redirection
 

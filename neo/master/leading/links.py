@@ -9,14 +9,14 @@ from typing import Any
 
 from ...cluster.addresses import readable
 from ...cluster.context import Context
+from ...cluster.discovery import FINAL, BackOff
 from ...cluster.node import Node, Peer, Refused
 from ...cluster.partition_table import FORGETS, would_forget
-from ...cluster.seek import FINAL, BackOff
 from ...protocol.packets import CompareMasters, Error, Identify, ProtectionTold
 from ...protocol.types import Address, ErrorCode, NodeKind
 from ..members import Members
 from ..status import PRIMARY
-from .fellows import Fellow
+from .peer_masters import Fellow
 from .state import State
 from .voter import Voter
 

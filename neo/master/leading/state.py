@@ -2,7 +2,7 @@
 (docs/design/masters.md)."""
 from typing import Any
 
-from ...cluster.going_back import going_back_text, obstacles_in, of_stored, oldest_reader, stored
+from ...cluster.downgrade import going_back_text, obstacles_in, of_stored, oldest_reader, stored
 from ...cluster.partition_table import of_first_version
 from ...protocol.packets import WriteTable
 from ...protocol.types import Member, TableKey

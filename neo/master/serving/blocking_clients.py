@@ -4,7 +4,7 @@ does nothing for too long is ended.
 Rows that have moved are kept where they were as long as a transaction may have written only there;
 a pack waits for undos; and storages say which locks others wait for.  Only the client knows when
 its application has done something last, so it is asked, and ends a transaction itself
-(neo/client/core/idle.py): one that goes on never ends by this.  A client of the former release
+(neo/client/core/commit/idle.py): one that goes on never ends by this.  A client of NEO 2.0
 can't be asked: it is named, and closed only if it blocks others, as it always was.
 """
 from __future__ import annotations

@@ -3,7 +3,7 @@
 
     compare    the readable cells of a row give digests of the same ranges, one after the other,
                up to what was told when that began
-    wait       for a storage that mends a broken record (neo/storage/mending.py)
+    wait       for a storage that mends a broken record (neo/storage/replication/repair.py)
     condemn    a cell that has too many of these, or not what the reference or most others have, is
                CORRUPTED, as is whatever may have copied from it (condemned_cells.py): nobody reads
                or writes that

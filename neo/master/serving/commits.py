@@ -2,10 +2,10 @@
 import logging
 from functools import partial
 
-from ...cluster.cuts import binding
 from ...cluster.ids import highest_oid, tid_text, without_chunks
 from ...cluster.node import Refused, handles
 from ...cluster.roles import gives_orders
+from ...cluster.timelines import binding
 from ...protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
 from ...protocol.packets import (ClientIsSilent, Finish, Invalidate, Lock, MayBeAhead, Sync,
                                  TakeOids, TakeTtids, Unlock)

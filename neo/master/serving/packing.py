@@ -8,11 +8,11 @@
 
 The table is all there is to remember: another primary goes on where this one was.
 """
-from ...cluster.cuts import binding, is_removed
 from ...cluster.facts import packed_so_far
 from ...cluster.ids import node_order, tid_text
 from ...cluster.node import Refused, handles, refused
 from ...cluster.partition_table import read_only_text
+from ...cluster.timelines import binding, is_removed
 from ...protocol import limits
 from ...protocol.packets import OrderPack, PackAdvanced, PackProgress, SetPackGc
 from ...protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind, Pack

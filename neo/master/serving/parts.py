@@ -6,23 +6,23 @@ from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..leading import voting_masters
 from ..leading.confirmation import Confirmation
 from ..past_cells import BEFORE_ALL
-from . import orders
+from . import commands
 from .blocking_clients import IDLE, BlockingClients
 from .checking import CHECK, MEND, Checking
 from .clock import Clock
 from .commits import Commits
 from .departing_cells import Departures
 from .dropped_storages import DroppedStorages
-from .filling import FILL, Filling
-from .following import Following
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
 from .oids import Oids
 from .outcomes import Outcomes
 from .packing import PACK, Packing
-from .pending_orders import PendingOrders
+from .pending_commands import PendingOrders
 from .reachability import REACH, Reachability
+from .replication import FILL, Filling
 from .retiring import Retiring
+from .standby import Following
 from .transactions import Finishing, Transactions
 from .truncation import Truncation
 
@@ -84,7 +84,7 @@ class Serving:
 
     def _reachability_changed(self) -> None:
         self.filling.resume()
-        self._master.handle_late(orders.add, self.orders.take_parked())
+        self._master.handle_late(commands.add, self.orders.take_parked())
         self.retiring.go_on()
 
     def _look_at_clients(self) -> None:

@@ -27,7 +27,7 @@ from .departing_cells import taken
 from .dropped_storages import DroppedStorages
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
-from .pending_orders import PendingOrders
+from .pending_commands import PendingOrders
 
 
 class Retiring:

@@ -10,10 +10,10 @@ from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from ...cluster.context import Gathering
-from ...cluster.cuts import PACKED, binding
 from ...cluster.ids import tid_text
 from ...cluster.node import Node, Peer, Refused, handles, refused
 from ...cluster.partition_table import PartitionTable, read_only_text
+from ...cluster.timelines import PACKED, binding
 from ...protocol.packets import FindLast, FindTransactions, Truncate
 from ...protocol.types import NO_PACK, Cut, ErrorCode, NodeKind, Span
 from ..announcements import ordered

@@ -11,7 +11,7 @@ from ..cluster import Cluster
 from ..members import Members
 from ..status import Status
 from .obstacles import unsound
-from .start_orders import StartOrders
+from .start_requests import StartOrders
 
 
 class Creation:

@@ -14,11 +14,11 @@ from operator import itemgetter
 from typing import Any
 
 from ...cluster import balance
-from ...cluster.cuts import as_of_now
 from ...cluster.facts import packed_so_far
 from ...cluster.ids import tid_text
 from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.partition_table import READABLE, PartitionTable
+from ...cluster.timelines import as_of_now
 from ...protocol.limits import MAX_NODES
 from ...protocol.packets import ForceStart, PlanForcedStart
 from ...protocol.types import (MAX_TID, CellState, ClusterState, Cut, Dispute, ErrorCode, NodeKind,
@@ -28,9 +28,9 @@ from ..announcements import ordered
 from ..leading.state import State
 from ..members import Members
 from ..tables import Tables
-from . import comparison
+from . import in_doubt
 from .obstacles import waiting_for
-from .start_orders import ForcedStart, StartOrders
+from .start_requests import ForcedStart, StartOrders
 
 Row = dict[str, CellState]      # id of a storage -> its cell
 States = dict[str, Any]         # id of a storage -> its RequestTerm.Answer
@@ -115,7 +115,7 @@ class Forcing:
                   tuple(sorted(peer.data.identity for peer in members.obedient()))
                   + (self._state.identity,))
         table = former.forced(term, plan.rows, members.enlist_masters(), cut, plan.disputes)
-        behind, _ = comparison.compare(former.cut(cut), states, expected)
+        behind, _ = in_doubt.compare(former.cut(cut), states, expected)
         node.log('the start of the cluster is forced: %s', plan.text(), level=logging.WARNING)
         return table, behind
 
@@ -147,7 +147,7 @@ class Plan:
         # A row that is read from an older copy, or lacks what clients have seen, takes all others
         # back with it: else some transactions would be there in a part only.
         self.stale = sorted(older)
-        missing = comparison.compare(table, states, expected)[1]
+        missing = in_doubt.compare(table, states, expected)[1]
         self.forgotten = max([it.tid for it in missing if not it.knows], default=0)
         gone = [it.row for it in missing if not any(tid for _, tid in it.holders)]
         if gone:

@@ -5,7 +5,7 @@ from typing import Any
 from ...cluster.ids import node_order, tid_text
 from ..members import Members
 from ..tables import Tables
-from . import comparison
+from . import in_doubt
 
 SHOWN = 3                       # of several things that are missing, so many are named
 
@@ -23,7 +23,7 @@ def absent_text(members: Members, tables: Tables, ids: Set[str]) -> str:
 def unsound(members: Members, states: dict[str, Any], partitions: int) -> str | None:
     """In words, if a storage speaks of rows that a table of so many does not have."""
     for id, state in states.items():
-        if not comparison.is_sound(state, partitions):
+        if not in_doubt.is_sound(state, partitions):
             return ('waiting for %s with its own database: the present one has rows that the'
                     ' partition table does not have' % members.describe(id))
     return None
@@ -37,14 +37,14 @@ def waiting_for(members: Members, tables: Tables, states: dict[str, Any]) -> str
         if state.history is not None and not tables.has_had(state.history):
             return 'waiting for %s with its own database: the present one has another history' \
                 % members.describe(id)
-    for ttid, said in comparison.contradictions(states):
+    for ttid, said in in_doubt.contradictions(states):
         return 'transaction %s has conflicting tids (%s): see docs/troubleshooting.md' % (
             tid_text(ttid), ', '.join('%s says %s' % (members.describe(id), tid_text(it.tid))
                                       for id, it in said.items()))
     return None
 
 
-def missing_text(members: Members, missing: list[comparison.Missing]) -> str:
+def missing_text(members: Members, missing: list[in_doubt.Missing]) -> str:
     """What is in no copy that is there, and who knew of it."""
     describe = members.describe
     if not all(it.knows for it in missing):
@@ -58,7 +58,7 @@ def missing_text(members: Members, missing: list[comparison.Missing]) -> str:
     return 'committed data is missing from every copy that is connected: ' + '; '.join(texts)
 
 
-def _back_in_time_text(members: Members, missing: list[comparison.Missing]) -> str:
+def _back_in_time_text(members: Members, missing: list[in_doubt.Missing]) -> str:
     """Name the storages that lack commits which only the masters remember."""
     ids = sorted({id for it in missing for id, _ in it.holders}, key=node_order)
     names = ', '.join(map(members.describe, ids[:SHOWN]))

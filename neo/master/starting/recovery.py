@@ -13,22 +13,22 @@ next recovery needs.
 from collections.abc import Collection
 from typing import Any
 
-from ...cluster.cuts import LEFT_OUT, is_left_out
 from ...cluster.node import Node
+from ...cluster.quorum import all_of
+from ...cluster.timelines import LEFT_OUT, is_left_out
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged
 from ...protocol.types import ClusterState
 from ..acknowledged import Acknowledged
 from ..leading.candidate import Candidate
 from ..members import Members
-from ..quorum import all_of
 from ..status import Status
 from ..tables import Tables
-from . import comparison
+from . import in_doubt
 from .creation import Creation
 from .forcing import Forcing
 from .obstacles import absent_text, missing_text, waiting_for
-from .start_orders import StartOrders
+from .start_requests import StartOrders
 from .verification import Verification
 
 GRACE = 'grace'                 # timer
@@ -90,7 +90,7 @@ class Recovery:
         if what is None:
             for id in states:
                 members.enlist(members.storages[id])
-            behind, missing = comparison.compare(table, states, self._acknowledged.in_timeline_of(
+            behind, missing = in_doubt.compare(table, states, self._acknowledged.in_timeline_of(
                 table, self._tables.history_of(table)))
             if not missing:
                 self._tables.write(table.rewritten(term), lambda: self._verification.begin(

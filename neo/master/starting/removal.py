@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ...cluster.cuts import as_of_now, binding, is_removed, missed
 from ...cluster.node import Node, Peer
+from ...cluster.timelines import as_of_now, binding, is_removed, missed
 from ...protocol.packets import RemoveAbove
 from ...protocol.types import Cut
 from ..round import Round

@@ -13,7 +13,7 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ...cluster import cuts
+from ...cluster import timelines
 from ...cluster.balance import rows_text
 from ...cluster.ids import node_order, tid_text
 from ...cluster.node import Node, Peer
@@ -24,9 +24,9 @@ from ..members import Members
 from ..round import Obedience, Poll, Round
 from ..status import Status
 from ..tables import Cell, Tables
-from . import comparison
+from . import in_doubt
 from .removal import remove, removal, there
-from .start_orders import StartOrders
+from .start_requests import StartOrders
 
 # Who is left out by a forced start may have given more oids, of which clients still have objects.
 FORCED_OIDS = 1 << 32
@@ -42,7 +42,7 @@ class Verification:
         self._tables, self._orders, self._serve = tables, orders, serve
         self._acknowledged = acknowledged
         self._states: dict[str, Any] = {}       # what the storages said when they granted it
-        self.locked: list[comparison.Locked] = []
+        self.locked: list[in_doubt.Locked] = []
         self._keep: tuple[Unfinished, ...] | None = None    # of these, once that is known
         self._known_before = 0                  # the highest tid that was given before this term
 
@@ -50,8 +50,8 @@ class Verification:
         """The table is in force: nobody can settle anything against this master any more."""
         table, describe = self._tables.in_force, self._members.describe
         self._states, self._keep = states, None
-        self.locked = comparison.all_locked(table, states)
-        self._known_before = comparison.last_known(table, states)
+        self.locked = in_doubt.all_locked(table, states)
+        self._known_before = in_doubt.last_known(table, states)
         self._status.change(ClusterState.VERIFYING)
         if absent:
             self._node.log('continuing without %s; %s copies are out of date', ', '.join(
@@ -134,11 +134,11 @@ class Verification:
         last_told = max([answer.last_tid for answer in answers.values()] + [
             tid for state in states for tid in there(made, state.history, [
                 told.tid for told in state.told] + [
-                it.tid for it in comparison.locked_by(state).values() if it.ttid in kept])])
+                it.tid for it in in_doubt.locked_by(state).values() if it.ttid in kept])])
         last_given = max([last_told] + [state.last_tid for state in states]
                          + [cut.last for cut in made])
         next_oid = max(state.oid_mark for state in states)
-        if any(cuts.forced(cuts.since(made, state.history)) for state in states):
+        if any(timelines.forced(timelines.since(made, state.history)) for state in states):
             next_oid += FORCED_OIDS
         self._remember(kept)
         self.locked, self._states = [], {}
@@ -150,7 +150,7 @@ class Verification:
         states = [self._states[id] for id in table.readers() if id in self._states]
         tids = []
         for state in states:
-            finished = [RowTid(row, it.tid) for it in comparison.locked_by(state).values()
+            finished = [RowTid(row, it.tid) for it in in_doubt.locked_by(state).values()
                         if it.ttid in kept for row in it.rows]
             tids += [RowTid(it.row, tid) for it in [*state.told, *finished]
                      for tid in there(table.cuts, state.history, [it.tid])]
@@ -165,7 +165,7 @@ class Verification:
                 peer.id in tables.readers()):
             return False
         peer.data.settled = True
-        lost = comparison.knows_more(
+        lost = in_doubt.knows_more(
             tables.cuts, peer.data.grant, tables.in_force.term, self._known_before)
         if lost:
             node.drop(peer, (

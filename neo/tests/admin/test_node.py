@@ -5,7 +5,7 @@ import re
 import pytest
 
 from neo.admin.node import ACTIVITY, Admin
-from neo.cluster import events, seek
+from neo.cluster import discovery, events
 from neo.cluster.activity import INTERVAL, NONE
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, DescribeActivity, DescribeCluster,
@@ -204,7 +204,7 @@ def test_it_comes_back_more_and_more_slowly_and_warns_once(world):
         delays.append(round(timer.at - world.now, 6))
         logs += len(world.of(events.Log))
         world.now = timer.at
-        world.step(events.TimerFired(seek.TIMER))
+        world.step(events.TimerFired(discovery.TIMER))
         assert world.of(events.Connect)
     assert delays[:3] == [0.1, 0.2, 0.4] and delays[-1] == limits.RECONNECT_DELAY_MAX
     assert logs == 1
@@ -226,12 +226,12 @@ def test_a_stranger_in_the_place_of_one_of_several_masters():
     world = World(MASTER_ADDRESS, ('10.0.0.3', 10000))
     world.join()
     world.step(events.Closed(MASTER, 'reset'))
-    world.step(events.TimerFired(seek.TIMER))
+    world.step(events.TimerFired(discovery.TIMER))
     world.step(events.Connected(MASTER + 2, ('10.0.0.3', 10000)))
     world.hear(MASTER + 2, Error(ErrorCode.ANOTHER_CLUSTER, 'a stranger'),
                world.sent()[0].request_id)
     assert not world.of(events.Exit)
-    world.step(events.TimerFired(seek.TIMER))
+    world.step(events.TimerFired(discovery.TIMER))
     world.join()
     assert world.admin.primary.id == 'M1'
 

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from ...client.core.begin_again import BeginAgain
+from ...client.core.commit.retry import BeginAgain
 from ...protocol.checksum import checksum
 from ...protocol.packets import Conflict, ConflictsMet, Finish, Load, TellActivity, Vote
 from ...protocol.types import Conflicts, Durations, ErrorCode, ObjectSerial, Spent

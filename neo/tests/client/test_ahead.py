@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
-from ...client.core.ahead import MOST, TRIES, WORTH
-from ...client.core.changes import Changes
+from ...client.core.reads.changes import Changes
+from ...client.core.reads.read_ahead import MOST, TRIES, WORTH
 from ...client.exception import NoObject
 from ...protocol import limits
 from ...protocol.checksum import checksum

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from neo.client.blob_dir import KNOWN, MARK, PROCESSES, TEMPORARY_LIMIT, BlobDir
+from neo.client.blobs.directory import KNOWN, MARK, PROCESSES, TEMPORARY_LIMIT, BlobDir
+from neo.client.blobs.temporary_directory import (NEW, PREFIX, OwnFolder, _is_local, _remove,
+                                                  places, remove_abandoned)
 from neo.client.exception import NEOStorageError
-from neo.client.temporary_blob_dir import (NEW, PREFIX, OwnFolder, _is_local, _remove, places,
-                                           remove_abandoned)
 
 from ..daemons import wait_for
 from ..full_disk import SmallDisk

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ...client import blob_record
-from ...client.blob_record import FORMAT, chunks_of, parse, wrap
+from ...client.blobs import record as blob_record
+from ...client.blobs.record import FORMAT, chunks_of, parse, wrap
 from ...client.compression import decompress
 from ...client.exception import BrokenData, NEOStorageError
 from ...protocol.limits import BLOB_CHUNKS

@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
-from ...client.core.changes import Changes
-from ...client.core.loads import History
+from ...client.core.reads.changes import Changes
+from ...client.core.reads.loads import History
 from ...client.exception import NoObject
 from ...protocol.packets import Invalidate, ListTransactions, LoadSome, ObjectHistory
 from ...protocol.types import CHUNKS, Revision, StoredMetadata

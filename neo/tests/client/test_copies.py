@@ -2,7 +2,7 @@
 import pytest
 from ZODB.utils import p64
 
-from ...client.core.scans import Regroup
+from ...client.core.reads.scans import Regroup
 from ...client.exception import BrokenData
 from ...client.history import History
 from ...client.reads import Reads

@@ -9,7 +9,7 @@ from ZODB.utils import p64
 from ...client import iteration
 from ...client.asked import Asked
 from ...client.core.operation import failed, succeeded
-from ...client.core.scans import Regroup
+from ...client.core.reads.scans import Regroup
 from ...client.exception import NEOStorageError
 from ...client.iteration import Iterator
 from ...protocol.types import StoredMetadata, StoredRecord

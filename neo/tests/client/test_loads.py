@@ -3,7 +3,7 @@ from types import SimpleNamespace
 import pytest
 from ZODB.utils import p64
 
-from ...client.core.scans import Regroup
+from ...client.core.reads.scans import Regroup
 from ...client.exception import (BrokenData, ClusterUnavailable, NoObject, NoRevision,
                                  RequestRefused)
 from ...client.reads import Reads

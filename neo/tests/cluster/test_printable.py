@@ -1,7 +1,7 @@
 """Nobody else writes into our lines."""
 import pytest
 
-from neo.cluster.printable import printable
+from neo.cluster.formatting import printable
 
 
 @pytest.mark.parametrize('text, shown', [

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from neo.cluster import events
+from neo.cluster.discovery import TIMER, Seek
 from neo.cluster.node import Node
-from neo.cluster.seek import TIMER, Seek
 from neo.protocol import limits
 from neo.protocol.packets import MastersKnown
 

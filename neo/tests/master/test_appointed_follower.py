@@ -5,7 +5,7 @@ import pytest
 
 from neo.cluster import roles
 from neo.cluster.ids import tid_text
-from neo.master.serving.following import FRESH, NOBODY
+from neo.master.serving.standby import FRESH, NOBODY
 from neo.protocol.limits import FOLLOWER_WAIT
 from neo.protocol.packets import (Error, Follow, Invalidate, OrderPack, PackProgress, PlanFollowing,
                                   RemoveAbove, SetClusterState, SetUpstream, TableTaken, Truncate,

@@ -2,7 +2,7 @@
 import pytest
 
 from neo.cluster.partition_table import PartitionTable
-from neo.master.starting.comparison import Missing, compare
+from neo.master.starting.in_doubt import Missing, compare
 from neo.protocol.packets import RequestTerm
 from neo.protocol.types import CellState, Copies, RowTid, Unfinished
 

@@ -3,7 +3,7 @@ import pytest
 
 from neo.cluster.partition_table import PartitionTable
 from neo.master.serving.blocking_clients import LOOK
-from neo.master.serving.filling import ROUTING_GRACE
+from neo.master.serving.replication import ROUTING_GRACE
 from neo.protocol.packets import (AddStorages, DropStorage, EndIdle, Error, Fill, Filled, KillNode,
                                   Leave, NodesChanged, SetReplicas, Tweak, WriteTable)
 from neo.protocol.types import CellState, ClusterState, ErrorCode, NodeState

@@ -1,7 +1,7 @@
 """What the storages of a cluster have: is it all, and is it the same?"""
 from contextlib import ExitStack, closing
 
-from ...cluster.going_back import of_stored
+from ...cluster.downgrade import of_stored
 from ...cluster.partition_table import PartitionTable
 from ...protocol.limits import CHUNK, CHUNK_ROWS
 from ...protocol.types import MAX_TID, NodeKind, NodeState

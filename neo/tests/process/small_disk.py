@@ -8,7 +8,7 @@ import random
 import sys
 
 from ...scripts import neostorage
-from ...scripts.daemon import run_daemon
+from ...scripts.daemon.lifecycle import run_daemon
 from ...scripts.options import STORAGE
 from ...storage.engine.sqlite import SqliteEngine
 from ...storage.node import Storage

@@ -16,7 +16,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
-from neo.client.blob_imports import ForeignBlob
+from neo.client.blobs.imports import ForeignBlob
 from neo.protocol.limits import BLOB_CHUNK
 
 from ..daemons import Cluster

@@ -15,8 +15,8 @@ from ZODB.POSException import ReadOnlyError
 from ZODB.utils import u64
 
 from neo.admin import prometheus
-from neo.client.following import sites
 from neo.scripts import neoadmin, neoctl
+from neo.standby import sites
 
 from .. import pages
 from ..daemons import Cluster, wait_for

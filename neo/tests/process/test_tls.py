@@ -20,7 +20,7 @@ from neo.client.Storage import Storage
 from neo.ctl import show
 from neo.local.cluster import LocalCluster
 from neo.scripts import neoctl
-from neo.scripts.certificates import issue
+from neo.scripts.ctl.certificates import issue
 
 from ..daemons import Cluster, wait_for
 from .copies import wait_complete

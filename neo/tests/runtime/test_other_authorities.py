@@ -12,8 +12,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from neo.protocol.types import NodeKind
 from neo.runtime.tls import Certificates, Session
-from neo.scripts import certificates
-from neo.scripts.certificates import extensions, host, new_key, secret
+from neo.scripts.ctl import certificates
+from neo.scripts.ctl.certificates import extensions, host, new_key, secret
 
 from .test_tls import together
 

@@ -27,8 +27,8 @@ from neo.runtime.protection import Protection, protection
 from neo.runtime.secret import Secrets
 from neo.runtime.threaded import ThreadedNode
 from neo.runtime.tls import CertificateError, Certificates, Session
-from neo.scripts.certificates import (CLIENT, NODE, authority, init, issue, new_key, pem, save,
-                                      secret, signed)
+from neo.scripts.ctl.certificates import (CLIENT, NODE, authority, init, issue, new_key, pem, save,
+                                          secret, signed)
 
 from .peer import Peer, until
 from .toys import Core, Echo, Records, Toy

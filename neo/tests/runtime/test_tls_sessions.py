@@ -14,7 +14,7 @@ from neo.protocol.codec import encode
 from neo.protocol.packets import Ping
 from neo.protocol.versions import HELLO, MAGIC, preamble
 from neo.runtime.tls import ACCEPT, CONNECT, ONLY, PIECE, RECORD, Certificates, Secured, Session
-from neo.scripts.certificates import NODE, init, issue
+from neo.scripts.ctl.certificates import NODE, init, issue
 
 from .test_tls import together
 

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from ...scripts.alerting import Failed, by_command
+from ...scripts.daemon.alerting import Failed, by_command
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart S2 again.\n'
 

@@ -8,8 +8,8 @@ from neo.admin.alerts import LASTS, OVER, Alerts
 from neo.cluster.roles import NODE, STORAGE
 from neo.protocol.packets import ConditionChanged, DescribeCluster
 from neo.runtime.tls import Certificates
-from neo.scripts.certificate_watch import INTERVAL, CertificateWatch
-from neo.scripts.certificates import init, issue
+from neo.scripts.ctl.certificates import init, issue
+from neo.scripts.daemon.certificate_watch import INTERVAL, CertificateWatch
 from neo.simulation.simulation import Simulation
 
 from ..simulation.clusters import Neoctl

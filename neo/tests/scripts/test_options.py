@@ -13,8 +13,9 @@ from neo.master.leading.state import State
 from neo.protocol.types import Protection
 from neo.runtime.listening import ListenError
 from neo.runtime.statefile import StateFile
-from neo.scripts import checks, neoadmin, neomaster, neostorage, options
-from neo.scripts.daemon import protection_of
+from neo.scripts import neoadmin, neomaster, neostorage, options
+from neo.scripts.daemon import checks
+from neo.scripts.daemon.lifecycle import protection_of
 from neo.scripts.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, read
 from neo.storage import engine
 from neo.storage.engine.interface import EngineError

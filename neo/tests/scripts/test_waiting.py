@@ -1,7 +1,7 @@
 """The line that neoctl shows while it waits."""
 import io
 
-from ...scripts.waiting import IN_LOG, Line
+from ...scripts.ctl.waiting import IN_LOG, Line
 
 
 class Terminal(io.StringIO):

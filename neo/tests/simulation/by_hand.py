@@ -2,12 +2,12 @@
 from collections.abc import Callable
 from typing import Any
 
-from neo.client.following.follower import Follower
-from neo.client.following.sites import Site, State
 from neo.protocol.packets import Sync
 from neo.simulation import two_sites
 from neo.simulation.following import Session, SimulatedHost
 from neo.simulation.two_sites import TwoSites
+from neo.standby.follower import Follower
+from neo.standby.sites import Site, State
 
 
 class Line(Session):

@@ -1,6 +1,6 @@
 """Nodes with a bug each, to see whether the oracles find it."""
-from neo.client.core.changes import Changes
 from neo.client.core.client import Client
+from neo.client.core.reads.changes import Changes
 from neo.cluster.events import Send
 from neo.cluster.ids import first_ttid
 from neo.cluster.node import handles
@@ -8,7 +8,7 @@ from neo.master.node import Master
 from neo.master.serving import commits
 from neo.master.serving.checking import Checking
 from neo.master.serving.transactions import Finishing, Transactions
-from neo.master.starting.comparison import Locked
+from neo.master.starting.in_doubt import Locked
 from neo.master.starting.verification import Verification
 from neo.master.tables import Tables
 from neo.protocol.packets import (Digest, Finish, GiveWay, Lock, NodesChanged, RequestTerm,
@@ -16,9 +16,9 @@ from neo.protocol.packets import (Digest, Finish, GiveWay, Lock, NodesChanged, R
                                   WhatBecameOf)
 from neo.protocol.types import ClusterState, NodeKind, Unfinished
 from neo.storage import serve_master, undo
-from neo.storage.complete_rows import Cells
 from neo.storage.node import Storage
 from neo.storage.pack_slices import PACK, PackSlices
+from neo.storage.replication.watermarks import Cells
 
 MASTER, CLIENT = NodeKind.MASTER, NodeKind.CLIENT
 

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
-from neo.client.following import lineage
-from neo.client.following.batch import Reading
-from neo.client.following.sites import Site, State
 from neo.protocol.packets import SetPackGc, SetUpstream
 from neo.protocol.types import MAX_TID, NO_PACK, REMOVED_BY_PACK, Cut, Pack, Upstream
 from neo.simulation.two_sites import START
+from neo.standby import lineage
+from neo.standby.batch import Reading
+from neo.standby.sites import Site, State
 
 from .by_hand import ByHand, changed, commit, small_sites
 

@@ -5,8 +5,6 @@ from typing import Any
 import pytest
 
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
-from neo.client.following.batch import Batch, _begin, _store
-from neo.client.following.follower import AGAIN, COUNTING, GLANCE, PASSING, ROUND, SKIPPING
 from neo.client.imports import BATCH_BYTES, BATCH_RECORDS
 from neo.cluster.ids import tid_at, time_of
 from neo.protocol.checksum import checksum
@@ -14,6 +12,8 @@ from neo.protocol.limits import STORED_AT_ONCE
 from neo.protocol.packets import Follow, SetPackGc
 from neo.protocol.types import Encoding, Lag, Record, StoredMetadata
 from neo.simulation.two_sites import START, STOP, TwoSites
+from neo.standby.batch import Batch, _begin, _store
+from neo.standby.follower import AGAIN, COUNTING, GLANCE, PASSING, ROUND, SKIPPING
 
 from .by_hand import ByHand, commit, small_sites
 

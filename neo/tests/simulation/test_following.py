@@ -5,15 +5,15 @@ from typing import Any
 
 import pytest
 
-from neo.client.following.follower import Follower
 from neo.cluster import health, summary
-from neo.cluster.going_back import obstacles_in
+from neo.cluster.downgrade import obstacles_in
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS, OID_MARGIN
 from neo.protocol.packets import DescribeCluster, ForceStart, PlanFollowing, SetPackGc, Truncate
 from neo.protocol.types import CHUNKS, Encoding, Record
 from neo.protocol.versions import NEO_2_0, PRESENT
 from neo.simulation.two_sites import START, STOP, Site, TwoSites
+from neo.standby.follower import Follower
 
 
 @pytest.fixture

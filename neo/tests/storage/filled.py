@@ -7,7 +7,7 @@ from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, ErrorCod
                                 NodeKind, NodeState, RecordPosition, RowTid, Table, TableKey)
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.memory import MemoryEngine
-from neo.storage.filling import FILL
+from neo.storage.replication.replicator import FILL
 
 from ..engine import samples
 from .script import CANDIDATE, CLUSTER_ID, HISTORY, PARTITIONS, Script, metadata

@@ -10,9 +10,9 @@ from neo.protocol.packets import (Abort, ClusterStateChanged, Error, GaveWay, Ha
                                   TableInForce, Unlock, Vote, WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, Metadata, NodeInfo,
                                 NodeKind, NodeState, Record, Table, Unfinished)
+from neo.storage.commit.reservations import UNCLAIMED
 from neo.storage.engine.memory import MemoryEngine
 from neo.storage.node import Storage
-from neo.storage.reservations import UNCLAIMED
 
 from ..script import driven
 

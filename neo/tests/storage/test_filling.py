@@ -6,8 +6,8 @@ from neo.protocol import limits
 from neo.protocol.packets import (ClientIsSilent, ClusterStateChanged, Conflict, FillProgress,
                                   Filled, ListRecords, ListTransactions, Load, Lock, RowsTold, Vote)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode
-from neo.storage.blind_writes import BLIND
-from neo.storage.filling import FILL
+from neo.storage.replication.blind_writes import BLIND
+from neo.storage.replication.replicator import FILL
 
 from ..engine import samples
 from .filled import (FAR, SOURCE, again, beginning, cells, complete, copied, fill, from_s2,

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.going_back import of_stored, stored
+from neo.cluster.downgrade import of_stored, stored
 from neo.protocol import limits
 from neo.protocol.types import Cut, Dispute, ErrorCode, Table, Upstream
 from neo.storage.engine.memory import MemoryEngine

@@ -1,7 +1,7 @@
 """Who a storage is, whom it obeys and whom it lets in."""
 import pytest
 
-from neo.cluster import events, seek
+from neo.cluster import discovery, events
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, Identify, Load, Measure, RequestTerm,
                                   ReserveOids, TableInForce, Vote, WriteTable)
@@ -111,7 +111,7 @@ def test_the_pause_grows():
     pauses = []
     for _ in range(8):
         script.step(events.ConnectFailed(MASTER_ADDRESS, 'refused'))
-        pauses.append(script.timers[seek.TIMER] - script.now)
+        pauses.append(script.timers[discovery.TIMER] - script.now)
         script.wait(limits.RECONNECT_DELAY_MAX)
     assert pauses == sorted(pauses)
     assert pauses[0] == pytest.approx(limits.RECONNECT_DELAY)

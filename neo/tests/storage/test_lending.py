@@ -5,7 +5,7 @@ import pytest
 from neo.protocol.limits import FILL_BUSY
 from neo.protocol.packets import ListObjects, ListRecords, NodesChanged
 from neo.protocol.types import NO_PACK, NodeInfo, NodeKind, NodeState
-from neo.storage.lending import LEND, SCAN
+from neo.storage.replication.throttle import LEND, SCAN
 
 from .script import ROWS, TTID, Script, record
 

@@ -3,7 +3,7 @@ import random
 
 import pytest
 
-from neo.storage.locks import Locks
+from neo.storage.commit.locks import Locks
 
 
 class Owner:

@@ -12,7 +12,7 @@ from neo.protocol.types import (NO_PACK, Cell, CellState, Encoding, ErrorCode, M
                                 Record, RecordPosition, Table, TableKey)
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.memory import MemoryEngine
-from neo.storage.mending import PLACES
+from neo.storage.replication.repair import PLACES
 
 from ..engine import samples
 from .filled import Source, put_in_force

@@ -8,7 +8,7 @@ from neo.protocol.packets import (ClusterStateChanged, ConditionChanged, CopiedF
                                   ListRecords, ListTransactions)
 from neo.protocol.types import Cell, CellState, ClusterState, Encoding, ErrorCode, Pack, Record
 from neo.storage.engine.interface import UNREADABLE_TTID, BrokenData
-from neo.storage.mending import CONNECT, LATER, PLACES, UNREADABLE
+from neo.storage.replication.repair import CONNECT, LATER, PLACES, UNREADABLE
 
 from .filled import put_in_force
 from .script import TTID, Script, record

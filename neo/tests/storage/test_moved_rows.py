@@ -6,9 +6,9 @@ from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, Lock, Store, TableInForce, Vote,
                                   WriteTable)
 from neo.protocol.types import ClusterState, ErrorCode, RowTid
+from neo.storage.commit.preparing import PREPARE
 from neo.storage.engine.sqlite import SqliteEngine
-from neo.storage.moved_rows import LEFTOVERS
-from neo.storage.preparing import PREPARE
+from neo.storage.replication.cleanup import LEFTOVERS
 
 from ..engine import samples
 from .filled import again, cells, complete, put_in_force

@@ -6,9 +6,9 @@ from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, FindTransactions, Load, Lock, RequestTerm,
                                   Settle, Store, Vote, WhatBecameOf)
 from neo.protocol.types import CHUNKS, ClusterState, ErrorCode, RowTid, Span, Unfinished
+from neo.storage.commit.preparing import PREPARE
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.memory import MemoryEngine
-from neo.storage.preparing import PREPARE
 
 from .script import CANDIDATE, ROWS, TTID, Error, Script, kept, metadata, record
 

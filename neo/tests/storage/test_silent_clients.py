@@ -6,7 +6,7 @@ from neo.cluster import events
 from neo.protocol import limits
 from neo.protocol.packets import ClientIsSilent, DoesWait, GiveWay, TransactionBlocks, Vote
 from neo.protocol.versions import NEO_2_0, PRESENT
-from neo.storage.silent_clients import LOOKS, SILENCE
+from neo.storage.commit.silent_clients import LOOKS, SILENCE
 
 from .script import TTID, record
 

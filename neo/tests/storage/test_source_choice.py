@@ -9,7 +9,7 @@ from neo.protocol.packets import (ConditionChanged, CopiedFrom, Error, Filled, F
 from neo.protocol.types import (NO_PACK, Cell, CellState, ErrorCode, Origin, RecordPosition,
                                 RowTid, StoredMetadata, StoredRecord, Table)
 from neo.storage.engine.interface import COPIED, BrokenData
-from neo.storage.filling import FILL
+from neo.storage.replication.replicator import FILL
 
 from ..engine import samples
 from .filled import Source, complete, fill

@@ -4,10 +4,10 @@ from typing import Any
 import pytest
 
 from neo.protocol.types import Metadata
-from neo.storage.reservations import Reservation
+from neo.storage.commit.reservations import Reservation
+from neo.storage.commit.transaction import VOTED, VOTER, WRITER
+from neo.storage.commit.transactions import Transactions
 from neo.storage.serve_clients import Client
-from neo.storage.transaction import VOTED, VOTER, WRITER
-from neo.storage.transactions import Transactions
 
 from .script import PARTITIONS, ROWS, TTID, kept, metadata, record
 from .test_conditions import Cracked

@@ -20,13 +20,13 @@ from ZODB.MappingStorage import MappingStorage
 from ZODB.POSException import POSKeyError, ReadOnlyError
 from ZODB.utils import p64, z64
 
-from ...client import blob_dir
-from ...client.blob_dir import BlobDir
-from ...client.blob_imports import ForeignBlob, Upload
-from ...client.blobs import Blobs
+from ...client.blobs import directory as blob_dir
+from ...client.blobs.directory import BlobDir
+from ...client.blobs.imports import ForeignBlob, Upload
+from ...client.blobs.temporary_directory import UNSHARED, OwnFolder, _file_system, _is_local, places
+from ...client.blobs.transfer import Blobs
 from ...client.exception import NEOStorageError
 from ...client.imports import Imports
-from ...client.temporary_blob_dir import UNSHARED, OwnFolder, _file_system, _is_local, places
 from ...protocol.limits import BLOB_CHUNK
 from ..alarms import before_line
 from ..daemons import Cluster, wait_for

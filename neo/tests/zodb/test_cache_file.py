@@ -16,7 +16,8 @@ import pytest
 import ZODB.config
 from ZODB.utils import p64, z64
 
-from ...client import blob_dir, cache_file
+from ...client import cache_file
+from ...client.blobs import directory as blob_dir
 from ...client.cache_file import Unusable, read, write
 from ...client.exception import StorageClosed
 from ...client.Storage import Storage

@@ -15,7 +15,7 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import ConflictError
 from ZODB.utils import load_current, p64, u64, z64
 
-from ...client.blob_imports import ForeignBlob
+from ...client.blobs.imports import ForeignBlob
 from ...client.exception import ClientReplaced, ClusterUnavailable, OutcomeUnknown
 from ..alarms import alarms, before_line, in_our_code
 from ..daemons import Cluster, wait_for

@@ -12,7 +12,7 @@ from ZODB.utils import p64, u64, z64
 
 from ...client.exception import NEOStorageError
 from ...client.filestorage_limits import LONGEST
-from ...client.following.rescue import rescue
+from ...standby.rescue import rescue
 from ..backup.sites import Site, contents
 from ..daemons import Cluster
 

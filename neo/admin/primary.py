@@ -1,0 +1,72 @@
+"""What an admin node is told by the primary."""
+from ..cluster.discovery import FINAL
+from ..cluster.node import check_announced, handles
+from ..protocol import limits
+from ..protocol.packets import (ClusterStateChanged, Error, Identify, Leave, MastersKnown,
+                                NodesChanged, TableChanged)
+from ..protocol.types import ClusterState, NodeKind
+
+MASTER = NodeKind.MASTER
+
+
+@handles(Identify.Answer, sender=MASTER)
+def accepted(admin, peer, answer, context):
+    admin.accept(peer, MASTER, answer.id)
+    admin.primary, admin.id = peer, answer.your_id
+    admin.cluster_id, admin.history = answer.cluster_id, answer.history
+    admin.partitions = answer.partitions
+    admin.seek.found()
+    admin.tell_condition()
+    admin.log('connected to %s, as %s', answer.id, answer.your_id)
+
+
+@handles(Error, sender=MASTER)
+def refused(admin, peer, error, context):
+    final = error.error in FINAL
+    admin.close(peer)
+    admin.away(error.message, final)
+    refusals = final and admin.seek.refused_by_all()
+    if refusals:
+        admin.exit(1, 'refused by the master at %s' % refusals)
+
+
+@handles(MastersKnown, sender=MASTER)
+def masters_known(admin, peer, packet, request_id):
+    admin.seek.learn(packet)
+
+
+@handles(NodesChanged, sender=MASTER)
+def nodes_changed(admin, peer, packet, request_id):
+    for info in packet.nodes:
+        admin.nodes[info.id] = info
+    for id in packet.removed:
+        admin.nodes.pop(id, None)
+    check_announced(admin.nodes)
+    # Without its state file, the primary gets another id once the storages have told who had that.
+    for info in packet.nodes:
+        if info.kind == MASTER and info.address == admin.seek.address:
+            peer.id = info.id
+
+
+@handles(TableChanged, sender=MASTER)
+def table_changed(admin, peer, packet, request_id):
+    admin.table = packet.table
+    admin.partitions = len(packet.table[3])
+
+
+@handles(Leave, sender=MASTER)
+def leave(admin, peer, packet, request_id):
+    admin.exit(0, packet.reason)
+
+
+@handles(ClusterStateChanged, sender=MASTER)
+def state_changed(admin, peer, packet, request_id):
+    told = ClusterState(packet.state), packet.reason
+    if told != (admin.phase, admin.reason):
+        admin.phase, admin.reason = told
+        admin.note_state()
+        admin.log('%s%s', admin.phase.name, ': ' + packet.reason if packet.reason else '')
+    # With a reason, others are still ending; without one, only the master is left, which leaves
+    # now: then this node does, so that who sees it leave knows that all others have.
+    if told == (ClusterState.STOPPING, ''):
+        admin.set_timer('leave', admin.now + limits.SHUTDOWN_GRACE)

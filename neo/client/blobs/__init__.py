@@ -1,0 +1,1 @@
+"""Blobs: files in the application, chunks in the cluster."""

@@ -1,0 +1,136 @@
+"""Blobs that come from other storages, with the transactions that are imported."""
+import logging
+import os
+from contextlib import suppress
+from functools import partial
+from hashlib import blake2b
+from itertools import chain
+
+from ZODB.blob import is_blob_record
+from ZODB.POSException import POSKeyError
+from ZODB.utils import u64
+
+from ...protocol.checksum import checksum
+from ...protocol.limits import BLOB_CHUNK, MiB
+from ...protocol.types import CHUNKS, Encoding, Record
+from ..core.client import Client
+from ..exception import NEOStorageError
+from . import record as blob_record
+
+LOGGER = logging.getLogger('neo.client')
+
+
+class ForeignBlob:
+    """The bytes of one revision of a blob.  Those that have the same are equal.
+
+    `open_file()` opens it for reading; it is called as often as the bytes are needed, so that
+    nothing is kept open, nor has to stay in a cache."""
+
+    def __init__(self, open_file):
+        self.open = open_file
+        with open_file() as file:
+            self.size = os.fstat(file.fileno()).st_size
+        self._digest = None
+
+    def digest(self):
+        """16 bytes, of all that is in it."""
+        if self._digest is None:
+            whole = blake2b(digest_size=16)
+            with self.open() as file:
+                while data := file.read(MiB):
+                    whole.update(data)
+            self._digest = whole.digest()
+        return self._digest
+
+    def __eq__(self, other):
+        return (isinstance(other, ForeignBlob) and self.size == other.size
+                and self.digest() == other.digest())
+
+    def __repr__(self):
+        return '%d bytes with the checksum %s' % (self.size, self.digest().hex())
+
+
+def copied_without(oid, tid):
+    """As it can't be read there, it can't be read here."""
+    LOGGER.warning('blob %#x of transaction %#x has no file in the source: only its object is'
+                   ' copied', oid, tid)
+
+
+def blobs_of(storage, records, lost=copied_without):
+    """`{oid: ForeignBlob}` of the blobs among these records of another storage; `lost(oid, tid)` is
+    called for those whose file is not there."""
+    found = {}
+    for record in records:
+        if is_blob_record(record.data):
+            if not hasattr(storage, 'openCommittedBlobFile'):
+                raise NEOStorageError('object %#x is a blob, but %s has no files of blobs'
+                                      % (u64(record.oid), storage))
+            try:
+                found[u64(record.oid)] = ForeignBlob(
+                    partial(storage.openCommittedBlobFile, record.oid, record.tid))
+            except POSKeyError:
+                lost(u64(record.oid), u64(record.tid))
+    return found
+
+
+class Upload:
+    """One batch of transactions, with the chunks of all its blobs, for this `past` of the core."""
+
+    def __init__(self, session, past, future):
+        self._session = session
+        self._past = past
+        self._future = future
+        self._blobs = []                # (ForeignBlob, tid, oids of its chunks)
+        self._chunks = {}               # {tid: oids}, as `Client.import_batch` wants them
+        self._later = []                # iterators of Records
+        self._importing = None          # once it has begun
+
+    def wrap(self, record, blob):
+        """The Record of this blob, from that of its pickle."""
+        oids = tuple([CHUNKS + self._session.run(Client.new_oid)
+                      for _ in range(0, blob.size, BLOB_CHUNK)])
+        self._blobs.append((blob, record.tid, oids))
+        self._chunks[record.tid] = self._chunks.get(record.tid, ()) + oids
+        return blob_record.wrap(record, blob.size, BLOB_CHUNK, oids)
+
+    def later(self, tid, oids, records):
+        """These Records of a transaction are given one after another, as chunks are."""
+        self._chunks[tid] = oids + self._chunks.get(tid, ())
+        self._later.append(records)
+
+    def run(self, batch, after):
+        """Begin the import that follows `after`, and give it the chunks as fast as storages take
+        them.  One that can't have all of them is given up: it would wait for ever, and so would all
+        that follow it."""
+        try:
+            self._session.call(self._begin, batch, after)
+            for record in chain.from_iterable(self._later):
+                self._session.run(Client.import_chunk, self._importing, record)
+            for blob, tid, oids in self._blobs:
+                for oid, data in zip(oids, _parts(blob), strict=True):
+                    self._session.run(Client.import_chunk, self._importing, Record(
+                        oid, None, tid, Encoding.CHUNK, checksum(data), data, None))
+        except BaseException as error:
+            if self._importing is not None:
+                with suppress(NEOStorageError):         # it is lost already
+                    self._session.call(Client.give_up_import, self._importing, NEOStorageError(
+                        'a blob could not be read: %s' % error))
+            raise
+        return self._importing
+
+    def _begin(self, core, batch, after):
+        self._importing = core.import_batch(batch, after, self._chunks, self._past, self._future)
+
+
+def _parts(blob):
+    """Its bytes, cut into chunks."""
+    left = blob.size
+    with blob.open() as file:
+        while left:
+            data = file.read(min(left, BLOB_CHUNK))
+            if not data:
+                break
+            left -= len(data)
+            yield data
+        if left or file.read(1):
+            raise NEOStorageError('the file of a blob was changed while it was stored')

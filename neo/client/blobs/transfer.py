@@ -1,0 +1,157 @@
+"""Blobs, as ZODB stores and loads them: files here, chunks in the cluster
+(docs/design/client.md)."""
+import logging
+import os
+import weakref
+from contextlib import suppress
+from functools import partial
+
+from ZODB.blob import BlobFile
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64
+
+from ...protocol.checksum import checksum
+from ...protocol.limits import BLOB_CHUNK
+from ...protocol.types import CHUNKS, Encoding, Record
+from ...runtime.locks import reentrant_lock
+from ..core.client import Client
+from ..exception import BrokenData, NEOStorageError, TimelineChanged
+from ..ids import oid_to_read, oid_to_write, serial_to_read, serial_to_write
+from ..snapshots import CHANGED
+from . import record as blob_record
+from .directory import discard
+
+ATTEMPTS = 10           # to open a file that others remove
+
+
+class Blobs:
+    """`folder` is a BlobDir."""
+
+    def __init__(self, access, commits, reads, folder, log):
+        self._access = access
+        self._commits = commits
+        self._reads = reads
+        self._log = log
+        self.folder = folder
+        self._turns = weakref.WeakValueDictionary()     # (process, place) -> lock
+
+    # -- storing --------------------------------------------------------------------------------
+    def upload(self, transaction, oid, path, base=None):
+        """Store the file `path`, which is ours from now on, for the blob `oid`.  Returns what makes
+        the Record of the blob from that of its pickle.  `base` is the serial that it replaces."""
+        pending, oid = self._commits[transaction], oid_to_write(oid)
+        # ZODB passes the committed file where it does not find that of a savepoint.
+        if base and path == self.place(oid, serial_to_write(base)):
+            raise NEOStorageError('the new contents of blob %#x are lost: the file of a savepoint'
+                                  ' was removed from %s' % (oid, self.folder.path))
+        try:
+            file = self.folder.take(path)
+            pending.at_end.append(partial(self._ended, oid, file))
+            size, chunks = self._upload(pending, file)
+        except OSError as error:
+            discard(path)               # it is still there if it could not be taken
+            raise NEOStorageError('the file of a blob, %s, can not be stored: %s' % (path, error))
+        return lambda record: blob_record.wrap(record, size, BLOB_CHUNK, chunks)
+
+    def _upload(self, pending, path):
+        """`(bytes, oids of the chunks)`."""
+        size, oids = 0, []              # of what was stored so far
+        with open(path, 'rb', 0) as file:
+            before = os.fstat(file.fileno())
+            while data := file.read(BLOB_CHUNK):
+                oids.append(_store_chunk(pending, path, size, data))
+                size += len(data)
+            after = os.fstat(file.fileno())
+        if size != before.st_size or before.st_mtime_ns != after.st_mtime_ns:
+            raise NEOStorageError('the file of a blob was changed while it was stored')
+        return size, oids
+
+    def _ended(self, oid, file, tid):
+        """The transaction was committed as `tid`; None: it was not."""
+        if tid is None:
+            discard(file)
+            return
+        try:
+            self.folder.put(file, self.place(oid, tid))
+        except OSError as error:
+            discard(file)
+            self._log(logging.WARNING, 'can not keep a blob in %s: %s' % (self.folder.path, error))
+
+    # -- loading --------------------------------------------------------------------------------
+    def load(self, oid, serial):
+        """The path of the file of this revision; POSKeyError if it is no blob."""
+        oid, tid = oid_to_read(oid), serial_to_read(oid, serial)
+        place = self.place(oid, tid)
+        if not self.folder.is_known(place):
+            era = self._access.delivery.snapshots.era
+            # Several threads may want it at once, or a signal handler that has come in between.
+            with self._turns.setdefault((os.getpid(), place), reentrant_lock()):
+                if not self.folder.is_known(place):
+                    try:
+                        self._fetch(oid, tid, place)
+                    except (POSKeyError, BrokenData) as error:
+                        if self._access.core.outcomes.era != era:
+                            raise TimelineChanged(CHANGED) from error
+                        if isinstance(error, BrokenData) and self._reads.is_packed_away(oid, tid):
+                            raise POSKeyError(p64(oid)) from error
+                        raise
+        return place
+
+    def place(self, oid, tid):
+        """Return where the file of this revision belongs."""
+        core = self._access.core
+        if core.cluster_id is None:
+            core = self._access.ready().core
+        return self.folder.place(core.cluster_id, oid, tid)
+
+    def _fetch(self, oid, tid, place):
+        blob = self._reads.blob(oid, tid)
+        if self.folder.is_whole(place, blob.size):
+            return                      # another process has fetched it
+        try:
+            self.folder.make_room(blob.size)
+            with self.folder.new_file() as (file, path):
+                self._access.repeat(self._write, blob, tid, file)
+                file.close()
+                self.folder.put(path, place)
+        except OSError as error:
+            raise NEOStorageError('a blob can not be written to %s: %s' % (
+                self.folder.path, error.strerror))
+
+    def _write(self, session, blob, tid, file):
+        """From the beginning, also if another session was lost meanwhile."""
+        file.seek(0)
+        file.truncate()
+        for data in self._reads.chunks(session, blob_record.oids_of(blob), tid):
+            file.write(data)
+        if file.tell() != blob.size:
+            raise BrokenData('a blob is damaged: it has %d bytes instead of %d' % (
+                file.tell(), blob.size))
+
+    def open(self, oid, serial, blob=None):
+        """The same, open for reading: as a BlobFile if it is for a Blob."""
+        for _ in range(ATTEMPTS):
+            path = self.load(oid, serial)
+            with suppress(FileNotFoundError):   # it was removed in this very moment
+                return open(path, 'rb') if blob is None else BlobFile(path, 'r', blob)
+        raise NEOStorageError(
+            '%s is removed before it can be opened: raise blob-cache-size' % path)
+
+
+def _store_chunk(pending, path, place, data):
+    """Its oid."""
+    oid = CHUNKS + pending.session.run(Client.new_oid)
+    record = Record(oid, 0, pending.core.imposed, Encoding.CHUNK, checksum(data), data, None)
+    pending.run(Client.store_chunk, record)
+    pending.chunks.append(partial(_chunk_again, path, place, record._replace(data=None)))
+    return oid
+
+
+def _chunk_again(path, place, record):
+    """The Record of a chunk, whose data are not in memory any more."""
+    with open(path, 'rb', 0) as file:
+        file.seek(place)
+        data = file.read(BLOB_CHUNK)
+    if checksum(data) != record.checksum:
+        raise NEOStorageError('the file of a blob was changed while it was stored')
+    return record._replace(data=data)

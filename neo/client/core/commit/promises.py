@@ -1,0 +1,91 @@
+"""Transactions that had voted when the primary was lost (docs/design/transactions.md, "A vote is a
+promise").
+
+Storages reserve their locks (neo/storage/commit/reservations.py) until the transaction that is
+begun in their place votes, or until the promise ends.
+"""
+from typing import Any
+
+from ....cluster.node import handles
+from ....protocol.packets import HasVoted
+from ....protocol.types import NodeKind
+from .states import FINISHING, VOTED
+
+
+class Promise:
+    """Passed on from a transaction to its BeginAgain, and from that to the next transaction."""
+
+    __slots__ = 'holder', 'era', 'ttids', 'claimed'
+
+    def __init__(self, holder: Any, era: int) -> None:
+        self.holder, self.era = holder, era
+        self.ttids: tuple[int, ...] = ()        # under which storages may have reserved locks
+        self.claimed: dict[tuple[str, int], None] = {}      # (storage, ttid) of those that have
+
+    def add(self, transaction: Any) -> None:
+        # An older storage would not let the successor go first, and all must agree on the order.
+        if transaction.ttid not in self.ttids and all(
+                part.peer is None or part.peer.knows(HasVoted)
+                for part in transaction.parts.values()):
+            self.ttids += transaction.ttid,
+
+
+class Promises:
+
+    def __init__(self) -> None:
+        self.open: dict[Promise, None] = {}     # an ordered set
+
+    def primary_lost(self, client: Any, transaction: Any) -> None:
+        """Call this before the transaction fails."""
+        self._make(client, transaction)
+
+    def finish_refused(self, client: Any, transaction: Any) -> bool:
+        """Some storages have lost its vote.  Return whether it may be begun again."""
+        if self._make(client, transaction) is None:
+            return False
+        self.keep_locks(client, transaction)
+        return True
+
+    def keep_locks(self, client: Any, transaction: Any) -> None:
+        """It is begun again under the same primary, and leaves its locks to its successor."""
+        promise = transaction.promise
+        promise.add(transaction)
+        for storage, part in transaction.parts.items():
+            # The storage counts these locks and those of the successor toward its limit.
+            fits = 2 * (len(part.oids) + 2 * len(transaction.checks)) <= client.amounts.max_locked
+            if fits and transaction.ttid in promise.ttids:
+                promise.claimed[storage, transaction.ttid] = None
+            else:
+                client.links.abort(client, storage, transaction.ttid)
+        transaction.parts.clear()
+
+    def _make(self, client: Any, transaction: Any) -> Promise | None:
+        if transaction.error is not None or transaction.abandoned:
+            return None
+        if transaction.promise is None:
+            if transaction.state not in (VOTED, FINISHING) or (
+                    transaction.imposed is not None or transaction.importing is not None):
+                return None
+            transaction.promise = Promise(transaction, client.outcomes.era)
+            self.open[transaction.promise] = None
+        promise: Promise = transaction.promise
+        promise.add(transaction)
+        return promise
+
+    def end(self, client: Any, promise: Promise | None, holder: Any) -> None:
+        """Release what is still reserved, unless `holder` has passed the promise on."""
+        if promise is not None and promise.holder is holder and promise in self.open:
+            del self.open[promise]
+            for storage, ttid in promise.claimed:
+                client.links.abort(client, storage, ttid)
+
+
+@handles(HasVoted, sender=NodeKind.STORAGE)
+def asked_what_has_voted(client: Any, peer: Any, packet: HasVoted, request_id: int) -> None:
+    asked, needed = set(packet.ttids), []
+    for promise in client.promises.open:
+        for ttid in promise.ttids:
+            if ttid in asked and promise.era == client.outcomes.era:
+                promise.claimed[peer.id, ttid] = None
+                needed.append(ttid)
+    client.answer(peer, request_id, HasVoted.Answer(tuple(needed)))

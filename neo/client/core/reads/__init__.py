@@ -1,0 +1,1 @@
+"""The client's reads: loads, scans, failover between copies, read-ahead and the cache."""

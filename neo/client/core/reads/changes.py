@@ -1,0 +1,63 @@
+"""Which objects the last transactions have changed.
+
+An answer says which revision an object had at a snapshot, and not whether that is still so: the
+storage may not have known yet what the client has heard of meanwhile.  This does.
+"""
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Sequence
+
+from ....protocol.limits import CHANGES
+
+
+class Changes:
+    """All transactions from tid `since` on that were heard of."""
+
+    def __init__(self, most: int = CHANGES) -> None:
+        self.since = 0
+        self._most = most
+        self._tids: dict[int, list[int]] = {}           # oid -> tids that have changed it, sorted
+        self._order: deque[tuple[int, Sequence[int]]] = deque()
+        self._count = 0                                 # of oids in it
+
+    def forget(self, tid: int) -> None:
+        """Nothing is known of what was changed up to `tid`."""
+        self.since = tid + 1
+        self._tids.clear()
+        self._order.clear()
+        self._count = 0
+
+    def add(self, tid: int, oids: Sequence[int]) -> None:
+        if not oids:
+            return
+        if len(oids) > self._most:
+            self.forget(tid)
+            return
+        tids = self._tids
+        for oid in oids:
+            if oid in tids:
+                tids[oid].append(tid)
+            else:
+                tids[oid] = [tid]
+        self._order.append((tid, oids))
+        self._count += len(oids)
+        while self._count > self._most:
+            self._drop_first()
+
+    def _drop_first(self) -> None:
+        tid, oids = self._order.popleft()
+        self.since = tid + 1
+        self._count -= len(oids)
+        for oid in oids:
+            changed = self._tids[oid]
+            if len(changed) == 1:
+                del self._tids[oid]
+            else:
+                del changed[0]
+
+    def after(self, oid: int, tid: int) -> int | None:
+        """The first transaction above `tid` that has changed this object, or None."""
+        changed = self._tids.get(oid)
+        if changed is None or changed[-1] <= tid:
+            return None
+        return changed[bisect_right(changed, tid)]

@@ -1,0 +1,252 @@
+"""A cluster that follows another one: who may write in it, what is shown of it, and how that begins
+and ends (docs/design/following.md).  The copying is done by a client."""
+from typing import Any
+
+from ...cluster.ids import node_order, tid_text, time_of
+from ...cluster.node import Node, Peer, Refused, handles, refused
+from ...cluster.partition_table import read_only_text
+from ...cluster.roles import gives_orders
+from ...protocol.limits import FOLLOWER_WAIT
+from ...protocol.packets import Follow, PlanFollowing, SetClusterState, SetUpstream
+from ...protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, NodeKind, Pack, as_reason
+from ...protocol.versions import NEO_2_1, NEO_2_2
+from ..announcements import ordered
+from ..members import Members
+from ..tables import Tables
+from .packing import Packing
+from .pending_commands import PendingOrders
+from .transactions import Transactions
+from .truncation import Order, Truncation
+
+START = 'start following'       # timer
+FRESH = 2.0                     # seconds for which it is believed that nothing is missing
+UNKNOWN = Lag(None, None, False, '')
+NOBODY = 'no admin node with `upstream-cluster` and `upstream-masters` is running'
+
+
+class Following:
+    """Of one term."""
+
+    def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
+                 packing: Packing, truncation: Truncation, orders: PendingOrders) -> None:
+        self._node, self._members, self._tables = node, members, tables
+        self._transactions, self._packing = transactions, packing
+        self._truncation, self._orders = truncation, orders
+        self._appointed: Peer | None = None
+        self._gives_way = False                             # it has told of trouble, itself
+        self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
+        self._dry_run = False                               # that request is PlanFollowing
+        self._lag = UNKNOWN                                 # as it was told last
+        self._as_of = 0.0                                   # all that was committed by then is here
+        self._since = node.now                              # somebody was there
+
+    @property
+    def last_shown(self) -> int:
+        """The last transaction, for applications."""
+        table, last = self._tables.in_force, self._transactions.last_told
+        whole = table and table.whole
+        return last if whole is None else min(whole, last)
+
+    def _follower(self) -> Peer | None:
+        peer = self._appointed
+        return peer if peer is not None and peer.connection in self._node.peers else None
+
+    def check_writer(self, peer: Peer) -> None:
+        if peer is not self._appointed:
+            raise Refused(ErrorCode.READ_ONLY, read_only_text(self._tables.in_force))
+
+    def lag(self) -> Lag | None:
+        if not self._tables.in_force.follows:
+            return None
+        now, lag, last = self._node.now, self._lag, self.last_shown
+        as_of = max(self._as_of, time_of(last) if last and time_of(last) < now else 0.0)
+        if self._follower() is None and now - self._since > FOLLOWER_WAIT:
+            lag = UNKNOWN._replace(trouble=NOBODY)
+        elif lag.transactions == 0 and now - self._as_of > FRESH:
+            lag = lag._replace(transactions=None)
+        if lag.transactions == 0 and last < self._transactions.last_told:
+            lag = lag._replace(transactions=1, more=True)   # copied, and not shown yet
+        return lag._replace(milliseconds=max(0, int(1000 * (now - as_of))) if as_of else None)
+
+    # -- the operator ---------------------------------------------------------------------------
+    @property
+    def is_dry_run(self) -> bool:
+        return self._starting is not None and self._dry_run
+
+    def start(self, peer: Peer, request_id: int, dry_run: bool = False) -> None:
+        """Nothing changes until a follower has compared both clusters."""
+        node, table = self._node, self._tables.newest
+        self._check_settled()
+        if table.follows:
+            text = 'the cluster follows cluster %s already' % table.upstream.cluster
+            node.answer(peer, request_id, PlanFollowing.Answer(text, False) if dry_run
+                        else SetClusterState.Answer(text))
+            return
+        if self._starting is not None:
+            raise Refused(ErrorCode.NOT_READY, 'STARTING_BACKUP is in progress: see the log of the'
+                          ' admin node')
+        self._check_releases()
+        if not dry_run:
+            ordered(node, peer, 'the cluster is to follow another one')
+        self._starting, self._appointed, self._dry_run = (peer, request_id), None, dry_run
+        node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
+
+    def _look_for_follower(self, node: Node) -> None:
+        if self._follower() is None:
+            self._refuse_start(ErrorCode.REFUSED, NOBODY)
+        elif self._starting is not None:
+            node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
+
+    def _refuse_start(self, error: ErrorCode, message: str) -> None:
+        if self._starting is not None:
+            (peer, request_id), self._starting = self._starting, None
+            self._node.log('STARTING_BACKUP is refused: %s', message)
+            if peer.connection in self._node.peers:
+                self._node.refuse(peer, request_id, error, message)
+
+    def _check_releases(self) -> None:
+        there = {**self._members.joined, **self._members.reached()}
+        former = sorted([id for id, peer in there.items() if peer.version < NEO_2_1],
+                        key=node_order)
+        if former:
+            raise refused('%s: an older release can not follow another cluster. Upgrade all nodes'
+                          ' and clients first', ', '.join(former))
+
+    def _check_settled(self) -> None:
+        """Nothing is decided by a table that may never be in force."""
+        now, newest = self._tables.in_force, self._tables.newest
+        if (now.upstream, now.cuts) != (newest.upstream, newest.cuts):
+            raise Refused(ErrorCode.NOT_READY, 'another change is in progress: repeat the command')
+
+    def stop(self, peer: Peer, request_id: int) -> None:
+        """With a history of its own: clients forget the oids that they have taken ahead."""
+        self._check_settled()
+        node, table, last = self._node, self._tables.newest, self.last_shown
+        if not table.follows:
+            self._refuse_start(ErrorCode.REFUSED, 'it was cancelled by STOPPING_BACKUP')
+            node.answer(peer, request_id, SetClusterState.Answer('the cluster serves already'))
+            return
+        text = 'the cluster serves: it has %s of cluster %s' % (
+            'all up to %s' % tid_text(last) if last else 'nothing', table.upstream.cluster)
+        lag = self.lag()
+        if lag is not None and lag.transactions != 0:
+            text += '. That cluster %s later transactions, which are not here' % (
+                'has' if lag.transactions else 'may have')
+        ordered(node, peer, '%s', text)
+        history = node.rnd.randbytes(16)
+        cut = self._truncation.cut(table.with_upstream(
+            table.upstream._replace(whole=last, ended=history)), last, history)
+        self._truncation.answer_later(Order(peer, request_id, cut, SetClusterState.Answer(text)))
+
+    def give_up(self) -> None:
+        """The term is over."""
+        self._refuse_start(ErrorCode.NOT_READY, 'the cluster has stopped serving: repeat the'
+                           ' command')
+
+    # -- the follower ---------------------------------------------------------------------------
+    def appoint(self, peer: Peer, lag: Lag) -> bool:
+        """Is it for this client to go on?"""
+        follower, follows = self._follower(), self._tables.in_force.follows
+        if peer is follower:
+            self._heard(lag)
+            if lag.trouble:
+                self._refuse_start(ErrorCode.REFUSED, lag.trouble)
+        if self.is_dry_run and peer.version < NEO_2_2:    # it would take that for the command
+            self._refuse_start(ErrorCode.REFUSED, 'the admin node that copies runs an older'
+                               ' release, without this command: upgrade it')
+        if not follows and self._starting is None:
+            return False
+        if peer is not follower:
+            if follower is not None and not (follows and self._gives_way):
+                return False
+            self._appointed, self._gives_way = peer, False
+        if follows and self._transactions.are_under_way:
+            return False                # of the one before it
+        self._check_settled()
+        return True
+
+    def _heard(self, lag: Lag) -> None:
+        now = self._since = self._node.now
+        self._lag = lag._replace(trouble=as_reason(lag.trouble))
+        self._gives_way = bool(lag.trouble)
+        if lag.milliseconds is not None:
+            self._as_of = now - lag.milliseconds / 1000
+
+    def change(self, peer: Peer, request_id: int, packet: SetUpstream) -> None:
+        """Raises Refused."""
+        self._check(peer, packet)
+        before = self._tables.newest
+        table = before.with_upstream(packet.upstream)
+        operator, self._starting = self._starting, None
+        if packet.dry_run:
+            self._node.answer(peer, request_id, SetUpstream.Answer())
+            assert operator is not None     # there is no dry run without one
+            if operator[0].connection in self._node.peers:
+                self._node.answer(*operator, PlanFollowing.Answer(
+                    packet.message, packet.keep is not None))
+            return
+        answer = SetClusterState.Answer(packet.message)
+        if packet.message:
+            ordered(self._node, peer, '%s', packet.message)
+        if packet.keep is not None:     # its client is closed with the term
+            cut = self._truncation.cut(table, packet.keep, self._node.rnd.randbytes(16))
+            if operator is not None:
+                self._truncation.answer_later(Order(*operator, cut, answer))
+            return
+        if packet.pack != NO_PACK:
+            table = self._packing.take(table, packet.pack)
+        shows = before.whole is not None and table.whole is None
+        self._orders.write(peer, request_id, table, SetUpstream.Answer(),
+                           self._show if shows else None)
+        if operator is not None:
+            self._orders.write(*operator, table.next(), answer)
+
+    def _check(self, peer: Peer, packet: SetUpstream) -> None:
+        self._check_settled()
+        table, transactions = self._tables.newest, self._transactions
+        last, keep, pack = transactions.last_told, packet.keep, packet.pack
+        if packet.dry_run != self.is_dry_run:
+            raise Refused(ErrorCode.NOT_READY, 'the operator has sent another command meanwhile')
+        if peer is not self._appointed or not table.follows and self._starting is None:
+            raise Refused(ErrorCode.NOT_READY, 'this client is not appointed to follow')
+        if transactions.are_under_way or packet.last_tid != last:
+            raise refused('applications still commit to this cluster: stop them first')
+        self._check_releases()
+        kept = last if keep is None else keep
+        if packet.upstream.ended is not None or max(
+                kept, pack.tid, pack.collected, packet.upstream.whole or 0) > last:
+            raise refused('that is above the last transaction, %s', tid_text(last))
+        if packet.last_pack not in (None, Pack(table.packed, 0, table.last_pack.collected)):
+            raise Refused(ErrorCode.NOT_READY, 'this cluster was packed meanwhile')
+        if packet.last_pack is None and 0 < kept < table.packed:    # a follower of NEO 2.1
+            raise refused('this cluster was packed beyond %s, where it has to go back to',
+                          tid_text(kept))
+        if (pack != NO_PACK or kept < last) and not self._packing.is_over():
+            raise Refused(ErrorCode.NOT_READY, 'a pack is running here: neoctl print pack')
+
+    def _show(self) -> None:
+        """Clients come back by themselves, and look up what they were not told."""
+        for peer in list(self._members.clients.values()):
+            if peer is not self._appointed:
+                self._node.part(peer, 'a later state of the upstream cluster is whole now')
+
+
+@handles(Follow, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def follow(master: Any, peer: Peer, packet: Follow, request_id: int) -> None:
+    if not gives_orders(peer.role):
+        raise refused('to copy from another cluster needs the certificate of an admin node')
+    serving = master.serving
+    master.answer(peer, request_id, Follow.Answer(
+        serving.following.appoint(peer, packet.lag), serving.transactions.last_told,
+        serving.following.is_dry_run))
+
+
+@handles(PlanFollowing, sender=NodeKind.ADMIN)
+def plan_following(master: Any, peer: Peer, packet: PlanFollowing, request_id: int) -> None:
+    master.status.check_runs()
+    master.serving.following.start(peer, request_id, dry_run=True)
+
+
+@handles(SetUpstream, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def set_upstream(master: Any, peer: Peer, packet: SetUpstream, request_id: int) -> None:
+    master.serving.following.change(peer, request_id, packet)

@@ -1,0 +1,1 @@
+"""The parts of neoctl that need files, a terminal or a client of their own."""

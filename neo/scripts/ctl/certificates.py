@@ -1,0 +1,446 @@
+"""`neoctl cert`: an authority and certificates, for who has none of their own.
+
+All of them are files of one folder: the authority is ca.crt and ca.key, a node or client NAME.crt
+and NAME.key.  Those that were renewed while they were valid are in former.pem, to be revoked with
+their names.  Whoever has ca.key can make certificates.
+"""
+import os
+import re
+import secrets
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timedelta, timezone
+from ipaddress import ip_address
+from math import ceil
+from pathlib import Path
+from shlex import join
+from stat import S_IMODE
+from typing import Any, NamedTuple
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import (Encoding, NoEncryption, PrivateFormat,
+                                                          load_pem_private_key)
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from ...cluster.roles import (ADMIN, CLIENT, MASTER, NODE, NODES, READER, STORAGE, role_among,
+                              with_article)
+from ...ctl.commands import CERTIFICATES
+from ...ctl.show import aligned, count, without_end
+from ..conf_file import UsageError
+from .revocation import revoked, signed_list
+
+if not hasattr(x509.Certificate, 'not_valid_after_utc'):
+    raise ImportError('cryptography is older than 42')
+
+AUTHORITY = 'authority'
+CA = 'ca'
+FORMER = 'former.pem'
+HERE = 'localhost', '127.0.0.1', '::1'
+NARROWER = {NODE: (MASTER, STORAGE, ADMIN), CLIENT: (READER,)}      # roles with fewer rights
+EARLIER = timedelta(hours=1)            # it is valid since then: clocks differ
+MAX_NAME = 64                           # characters of a common name in X.509
+# Names in Docker have underscores.  What ends with a number is a wrong address.
+LABEL = '[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?'
+HOST = re.compile(r'(%s\.)*(?![0-9]+$)%s' % (LABEL, LABEL))
+PRIVATE, PUBLIC = 0o600, 0o644          # modes of files
+
+
+# -- what is typed ----------------------------------------------------------------------------
+def run(options: Any) -> tuple[list[str], Any]:
+    """Do what was typed: `(lines for people, data for programs)`; UsageError."""
+    folder, now = Path(options.folder), datetime.now(timezone.utc)
+    try:
+        if options.what == 'list':
+            found = listed(folder, now)
+            return lines(found), [entry._asdict() for entry in found]
+        if options.what == 'revoke':
+            message = revoke(folder, options.name, now)
+        elif options.what == 'init':
+            message = init(folder, options.days, options.renew, now)
+        else:
+            role = (READER if getattr(options, 'read_only', False) else
+                    getattr(options, 'role', None) or options.what)
+            message = issue(folder, options.name, role, getattr(options, 'hosts', ()),
+                            options.days, options.renew, now)
+    except OSError as error:
+        raise UsageError('%s: %s' % (error.filename or folder, error.strerror))
+    return [message], {'message': message}
+
+
+def checked(name: str) -> str:
+    """It is the name of files, and a common name."""
+    if name.lower() == CA:
+        raise UsageError('%s is the authority: choose another name' % name)
+    if (not 0 < len(name) <= MAX_NAME or not name.isprintable() or '/' in name
+            or name[0] in '.-' or name != name.strip()):
+        raise UsageError('%r can\'t be the name of a certificate: it needs 1 to %d printable'
+                         ' characters without /, and begins with neither . nor -' % (
+                             name, MAX_NAME))
+    return name
+
+
+def host(text: str) -> x509.GeneralName:
+    """As others name it when they connect."""
+    try:
+        address = ip_address(text)
+    except ValueError:
+        try:
+            name = text.encode('idna').decode().lower()     # as Python's ssl looks for it
+        except UnicodeError:
+            name = ''
+        if len(name) <= 253 and HOST.fullmatch(name):
+            return x509.DNSName(name)
+    else:
+        if address.is_unspecified:
+            raise UsageError('%s is no address to connect to: give the one that others use' % text)
+        if '%' not in text:
+            return x509.IPAddress(address)
+    raise UsageError('%r is neither the name nor the address of a host' % text)
+
+
+def command(what: str, folder: Path) -> str:
+    """What to type next."""
+    elsewhere = [] if folder == Path(CERTIFICATES) else ['--dir', str(folder)]
+    return '`%s`' % join(['neoctl', 'cert', *what.split(), *elsewhere])
+
+
+# -- the authority ----------------------------------------------------------------------------
+class Authority(NamedTuple):
+    certificate: x509.Certificate
+    key: ec.EllipticCurvePrivateKey
+
+
+def init(folder: Path, days: int, renew: bool, now: datetime) -> str:
+    """Make the authority, or prolong it: it keeps its key, so that certificates remain valid."""
+    certificate, private = files(folder, CA)
+    if renew:
+        former = authority(folder)
+        key, subject = former.key, former.certificate.subject
+    else:
+        refuse_to_replace(certificate, private)
+        folder.mkdir(parents=True, exist_ok=True)
+        key = new_key()
+        # Two authorities with one name would be taken for each other.
+        subject = x509.Name([x509.NameAttribute(
+            NameOID.COMMON_NAME, 'NEO authority ' + secrets.token_hex(4))])
+    made = signed(subject, key, subject, key, now, now + timedelta(days), [
+        (x509.BasicConstraints(ca=True, path_length=0), True),
+        (usage(key_cert_sign=True, crl_sign=True), True)])
+    data = with_list(Authority(made, key), revoked(certificate) if renew else (), now)
+    save({certificate: data} if renew else {private: secret(key), certificate: data}, renew)
+    return 'made %s, valid until %s. %s' % (
+        certificate, date(made), 'Copy it to all nodes and clients again' if renew else
+        'All nodes and clients need it. Keep %s secret: it signs certificates' % private)
+
+
+def with_list(signer: Authority, serials: Iterable[int], now: datetime) -> tuple[bytes, int]:
+    """The contents of ca.crt.  There is always a list: while a new authority replaces another one,
+    nodes know both, and OpenSSL wants a list of each."""
+    data, mode = pem(signer.certificate)
+    return data + signed_list(signer.certificate, signer.key, serials, now), mode
+
+
+def revoke(folder: Path, name: str, now: datetime) -> str:
+    """Nodes and clients that have the new ca.crt take no certificate of this name any more."""
+    signer, (path, _) = authority(folder, now), files(folder, CA)
+    try:
+        certificate = read_certificate(files(folder, checked(name))[0])
+    except FileNotFoundError as error:
+        raise UsageError('there is no %s' % error.filename)
+    if not is_signed_by(certificate, signer.certificate):
+        raise UsageError('%s was made by another authority' % name)
+    serials = {it.serial_number for it in (certificate, *former(folder, now))
+               if common_name(it) == common_name(certificate)}
+    save({path: with_list(signer, revoked(path) | serials, now)}, True)
+    return '%s revoked. Copy %s to all nodes and clients' % (
+        'the certificate of %s is' % name if len(serials) == 1 else
+        '%d certificates of %s are' % (len(serials), name), path)
+
+
+def former(folder: Path, now: datetime) -> list[x509.Certificate]:
+    """Those that were renewed, and would still be valid."""
+    try:
+        found = x509.load_pem_x509_certificates((folder / FORMER).read_bytes())
+    except FileNotFoundError:
+        return []
+    except ValueError:
+        raise UsageError('%s is damaged: remove it, if none of the certificates that were renewed'
+                         ' was lost' % (folder / FORMER))
+    return [certificate for certificate in found if certificate.not_valid_after_utc > now]
+
+
+def authority(folder: Path, now: datetime | None = None) -> Authority:
+    """The one of this folder; by default it may have expired."""
+    path, private = files(folder, CA)
+    try:
+        certificate = read_certificate(path)
+    except (FileNotFoundError, NotADirectoryError):
+        raise UsageError('there is no authority in %s: run %s' % (folder, command('init', folder)))
+    if not is_authority(certificate):
+        raise UsageError('%s is not the certificate of an authority' % path)
+    try:
+        key = load_pem_private_key(private.read_bytes(), None)
+    except FileNotFoundError:
+        raise UsageError('%s is missing: it is needed to make certificates' % private)
+    except (TypeError, ValueError):
+        key = None
+    if not isinstance(key, ec.EllipticCurvePrivateKey):
+        raise UsageError('%s is not a key that `neoctl cert init` has made' % private)
+    if key.public_key() != certificate.public_key():
+        raise UsageError('%s belongs to another certificate than %s' % (private, path))
+    if now is not None and certificate.not_valid_after_utc <= now:
+        raise UsageError('the authority has expired on %s: run %s' % (
+            date(certificate), command('init --renew', folder)))
+    return Authority(certificate, key)
+
+
+def is_authority(certificate: x509.Certificate) -> bool:
+    try:
+        certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
+        return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    except (x509.ExtensionNotFound, x509.DuplicateExtension, ValueError):
+        return False
+
+
+# -- nodes and clients ------------------------------------------------------------------------
+def issue(folder: Path, name: str, role: str, hosts: Iterable[str], days: int, renew: bool,
+          now: datetime) -> str:
+    """Make the certificate and the key of a node or client.  A new one for the same name is for
+    the same hosts, unless others are given, and allows no more than the former one.
+    """
+    certificate, private = files(folder, checked(name))
+    names = list(dict.fromkeys(map(host, hosts)))
+    signer, replaced = authority(folder, now), {}
+    if not renew:
+        refuse_to_replace(certificate, private)
+    elif os.path.lexists(certificate):
+        present = read_certificate(certificate)
+        if role_of(present) in NARROWER.get(role, ()):
+            role = role_of(present)
+        elif role_of(present) != role and role not in NARROWER.get(role_of(present), ()):
+            raise UsageError('%s is not the certificate of %s: choose another name' % (
+                certificate, with_article(role)))
+        names = names or hosts_of(present)
+        replaced[folder / FORMER] = b''.join(
+            [pem(it)[0] for it in (*former(folder, now), present)]), PUBLIC
+    elif not os.path.lexists(private):
+        raise UsageError('there is no %s to renew' % certificate)
+    more = ''
+    if role in NODES and not names:
+        names = list(map(host, HERE))
+        more = '. Without --host, only this machine can connect to the node'
+    key = new_key()
+    subject = x509.Name([x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, role),
+                         x509.NameAttribute(NameOID.COMMON_NAME, name)])
+    end = min(now + timedelta(days), signer.certificate.not_valid_after_utc)
+    made = signed(signer.certificate.subject, signer.key, subject, key, now, end,
+                  extensions(role, names))
+    save({private: secret(key), certificate: pem(made), **replaced}, renew)
+    return 'made %s and %s, valid until %s for %s%s' % (
+        certificate, private, date(made),
+        ', '.join(map(text_of, names)) or with_article(role), more)
+
+
+def extensions(role: str, names: list[x509.GeneralName]) -> list[tuple[x509.ExtensionType, bool]]:
+    """Nodes connect to each other: they are both sides."""
+    sides = [ExtendedKeyUsageOID.CLIENT_AUTH]
+    result: list[tuple[x509.ExtensionType, bool]] = [
+        (x509.BasicConstraints(ca=False, path_length=None), True),
+        (usage(digital_signature=True), True)]
+    if role in NODES:
+        sides.insert(0, ExtendedKeyUsageOID.SERVER_AUTH)
+        result.append((x509.SubjectAlternativeName(names), False))
+    return [*result, (x509.ExtendedKeyUsage(sides), False)]
+
+
+def role_of(certificate: x509.Certificate) -> str:
+    """'' if it was not made here."""
+    if is_authority(certificate):
+        return AUTHORITY
+    units = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
+    return role_among(str(unit.value) for unit in units)
+
+
+def common_name(certificate: x509.Certificate) -> str:
+    return str(certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value)
+
+
+def hosts_of(certificate: x509.Certificate) -> list[x509.GeneralName]:
+    try:
+        return list(certificate.extensions.get_extension_for_class(
+            x509.SubjectAlternativeName).value)
+    except (x509.ExtensionNotFound, x509.DuplicateExtension, ValueError):
+        return []
+
+
+def text_of(name: x509.GeneralName) -> str:
+    return str(name.value)
+
+
+# -- what is there ----------------------------------------------------------------------------
+class Entry(NamedTuple):
+    """A certificate; `days` are left, 0 or less if it has expired."""
+    name: str
+    kind: str
+    until: str | None
+    days: int | None
+    hosts: list[str]
+    trouble: str
+
+
+def listed(folder: Path, now: datetime) -> list[Entry]:
+    """The authority first."""
+    try:
+        names = [name.removesuffix('.crt') for name in os.listdir(folder) if name.endswith('.crt')]
+    except FileNotFoundError:
+        names = []
+    if not names:
+        raise UsageError('there are no certificates in %s: run %s' % (
+            folder, command('init', folder)))
+    try:
+        signer, gone = read_certificate(files(folder, CA)[0]), revoked(files(folder, CA)[0])
+    except (FileNotFoundError, UsageError):
+        signer, gone = None, set()
+    return [entry(folder, name, signer, gone, now)
+            for name in sorted(names, key=lambda name: (name != CA, name))]
+
+
+def entry(folder: Path, name: str, signer: x509.Certificate | None, gone: set[int],
+          now: datetime) -> Entry:
+    path, private = files(folder, name)
+    try:
+        certificate = read_certificate(path)
+    except UsageError:
+        return Entry(name, '', None, None, [], 'not a certificate')
+    trouble = ['revoked'] if certificate.serial_number in gone else []
+    if signer is not None and not is_signed_by(certificate, signer):
+        trouble.append('made by another authority')
+    if is_of_another(private, certificate):
+        trouble.append('%s belongs to another certificate' % private.name)
+    return Entry(name, role_of(certificate), date(certificate),
+                 ceil((certificate.not_valid_after_utc - now) / timedelta(days=1)),
+                 list(map(text_of, hosts_of(certificate))), ', '.join(trouble))
+
+
+def is_signed_by(certificate: x509.Certificate, signer: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(signer)
+        return True
+    except (InvalidSignature, TypeError, ValueError):
+        return False
+
+
+def is_of_another(private: Path, certificate: x509.Certificate) -> bool:
+    """Is this key the wrong one?  It may also be elsewhere, or not be readable."""
+    try:
+        key = load_pem_private_key(private.read_bytes(), None)
+    except (OSError, TypeError, ValueError):
+        return False
+    return key.public_key() != certificate.public_key()
+
+
+def lines(found: list[Entry]) -> list[str]:
+    def left(days: int | None) -> str:
+        return '' if days is None else 'expired' if days <= 0 else count(days, 'day') + ' left'
+    return aligned([without_end((it.name, it.kind, it.until, left(it.days), ', '.join(it.hosts),
+                                 it.trouble)) for it in found])
+
+
+# -- X.509 ------------------------------------------------------------------------------------
+def new_key() -> ec.EllipticCurvePrivateKey:
+    """P-256 is taken by each build of OpenSSL.  Ed25519 is not, where only what FIPS 140 allows is
+    there, and it would not be faster."""
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def usage(**allowed: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(**{**dict.fromkeys((
+        'digital_signature', 'content_commitment', 'key_encipherment', 'data_encipherment',
+        'key_agreement', 'key_cert_sign', 'crl_sign', 'encipher_only', 'decipher_only'), False),
+        **allowed})
+
+
+def signed(issuer: x509.Name, signer: ec.EllipticCurvePrivateKey, subject: x509.Name,
+           key: ec.EllipticCurvePrivateKey, now: datetime, end: datetime,
+           extensions: list[tuple[x509.ExtensionType, bool]]) -> x509.Certificate:
+    """`extensions` are [(extension, is it critical)]; identifiers of keys are added, without which
+    Python 3.13 takes no certificate."""
+    builder = x509.CertificateBuilder(
+        issuer_name=issuer, subject_name=subject, public_key=key.public_key(),
+        serial_number=x509.random_serial_number())
+    builder = builder.not_valid_before(now - EARLIER).not_valid_after(end)
+    for extension, is_critical in [
+            *extensions, (x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False),
+            (x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), False)]:
+        builder = builder.add_extension(extension, is_critical)
+    return builder.sign(signer, hashes.SHA256())
+
+
+def date(certificate: x509.Certificate) -> str:
+    """The last day, in UTC."""
+    return certificate.not_valid_after_utc.strftime('%Y-%m-%d')
+
+
+# -- files ------------------------------------------------------------------------------------
+def files(folder: Path, name: str) -> tuple[Path, Path]:
+    """Of the certificate, and of its key."""
+    return folder / (name + '.crt'), folder / (name + '.key')
+
+
+def pem(certificate: x509.Certificate) -> tuple[bytes, int]:
+    return certificate.public_bytes(Encoding.PEM), PUBLIC
+
+
+def secret(key: ec.EllipticCurvePrivateKey) -> tuple[bytes, int]:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()), PRIVATE
+
+
+def read_certificate(path: Path) -> x509.Certificate:
+    try:
+        return x509.load_pem_x509_certificate(path.read_bytes())
+    except ValueError:
+        raise UsageError('%s is not a certificate' % path)
+
+
+def refuse_to_replace(*paths: Path) -> None:
+    for path in paths:
+        if os.path.lexists(path):
+            raise UsageError('%s exists already: add --renew to renew it' % path)
+
+
+def save(contents: Mapping[Path, tuple[bytes, int]], renew: bool) -> None:
+    """Write all of these `{path: (data, mode)}`, or none.  What is there is replaced once all is on
+    the disk, and only by `renew`."""
+    places = {path: path.with_name('.%s.%s' % (path.name, secrets.token_hex(4))) if renew else path
+              for path in contents}
+    made: list[Path] = []
+    try:
+        for path, (data, mode) in contents.items():
+            with open(os.open(places[path], os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode),
+                      'wb') as file:
+                made.append(places[path])
+                file.write(data)
+                file.flush()
+                if renew and path.exists():
+                    like(path, file.fileno(), mode)
+                os.fsync(file.fileno())
+        if renew:
+            for path, place in places.items():
+                os.replace(place, path)
+    except BaseException as error:
+        for place in made:
+            place.unlink(missing_ok=True)
+        if isinstance(error, OSError):
+            raise UsageError('can\'t write %s: %s' % (path, error.strerror))
+        raise
+
+
+def like(path: Path, descriptor: int, mode: int) -> None:
+    """The daemon that reads this file, maybe as another user, can read the new one as well."""
+    former = path.stat()
+    if (former.st_uid, former.st_gid) != (os.geteuid(), os.getegid()):
+        os.fchown(descriptor, former.st_uid, former.st_gid)
+    # A group may read a private key, if the operator has it so; others never.
+    os.fchmod(descriptor, S_IMODE(former.st_mode) & (0o640 if mode == PRIVATE else 0o666))

@@ -1,0 +1,1 @@
+"""What the daemons do outside their nodes: start, checks, metrics and alerts."""

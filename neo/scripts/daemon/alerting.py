@@ -1,0 +1,204 @@
+"""How people hear of alerts: by a command, or by mail."""
+import os
+import shutil
+import smtplib
+import ssl
+import subprocess
+from argparse import Namespace
+from collections.abc import Callable
+from email import policy
+from email.message import EmailMessage
+from email.utils import formatdate, make_msgid
+from logging import WARNING
+from queue import SimpleQueue
+from socket import gethostname
+from threading import Thread
+from time import sleep
+from typing import Any
+
+from ...admin.alerts import Alerts
+from ...cluster.addresses import readable
+from ...cluster.formatting import printable
+from ..options import IMPLICIT, NO_TLS, STARTTLS, UsageError
+
+INTERVAL = 5.0                  # seconds between two looks at the cluster
+PATIENCE = 60.0                 # with a command, or a mail server
+PAUSES = 10.0, 60.0, 600.0      # before it is tried again
+NAME = 'alerts'                 # of the timer
+Log = Callable[[int, str], None]
+
+
+class Failed(Exception):
+    """It was not sent; the message says why."""
+
+
+# -- ways -----------------------------------------------------------------------------------------
+def by_command(command: str) -> Callable[[str], None]:
+    """A shell runs it; it can read the text, and NEO_ALERT is the first line."""
+    return lambda text: _run(['/bin/sh', '-c', command], text)
+
+
+def by_mail(options: Namespace, log: Log) -> Callable[[str], None]:
+    """Without a server, `sendmail` of this machine sends it."""
+    def send(text: str) -> None:
+        mail = _compose(text, options.alert_from or 'neo@' + gethostname(), options.alert_email)
+        if options.smtp is None:
+            sender = ['-f', options.alert_from] if options.alert_from else []
+            _run([sendmail() or 'sendmail', '-t', '-oi', *sender], mail.as_string())
+            return
+        server = readable(options.smtp)
+        try:
+            refused = _submit(mail, options)
+        except smtplib.SMTPRecipientsRefused as error:
+            raise Failed('%s refused %s' % (server, _recipients(error.recipients))) from error
+        except smtplib.SMTPResponseException as error:
+            raise Failed('%s: %s' % (server, _reply(error.smtp_code, error.smtp_error))) from error
+        except (OSError, UnicodeError) as error:
+            raise Failed('%s: %s' % (server, error)) from error
+        if refused:                     # a retry would hold up later alerts to the others
+            log(WARNING, 'an alert did not reach every recipient: %s refused %s' % (
+                server, _recipients(refused)))
+    return send
+
+
+def _compose(text: str, sender: str, to: str) -> EmailMessage:
+    mail = EmailMessage(policy.default.clone(cte_type='7bit'))
+    mail['To'], mail['From'], mail['Date'] = to, sender, formatdate()
+    mail['Message-ID'] = make_msgid(domain=sender.rpartition('@')[2])
+    mail['Auto-Submitted'] = 'auto-generated'           # RFC 3834: no out-of-office replies
+    mail['Subject'], _, body = text.partition('\n')
+    mail.set_content(body.lstrip('\n'))
+    return mail
+
+
+def _submit(mail: EmailMessage, options: Namespace) -> dict[str, tuple[int, bytes]]:
+    """Hand the mail to the server, and return the recipients that it refused."""
+    (host, port), mode = options.smtp, _tls_mode(options)
+    with (smtplib.SMTP_SSL(host, port, gethostname(), timeout=PATIENCE, context=_tls(options))
+          if mode == IMPLICIT else smtplib.SMTP(host, port, gethostname(), PATIENCE)) as connection:
+        if mode == STARTTLS:
+            connection.starttls(context=_tls(options))
+        if options.smtp_user is not None:
+            connection.login(options.smtp_user, _password(options.smtp_password_file))
+        return connection.send_message(mail)
+
+
+def _tls_mode(options: Namespace) -> str:
+    return options.smtp_tls or (IMPLICIT if options.smtp[1] == smtplib.SMTP_SSL_PORT else
+                                NO_TLS if options.smtp_user is None else STARTTLS)
+
+
+def _tls(options: Namespace) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cafile=options.smtp_ca)
+    except OSError as error:
+        raise Failed('--smtp-ca: %s: %s' % (options.smtp_ca, error.strerror)) from None
+
+
+def _password(path: str) -> str:
+    """Read the file for each mail, so that a new password needs no restart."""
+    try:
+        with open(path, encoding='latin-1') as file:
+            password = file.read().rstrip('\n')
+    except OSError as error:
+        raise Failed('--smtp-password-file: %s: %s' % (path, error.strerror)) from None
+    if not (password and password.isascii() and password.isprintable()):
+        raise Failed('--smtp-password-file: %s must contain one line of ASCII' % path)
+    return password
+
+
+def _recipients(refused: dict[str, tuple[int, bytes]]) -> str:
+    return ', '.join(['%s (%s)' % (address, _reply(*reply)) for address, reply in refused.items()])
+
+
+def _reply(code: int, text: bytes | str) -> str:
+    words = text.decode(errors='replace') if isinstance(text, bytes) else text
+    return printable('%d %s' % (code, ' '.join(words.split())))
+
+
+def sendmail() -> str | None:
+    """Its path: services often don't have it in theirs."""
+    return shutil.which('sendmail') or shutil.which('sendmail', path='/usr/sbin:/usr/lib')
+
+
+def _run(command: list[str], text: str) -> None:
+    """Its arguments are not told: the address of a chat often has a secret."""
+    try:
+        done = subprocess.run(command, input=text, encoding='utf-8', errors='replace',
+                              capture_output=True, timeout=PATIENCE,
+                              env={**os.environ, 'NEO_ALERT': text.partition('\n')[0]})
+    except OSError as error:
+        raise Failed(str(error)) from error
+    except subprocess.TimeoutExpired:
+        raise Failed('%s has not ended within %g s' % (command[0], PATIENCE)) from None
+    if done.returncode:
+        raise Failed('%s ended with %d: %s' % (command[0], done.returncode, done.stderr.strip()))
+
+
+# -- for who starts an admin node -----------------------------------------------------------------
+def check(options: Namespace) -> None:
+    """Raises UsageError."""
+    for needed, keys in [('alert-email', ('smtp', 'alert-from')),
+                         ('smtp', ('smtp-tls', 'smtp-ca', 'smtp-user', 'smtp-password-file'))]:
+        for key in keys:
+            if key in options.given and needed not in options.given:
+                raise UsageError('--%s is for --%s, which is missing' % (key, needed))
+    if options.alert_email is not None and options.smtp is None and sendmail() is None:
+        raise UsageError('--alert-email: there is no sendmail on this machine: name a mail server'
+                         ' with --smtp')
+    if (options.smtp_user is None) != (options.smtp_password_file is None):
+        raise UsageError('--smtp-user and --smtp-password-file need each other')
+    if options.smtp_ca is not None and _tls_mode(options) == NO_TLS:
+        raise UsageError('--smtp-ca has no effect without TLS: set --smtp-tls')
+    try:
+        if options.smtp_ca is not None:
+            _tls(options)
+        if options.smtp_password_file is not None:
+            _password(options.smtp_password_file)
+    except Failed as error:
+        raise UsageError(str(error)) from None
+
+
+def begin(options: Namespace, node: Any, log: Log) -> None:
+    """Look at the cluster of this Admin from now on, if anybody wants to hear of it."""
+    ways = []
+    if options.alert_command is not None:
+        ways.append(by_command(options.alert_command))
+    if options.alert_email is not None:
+        ways.append(by_mail(options, log))
+    if not ways:
+        return
+    queues = [Sender(way, log).queue for way in ways]
+    alerts = Alerts()
+    node.has_alerts = True
+
+    def look(node: Any) -> None:
+        node.set_timer(NAME, node.now + INTERVAL, look)
+        text = alerts.look(node.now, node.latest())
+        if text is not None:
+            node.log('alert: %s', text.partition('\n')[0], level=WARNING)
+            for queue in queues:
+                queue.put('\n'.join(map(printable, text.split('\n'))))
+    node.set_timer(NAME, 0., look)
+
+
+class Sender:
+    """Sends what is in its queue, one after the other, in a thread of its own: the admin node does
+    not wait for it."""
+
+    def __init__(self, way: Callable[[str], None], log: Log) -> None:
+        self.queue: SimpleQueue[str] = SimpleQueue()
+        self._way, self._log = way, log
+        Thread(target=self._run, name=NAME, daemon=True).start()
+
+    def _run(self) -> None:
+        while True:
+            text = self.queue.get()
+            for pause in *PAUSES, None:
+                try:
+                    self._way(text)
+                    break
+                except Failed as error:
+                    self._log(WARNING, 'an alert was not sent: %s%s' % (
+                        error, '' if pause is None else '; trying again in %g s' % pause))
+                    sleep(pause or 0)

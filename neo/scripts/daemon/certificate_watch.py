@@ -1,0 +1,40 @@
+"""A node says in time that others will refuse its certificate: in its log, and to whoever asks
+how the cluster is."""
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from ...protocol.limits import MAX_MESSAGE
+from ...runtime.secret import Secrets
+from ...runtime.tls import Certificates
+
+INTERVAL = 600.                 # seconds, in which it may have been renewed
+NAME = 'certificate'            # of the timer, and of what is wrong
+
+
+class CertificateWatch:
+    """Looks as soon as `node`, which listens at `host`, is started, and then now and then.
+    `upstream()` returns warnings about the files for an upstream cluster."""
+
+    def __init__(self, node: Any, secured: Certificates | Secrets | None, host: str,
+                 log: Callable[[int, str], None], upstream: Callable[[], list[str]] = list) -> None:
+        self._secured, self._host, self._log = secured, host, log
+        self._upstream, self._said = upstream, ''
+        node.set_timer(NAME, 0., self._look)
+
+    def _look(self, node: Any) -> None:
+        node.set_timer(NAME, node.now + INTERVAL, self._look)
+        own = None
+        if self._secured is not None:
+            self._secured.look_again(self._log)
+            own = self._secured.doubt(self._host, node.kind)
+        found = '; '.join(filter(None, [own, *self._upstream()]))
+        if found != self._said:
+            self._said = found
+            if hasattr(node, 'conditions'):
+                node.conditions.change(NAME, found)
+                return
+            if found:
+                node.log('%s', found, level=logging.WARNING)
+            node.condition = found[:MAX_MESSAGE]
+            node.tell_condition()

@@ -1,0 +1,87 @@
+"""What --check-config looks at beside the options themselves: all that can be seen without
+changing anything."""
+import os
+import socket
+from contextlib import ExitStack
+from ipaddress import ip_address
+
+from ...cluster.addresses import readable
+from ...runtime.host_addresses import resolve
+from ...runtime.listening import ListenError, listen
+from ...runtime.tls import EVERYWHERE, ONLY
+from ..options import UsageError
+
+
+def check_surroundings(options):
+    """Lines with what is not wrong, and worth knowing; UsageError or ListenError."""
+    remarks = []
+    if options.logfile is not None:
+        check_writable('--logfile', options.logfile)
+    for master in options.masters:
+        check_name(master)
+    with ExitStack() as sockets:            # both are there at once: they may be the same
+        for address in filter(None, (options.bind, options.http)):
+            try:
+                for one in listen(*address)[0]:
+                    sockets.enter_context(one)
+            except ListenError as error:
+                if not error.in_use:
+                    raise
+                # Maybe by the very daemon whose configuration is about to change.
+                remarks.append('%s is in use, maybe by this daemon' % readable(address))
+    return remarks
+
+
+def check_http(options):
+    if options.http is not None and collide(options.bind, options.http):
+        raise UsageError('--http: %s is the address of --bind' % readable(options.http))
+
+
+def collide(one, other):
+    """Do both of these addresses mean the same port of this machine?"""
+    if one[1] != other[1] or not one[1]:
+        return False
+    try:
+        hosts, others = [{sockaddr[0] for _, sockaddr in resolve(address, socket.AI_PASSIVE)}
+                         for address in (one, other)]
+    except (OSError, UnicodeError):
+        return False                    # who listens there says so
+    return not hosts.isdisjoint({*others, *EVERYWHERE}) or not others.isdisjoint(EVERYWHERE)
+
+
+def exposed(options):
+    """A warning if who needs no certificate can connect from elsewhere, or None."""
+    if options.insecure or options.secret_file is not None or (
+            options.ca is not None and options.tls in (None, ONLY)):
+        return None
+    try:
+        hosts = [sockaddr[0].partition('%')[0]
+                 for _, sockaddr in resolve(options.bind, socket.AI_PASSIVE)]
+    except (OSError, UnicodeError):
+        return None                     # then nobody can
+    if all([ip_address(host).is_loopback for host in hosts]):
+        return None
+    how = ('Set ca, cert and key, or secret-file' if options.ca is None else
+           'Once all nodes and clients connect with TLS, remove `tls = %s`' % options.tls)
+    return ('who has no certificate can connect to %s, and read and change all data. %s. If only'
+            ' trusted machines can: insecure' % (readable(options.bind), how))
+
+
+def check_writable(source, path):
+    """May this file be appended to, or created?"""
+    if os.path.isdir(path):
+        raise UsageError('%s: %s is a folder' % (source, path))
+    folder = os.path.dirname(path) or '.'
+    if not os.path.isdir(folder):
+        raise UsageError('%s: there is no folder %s' % (source, folder))
+    if not os.access(path if os.path.exists(path) else folder, os.W_OK):
+        raise UsageError('%s: no permission to write %s' % (source, path))
+
+
+def check_name(address):
+    """Does the host have an address?"""
+    try:
+        socket.getaddrinfo(*address, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError) as error:
+        raise UsageError('--masters: %s: %s' % (
+            readable(address), getattr(error, 'strerror', None) or error))

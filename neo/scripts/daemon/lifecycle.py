@@ -1,0 +1,115 @@
+"""What the three daemons do alike: options, log, socket, loop; and one line when that fails."""
+import faulthandler
+import logging
+import resource
+import sys
+from contextlib import suppress
+
+from ... import __version__
+from ...master.leading.state import StateError
+from ...protocol.types import NodeKind, Protection
+from ...runtime.listening import ListenError
+from ...runtime.logs import Log
+from ...runtime.loop import Loop
+from ...runtime.meter import Meter
+from ...runtime.protection import ProtectionError, protection
+from ...runtime.service_manager import ServiceManager
+from ...runtime.tls import ACCEPT, CONNECT, ONLY
+from ...storage.engine.interface import EngineError
+from ..arguments import keep_private
+from ..options import JSON, UsageError, one_line, read
+from . import metrics, standby
+from .certificate_watch import CertificateWatch
+from .checks import check_http, check_surroundings, exposed
+
+
+def run_daemon(daemon, description, arguments, check, make, listen=metrics.listen):
+    """Give the exit status.  `check(options)` raises UsageError or EngineError before anything is
+    done, and may give a status to leave at once; `make(options, address)` gives the node, once the
+    socket is there, and `listen(options, node, loop)` adds others."""
+    try:
+        options = read(daemon, description, arguments)
+        secured = protection(options.ca, options.cert, options.key, options.secret_file,
+                             options.tls or ONLY)
+        check_http(options)
+        status = check(options)
+        if options.check_config:
+            remarks = check_surroundings(options)
+            remarks += doubts(options, secured)
+            print('%s: the configuration is valid%s' % (
+                daemon, ''.join('; ' + remark for remark in remarks)))
+            return 0
+        if status is not None:
+            return status
+        keep_private()
+        return _serve(options, make, listen, secured)
+    except (UsageError, *ProtectionError) as e:
+        status = 2
+        reason = e
+    except (ListenError, EngineError, StateError) as e:
+        status = 1
+        reason = e
+    except OSError as e:
+        status = 1
+        reason = '%s: %s' % (e.filename, e.strerror) if e.filename else e
+    print('%s: %s' % (daemon, one_line(reason)), file=sys.stderr)
+    return status
+
+
+def _serve(options, make, listen, secured):
+    # Services are often allowed 1024 open files by default, and as many more as they ask for.
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    with suppress(ValueError, OSError):     # not even as it is, if it is above fs.nr_open
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    faulthandler.enable(2)              # a watchdog ends what hangs by SIGABRT: where was that?
+    log = Log(options.daemon, options.logfile, options.verbose, options.log_format == JSON)
+    try:
+        loop = Loop(log, certificates=secured)
+        try:
+            # Before the node: a port in use must not have changed anything.
+            node = make(options, loop.listen(*options.bind))
+            node.meter = Meter(__version__)
+            listen(options, node, loop)
+        except BaseException:
+            loop.close()
+            raise
+        # Logged by its first turn: who reads that can end this process in order.
+        node.log('release %s', __version__)
+        node.protection = protection_of(options)
+        warning = exposed(options)
+        if warning:
+            node.log('%s', warning, level=logging.WARNING)
+        CertificateWatch(node, secured, options.bind[0], log, lambda: standby.warnings(options))
+        manager = ServiceManager(loop, node)
+        if hasattr(node, 'engine'):
+            node.engine.gets_on = manager.gets_on
+        return loop.run(node, lambda: _release(node, manager))
+    finally:
+        log.close()
+
+
+def doubts(options, secured):
+    """What an operator should know of who may connect."""
+    kind = NodeKind[options.daemon.removeprefix('neo').upper()]
+    found = [secured.doubt(options.bind[0], kind)] if secured else []
+    return [*filter(None, [*found, *standby.warnings(options), exposed(options)])]
+
+
+def protection_of(options):
+    """The same, in a word."""
+    if options.secret_file is not None:
+        return Protection.SECRET
+    if options.ca is not None:
+        return {ACCEPT: Protection.ACCEPTS, CONNECT: Protection.CONNECTS}.get(
+            options.tls, Protection.TLS)
+    return Protection.OPEN if exposed(options) else Protection.TRUSTED
+
+
+def _release(node, manager):
+    """Close the database of a storage: what its log holds goes to the file, which is then all there
+    is to be copied, and may be opened by the next one."""
+    manager.stopping()
+    engine = getattr(node, 'engine', None)
+    if engine is not None:
+        with suppress(EngineError):
+            engine.close()

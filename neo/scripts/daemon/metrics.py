@@ -1,0 +1,99 @@
+"""What a daemon with --http tells monitoring of itself, without asking any other one.  All is
+looked up when somebody asks."""
+from argparse import Namespace
+from collections.abc import Callable, Iterator
+from functools import partial
+from socket import gethostname
+from typing import Any
+
+from ...admin.prometheus import head, histogram, values
+from ...admin.web import METRICS, NOT_FOUND, OK, plain
+from ...cluster.addresses import readable
+from ...protocol.types import ClusterState, NodeKind
+from ...runtime.http import Answer, Page
+from ...runtime.loop import Loop
+
+Figures = Iterator[tuple[str, str, float]]      # name, help, value; a counter's ends with _total
+
+
+def listen(options: Namespace, node: Any, loop: Loop) -> None:
+    """For a master or a storage."""
+    if options.http is not None:
+        node.log('metrics on http://%s/metrics', serve(options, loop, partial(answer, node)))
+
+
+def serve(options: Namespace, loop: Loop, answer: Callable[[str, dict[str, str]], Answer]) -> str:
+    """Listen at --http; gives that address, with the real port."""
+    # By which this machine may be asked: nobody else has made them up.
+    names = {gethostname(), *[host for host, _ in (options.http, options.bind, *options.masters)],
+             *(options.http_hosts or ())}
+    host, port = options.http
+    return readable(loop.listen(host, port, partial(Page, answer=answer, hosts=names)))
+
+
+def answer(node: Any, path: str, query: dict[str, str]) -> Answer:
+    if path == '/metrics':
+        return Answer(metrics(node), METRICS, OK)
+    if path in ('/live', '/ready'):
+        return Answer(*plain(why_not_ready(node) if path == '/ready' else None))
+    return Answer('there are /metrics, /live, /ready; the status page is on an admin node\n',
+                  status=NOT_FOUND)
+
+
+def why_not_ready(node: Any) -> str | None:
+    """None: this storage serves clients, or this master does, or follows a primary."""
+    if node.phase == ClusterState.RUNNING:
+        return None
+    if node.kind == NodeKind.STORAGE:
+        return 'this storage does not serve: ' + (
+            'it has no primary master' if node.master is None else 'it waits for the cluster')
+    if node.voter.primary is not None:
+        return None
+    return 'the cluster is %s%s' % (ClusterState(node.phase).name,
+                                    node.reason and ': ' + node.reason)
+
+
+# -- metrics --------------------------------------------------------------------------------------
+def metrics(node: Any) -> str:
+    lines = [*head('neo_build_info', 'gauge', 'The release of this daemon'),
+             *values('neo_build_info', [({'version': node.meter.release}, 1)])]
+    for name, help, value in [*_of_process(node), *_OF_KIND.get(node.kind, lambda _: ())(node)]:
+        lines += [*head(name, 'counter' if name.endswith('_total') else 'gauge', help),
+                  *values(name, [({}, value)])]
+    if node.kind == NodeKind.STORAGE:
+        name = 'neo_storage_sync_duration_seconds'
+        lines += [*head(name, 'histogram', 'How long the database took for a commit, with fsync'),
+                  *histogram(name, {}, node.stopwatch.syncs.pack())]
+    return '\n'.join(lines) + '\n'
+
+
+def _of_process(node: Any) -> Figures:
+    meter = node.meter
+    yield 'process_start_time_seconds', 'When it was started', round(meter.started, 3)
+    yield 'process_cpu_seconds_total', 'Time of processors used', round(meter.processor(), 3)
+    yield 'process_resident_memory_bytes', 'Memory in use', meter.memory()
+    yield 'neo_connections', 'Connections with nodes and clients', len(node.peers)
+
+
+def _of_master(node: Any) -> Figures:
+    yield 'neo_ready', '1 while /ready says 200', int(why_not_ready(node) is None)
+    yield 'neo_master_primary', '1 while it is the primary', int(node.serves)
+    yield 'neo_master_term', 'The highest term that it has promised', node.state.term
+    yield 'neo_master_transactions', 'Transactions that wait to be durable', (
+        len(node.serving.transactions.by_ttid) if node.serving else 0)
+
+
+def _of_storage(node: Any) -> Figures:
+    yield 'neo_ready', '1 while /ready says 200', int(why_not_ready(node) is None)
+    yield 'neo_storage_readable_rows', 'Rows of which it has a readable copy', len(node.readable)
+    yield 'neo_storage_transactions', 'Open transactions', len(node.transactions.by_ttid)
+    yield 'neo_storage_contended_objects', 'Objects whose lock is waited for', len(
+        node.transactions.locks.contended)
+    free, size = node.disk()
+    if size is not None:
+        yield 'neo_storage_disk_free_bytes', 'What can still be written', free
+        yield 'neo_storage_disk_size_bytes', 'The size of its disk', size
+
+
+_OF_KIND: dict[int, Callable[[Any], Figures]] = {
+    NodeKind.MASTER: _of_master, NodeKind.STORAGE: _of_storage}

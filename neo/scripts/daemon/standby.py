@@ -1,0 +1,52 @@
+"""An admin node that can copy from an upstream cluster (docs/second-site.md)."""
+import os
+from argparse import Namespace
+from collections.abc import Callable
+from threading import Thread
+
+from ...runtime import clock, validity
+from ...runtime.protection import ProtectionError, protection
+from ..options import UsageError
+
+FILES = 'ca', 'cert', 'key', 'secret_file'
+
+
+def check(options: Namespace) -> None:
+    """Raises UsageError."""
+    given = [key for key in options.given if key.startswith('upstream-')]
+    if given and not (options.upstream_cluster and options.upstream_masters):
+        raise UsageError('to follow another cluster, give both upstream-cluster and'
+                         ' upstream-masters')
+    try:
+        protection(**_files(options, 'upstream_'))
+    except ProtectionError as error:
+        raise UsageError('upstream: %s' % error) from None
+    folder = options.rescue_dir
+    if folder is not None and not (os.path.isdir(folder) and os.access(folder, os.W_OK)):
+        raise UsageError('--rescue-dir: %s is no folder that can be written to' % folder)
+
+
+def warnings(options: Namespace) -> list[str]:
+    """Return what expires soon in `upstream-ca` and `upstream-cert`.  Only admin nodes have them.
+    """
+    if getattr(options, 'upstream_ca', None) is None:
+        return []
+    return ['upstream: ' + text for text in validity.warnings(
+        options.upstream_ca, options.upstream_cert, clock.now())]
+
+
+def _files(options: Namespace, prefix: str = '') -> dict[str, str]:
+    return {key: getattr(options, prefix + key) for key in FILES}
+
+
+def begin(options: Namespace, log: Callable[[int, str], None]) -> None:
+    """In a thread that ends with the process: a follower may be cut off anywhere."""
+    if options.upstream_cluster is not None:
+        from ...standby.threads import Cluster, ThreadHost     # others need no ZODB
+        host = ThreadHost(
+            Cluster(options.cluster, options.masters,
+                    {} if options.tls == 'accept' else _files(options)),
+            Cluster(options.upstream_cluster, options.upstream_masters,
+                    _files(options, 'upstream_')),
+            options.name, os.path.abspath(options.rescue_dir or '.'), log)
+        Thread(target=host.run, name='follower', daemon=True).start()

@@ -1,0 +1,129 @@
+"""Transactions of the upstream cluster that are committed here as one, in bounded memory."""
+from collections.abc import Iterator
+from typing import Any
+
+from ..client.all_copies import AllCopies, is_dangling
+from ..client.core.client import Client
+from ..client.core.commit.part import size_of
+from ..client.core.operation import DONE, failed
+from ..client.exception import BrokenData, TransactionFailed
+from ..client.imports import BATCH_BYTES, BATCH_RECORDS
+from ..cluster.ids import without_chunks
+from ..protocol.checksum import NO_DATA
+from ..protocol.limits import STORED_AT_ONCE
+from ..protocol.packets import MayBeAhead
+from ..protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata, StoredRecord
+from .sites import Site, State
+
+
+class Reading:
+    """All that follows tid `after` in the upstream cluster, which is in that `state`."""
+
+    def __init__(self, site: Site, state: State, after: int) -> None:
+        self._name, self._whole_from = site.name, state.whole_from
+        # An undo up to here may point to a deletion that a pack has removed.
+        self._last_packed = state.table.last_pack.last
+        self.transactions = site.transactions(after, state.last)
+        self._copies = AllCopies(state.table, site.scan)
+        self._records = self._copies.records(after + 1, state.last + 1)
+        self._next: StoredRecord | None = None
+
+    def records_of(self, metadata: StoredMetadata) -> Iterator[Record]:
+        """Those of the next transaction.  What a pack has removed is a deletion: either it was one,
+        or a later revision follows before the state is whole."""
+        tid, missing = metadata.tid, set(without_chunks(metadata.oids))
+        for record in self._copies.completed(tid, missing, self._up_to(tid), with_chunks=True):
+            data_tid = record.data_tid if (record.data_tid or 0) > self._whole_from else None
+            if record.tid < tid or is_dangling(record) and (data_tid or tid > self._last_packed):
+                raise self.lacks('a part of transaction %#018x' % record.tid)
+            missing.discard(record.oid)
+            yield Record(record.oid, None, tid, record.encoding, record.checksum, record.data,
+                         data_tid)
+        if missing and tid > self._whole_from:
+            raise self.lacks('object %#x of transaction %#018x' % (min(missing), tid))
+        for oid in sorted(missing):
+            yield Record(oid, None, tid, REMOVED_BY_PACK, NO_DATA, None, None)
+
+    def _up_to(self, tid: int) -> Iterator[StoredRecord]:
+        while (record := self._next or next(self._records, None)) is not None:
+            self._next = record if record.tid > tid else None
+            if record.tid > tid:
+                break
+            yield record
+
+    def lacks(self, what: str) -> BrokenData:
+        return BrokenData('cluster %s lacks %s: run `neoctl check` there' % (self._name, what))
+
+
+class Batch:
+    """Records go to the storages as they come.  It is full with `most` transactions, and has to be
+    closed.  It can be committed only by the connection of the `state` in which it was appointed."""
+
+    def __init__(self, site: Site, state: State, most: int) -> None:
+        self._session, self._most = site.session, most
+        self._transaction = self._session.run(_begin)
+        if self._session.core.activity.connections != state.connection:
+            self.close()                # the cluster may serve by now, and take anybody's import
+            raise TransactionFailed('the primary of cluster %s was lost' % site.name)
+        self._described: list[StoredMetadata] = []
+        self.imported: list[Imported] = []
+        self._records: list[Record] = []        # that were not given yet
+        self._size = self._given = self._count = 0
+
+    def is_full(self) -> bool:
+        return (self._size >= BATCH_BYTES or self._count >= BATCH_RECORDS
+                or len(self.imported) >= self._most)
+
+    def add(self, metadata: StoredMetadata, records: Iterator[Record]) -> None:
+        oids = []
+        for record in records:
+            oids.append(record.oid)
+            self._records.append(record)
+            self._size += size_of(record)
+            if len(self._records) >= STORED_AT_ONCE or self._size - self._given >= BATCH_BYTES:
+                self._give()
+        self._count += len(oids)
+        self._size += len(metadata.user) + len(metadata.description) + len(metadata.extension)
+        self._described.append(metadata)
+        self.imported.append(Imported(metadata.tid, tuple(oids)))
+
+    def _give(self) -> None:
+        self._given = self._size
+        self._records.reverse()
+        while self._records:
+            self._session.run(_store, self._transaction, self._records)
+
+    def commit(self) -> None:
+        self._give()
+        self._session.run(_vote, self._transaction, self._described, self.imported)
+        self._session.run(Client.finish, self._transaction)
+
+    def close(self) -> None:
+        self._session.call(Client.abort, self._transaction)
+
+
+def _begin(core: Any) -> Any:
+    for peer in core.peers.values():    # the upstream cluster has accepted these ids
+        if peer.identified:
+            core.send(peer, MayBeAhead())
+    return core.begin()
+
+
+def _store(core: Any, transaction: Any, records: list[Record]) -> Any:
+    """From the last one on, until storages have to be waited for."""
+    operation = DONE
+    while records and operation is DONE:
+        if transaction.error is not None:
+            return failed(transaction.error)
+        operation = transaction.add(core, records.pop())
+    return operation
+
+
+def _vote(core: Any, transaction: Any, described: list[StoredMetadata],
+          imported: list[Imported]) -> Any:
+    if transaction.error is not None:
+        return failed(transaction.error)
+    for tid, _, *metadata, oids in described:
+        transaction.set_metadata(core, metadata, tid, oids)
+    transaction.imports = tuple(imported)
+    return transaction.vote(core)

@@ -1,0 +1,315 @@
+"""What the follower does next.  Each round begins with what both primaries say, so it can be cut
+off anywhere, and another one can go on."""
+import logging
+from collections.abc import Callable
+from contextlib import closing, suppress
+from itertools import islice
+from typing import Any, Protocol
+
+from ZODB.POSException import ReadOnlyError, StorageError
+
+from ..client.exception import NEOStorageError, RequestRefused, TransactionFailed
+from ..client.imports import BATCH_TRANSACTIONS
+from ..cluster.facts import beyond
+from ..cluster.ids import tid_text
+from ..cluster.timelines import binding
+from ..protocol.packets import Follow, SetPackGc, SetUpstream, Sync
+from ..protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
+from .batch import Batch, Reading
+from .lineage import (cuts_since, has_own_collection, is_packed_beyond, last_in_both, left_of,
+                      shared, took_over_last)
+from .sites import Site, State
+
+# Seconds:
+GLANCE = .02                    # between two looks at what the upstream primary has told
+ROUND = .5                      # … two rounds, if there is nothing to do
+AGAIN = 2.0                     # … and after a failure
+COUNTING = 1.0                  # … two counts of the transactions that are missing
+SKIPPING = 10.0                 # … two looks at the oids that the upstream has given out
+COUNTED = 10_000                # at once
+PASSING = 3                     # failures in a row that are no trouble, if they may pass
+START_ANEW = ('To copy everything anew, make a backup of this cluster, empty it while it does not'
+              ' follow (`neoctl truncate 0x0`), then repeat STARTING_BACKUP')
+ELSEWHERE = 'STARTING_BACKUP is for the site that is to become the copy'
+
+
+class Host(Protocol):
+    """Where a follower runs."""
+
+    def now(self) -> float: ...
+
+    def sleep(self, seconds: float) -> None: ...
+
+    def log(self, level: int, message: str) -> None: ...
+
+    def keep(self, after: int, last: int) -> str:
+        """Save these transactions of the own cluster, durably; where they are."""
+
+
+class Follower:
+    """`here` and `there` are sessions, as a Site has them: with the own cluster, and the upstream
+    one.  `batch` transactions are committed as one, at most."""
+
+    def __init__(self, host: Host, here: Any, there: Any, batch: int = BATCH_TRANSACTIONS) -> None:
+        self._batch = batch
+        self._host, self._here, self._there = host, Site(here), Site(there)
+        self._trouble, self._failures = '', 0
+        self._as_of: float | None = None        # all that was committed by then is shown here
+        self._missing: int | None = None        # transactions, up to …
+        self._counted_to, self._counted_at = 0, 0.0
+        self._more = False                      # … and there are more
+        self._compared: Any = None              # the connections with which both agreed
+        self._kept: tuple[Any, str] = None, ''  # what was saved last to go back, and where
+        self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
+
+    def run(self, stop: Callable[[], bool] = lambda: False) -> None:
+        while not stop():
+            try:
+                self._round()
+                self._trouble, self._failures = '', 0
+            except ReadOnlyError:       # another one was appointed
+                self._host.sleep(ROUND)
+            except StorageError as error:
+                self._failed(error)
+
+    def _failed(self, error: Exception) -> None:
+        self._failures += 1
+        self._missing = None
+        if isinstance(error, TransactionFailed) and self._failures <= PASSING:
+            self._host.sleep(GLANCE)
+            return
+        if str(error) != self._trouble:
+            self._host.log(logging.WARNING, 'can not follow cluster %s: %s' % (
+                self._there.name, error))
+        self._trouble = str(error)
+        with suppress(StorageError):
+            self._report()
+        self._host.sleep(AGAIN)
+
+    def _report(self) -> tuple[Any, State]:
+        age = None if self._as_of is None else max(0, int(1000 * (self._host.now() - self._as_of)))
+        return self._here.ask(Follow(Lag(age, self._missing, self._more, as_reason(self._trouble))))
+
+    def _round(self) -> None:
+        answer, here = self._report()
+        if not answer.appointed:
+            self._as_of = self._missing = None
+            self._host.sleep(ROUND)
+            return
+        began, there = self._host.now(), self._look()
+        if there.table.follows and there.table.upstream.cluster_id == here.cluster_id:
+            raise RequestRefused('cluster %s follows this one: run STOPPING_BACKUP there first'
+                                 % self._there.name)
+        if not here.table.follows:
+            self._trouble = ''
+            self._start(here, there, answer.dry_run)
+        elif self._agree(here, there) and self._take_pack(here, there):
+            self._skip_oids(here, there)
+            self._copy(here, there)
+            if here.table.whole is None:
+                self._as_of = began
+            self._trouble = ''
+            self._report()
+            self._wait_for_more(there.last)
+
+    def _look(self) -> State:
+        return self._there.ask(Sync())[1]
+
+    def _wait_for_more(self, last: int) -> None:
+        for _ in range(int(ROUND / GLANCE)):
+            self._host.sleep(GLANCE)    # what comes meanwhile shares one commit
+            if self._there.session.core.heard != last:
+                return
+
+    def _set(self, here: State, upstream: Upstream, keep: int | None = None, pack: Pack = NO_PACK,
+             message: str = '', dry_run: bool = False) -> None:
+        if message and not dry_run:
+            self._host.log(logging.INFO, message)
+        self._here.ask(SetUpstream(upstream, here.last, keep, pack, as_reason(message),
+                                   Pack(here.facts.packed, 0, here.facts.collected), dry_run))
+
+    def _skip_oids(self, here: State, there: State) -> None:
+        """Stay far above the oids of the upstream cluster, so that a takeover can come at any time.
+        """
+        connections, now = (here.connection, there.connection), self._host.now()
+        if self._skipped[0] != connections or now - self._skipped[1] >= SKIPPING:
+            self._here.skip_oids(beyond(self._there.next_oid()))
+            self._skipped = connections, now
+
+    # -- one history ------------------------------------------------------------------------------
+    def _start(self, here: State, there: State, dry_run: bool) -> None:
+        name = self._there.name
+        if there.cluster_id == here.cluster_id:
+            raise RequestRefused('`upstream-masters` are those of this cluster itself')
+        if here.last and not there.last:
+            raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
+                                 % (name, ELSEWHERE))
+        fork = last_in_both(self._here, self._there, shared(here, there))
+        if here.last and not fork:
+            raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
+                                 ' %s' % (name, START_ANEW))
+        packed = has_own_collection(here, there, fork) or is_packed_beyond(self._here, here, fork)
+        anew = ('this cluster was packed after %s, the last transaction that it shares with cluster'
+                ' %s. %s' % (tid_text(fork), name, START_ANEW))
+        if fork < here.last and took_over_last(here, there):
+            raise RequestRefused(
+                'this cluster has taken over from cluster %s, and has the only copy of what was'
+                ' committed since. %s: run it there. If this was a trial%s' % (
+                    name, ELSEWHERE, ': ' + anew if packed else
+                    ', remove that first: neoctl truncate %#018x' % fork))
+        if packed:
+            raise RequestRefused(anew)
+        text = ('the cluster would follow cluster %s, and be read-only' if dry_run
+                else 'the cluster follows cluster %s, and is read-only') % name
+        if fork < here.last and dry_run:
+            text += ('. Only this cluster has %s: they would be saved in `rescue-dir`, and removed'
+                     % self._own(fork, here.last))
+        elif fork < here.last:
+            if self._report()[1].last != here.last:
+                raise RequestRefused('applications still commit to this cluster: stop them first')
+            text += '. ' + self._keep(fork, here.last)
+        self._set(here, Upstream(name, there.cluster_id, there.history, None, None),
+                  fork if fork < here.last else None, message=text, dry_run=dry_run)
+
+    def _own(self, fork: int, last: int) -> str:
+        count = sum(1 for _ in self._here.transactions(fork, last))
+        return '%d transaction%s, after %s up to %s' % (
+            count, 's' * (count != 1), tid_text(fork), tid_text(last))
+
+    def _keep(self, fork: int, last: int) -> str:
+        return 'Only this cluster had %s: removed, and kept in %s' % (
+            self._own(fork, last), self._host.keep(fork, last))
+
+    def _compare(self, tid: int) -> None:
+        """A database that was put back to an older copy has the same history, without its end."""
+        if self._here.described(tid) != self._there.described(tid):
+            raise RequestRefused('cluster %s has lost transaction %s, which this one has. To serve'
+                                 ' with it: STOPPING_BACKUP. %s' % (
+                                     self._there.name, tid_text(tid), START_ANEW))
+
+    def _agree(self, here: State, there: State) -> bool:
+        """Is all that is here in the upstream cluster?  Else that is seen to."""
+        upstream = here.table.upstream
+        if there.cluster_id != upstream.cluster_id:
+            raise RequestRefused('this is another cluster %s than the one that was followed. %s'
+                                 % (self._there.name, START_ANEW))
+        if (upstream.whole or 0) > here.last:           # a forced start here has lost some
+            self._set(here, upstream._replace(whole=here.last))
+        elif there.history != upstream.history:
+            self._go_back(here, there)
+        elif any(cut.last > here.last for cut in binding(here.table.cuts)):
+            self._set(here, upstream, here.last)        # tids that a forced start has kept in use
+        elif here.facts.collects and not there.facts.collects:
+            self._here.ask(SetPackGc(False))
+        else:
+            if self._compared != (here.connection, there.connection):
+                self._compare(here.last)
+                self._compared = here.connection, there.connection
+            return True
+        return False
+
+    def _go_back(self, here: State, there: State) -> None:
+        upstream = here.table.upstream
+        cuts = cuts_since(there, upstream.history)
+        if cuts is None:
+            raise RequestRefused('cluster %s does not know the history that was copied. %s'
+                                 % (self._there.name, START_ANEW))
+        most, text = min(here.last, left_of(there, upstream.history)), ''
+        last = last_in_both(self._here, self._there, most)
+        if is_packed_beyond(self._here, here, last):
+            raise RequestRefused('cluster %s was truncated to %s, and this one was packed after'
+                                 ' that. %s' % (self._there.name, tid_text(last), START_ANEW))
+        shown = here.last if upstream.whole is None else min(upstream.whole, here.last)
+        if last < here.last:
+            text = 'cluster %s was brought back to %s' % (self._there.name, tid_text(last))
+        if last < shown and (last < most or any(cut.kept for cut in cuts)):
+            if self._kept[0] != (here.history, last, shown):    # else the rest was refused before
+                self._kept = (here.history, last, shown), self._keep(last, shown)
+            text += '. ' + self._kept[1]
+        self._as_of = self._missing = None
+        self._set(here, upstream._replace(history=there.history,
+                                          whole=None if last <= shown else upstream.whole),
+                  last if last < here.last else None, message=text)
+
+    # -- packs ------------------------------------------------------------------------------------
+    def _take_pack(self, here: State, there: State) -> bool:
+        """True if there is nothing to be done about one before more is copied."""
+        upstream, pack = here.table.upstream, there.pack
+        if here.last < there.whole_from:
+            if upstream.whole is not None:
+                return True
+            self._set(here, upstream._replace(whole=here.last))
+        elif upstream.whole is not None or (
+                pack.tid > here.pack.tid or pack.collected > here.pack.collected):
+            try:
+                self._set(here, upstream._replace(whole=None), pack=pack)
+            except TransactionFailed:
+                # The previous pack is still running.  Deletions of the new one must not be shown
+                # while an undo here could still refer to their objects.
+                if upstream.whole is not None or pack.tid <= here.pack.tid:
+                    return True
+                self._set(here, upstream._replace(whole=here.last))
+        else:
+            return True
+        return False
+
+    # -- transactions -----------------------------------------------------------------------------
+    def _copy(self, here: State, there: State) -> None:
+        """All up to the last one `there`.  Errors: TransactionFailed, if that has another history
+        or pack by now."""
+        reading, last = Reading(self._there, there, here.last), here.last
+        if last < there.last and self._missing == 0:    # people switch by that: a batch may be long
+            self._missing, self._more = 1, True
+            self._check_appointed(here)
+        while last < there.last:
+            with closing(Batch(self._here, here, self._batch)) as batch:
+                try:
+                    for metadata in reading.transactions:
+                        batch.add(metadata, reading.records_of(metadata))
+                        if batch.is_full():
+                            break
+                    if not batch.imported:
+                        raise reading.lacks('its last transaction, %#018x' % there.last)
+                except NEOStorageError:
+                    self._check_same(there)
+                    raise
+                now = self._check_same(there)
+                batch.commit()
+            last, self._trouble, self._failures = batch.imported[-1].tid, '', 0
+            self._count(len(batch.imported), last, now.last)
+            if last < there.last:
+                self._check_appointed(here._replace(last=last))
+        if last == here.last:
+            self._count(0, last, last)
+
+    def _check_appointed(self, before: State) -> None:
+        """… still, and nobody else has changed anything in between."""
+        answer, now = self._report()
+        if not answer.appointed or (now.last, now.history, now.table.upstream) != (
+                before.last, before.history, before.table.upstream):
+            raise TransactionFailed('another admin node has followed meanwhile')
+
+    def _check_same(self, before: State) -> State:
+        """Else what was read does not belong together."""
+        now = self._look()
+        if now.last < before.last or _past(now) != _past(before):
+            raise TransactionFailed('cluster %s was packed or truncated meanwhile'
+                                    % self._there.name)
+        return now
+
+    def _count(self, copied: int, last: int, wanted: int) -> None:
+        """The transactions after `last`, up to `wanted`; none is counted twice."""
+        if self._missing is None or self._counted_to <= last:
+            self._missing, self._counted_to = 0, last
+        else:
+            self._missing = max(0, self._missing - copied)
+        if self._counted_to < wanted and self._host.now() - self._counted_at >= COUNTING:
+            for metadata in islice(self._there.transactions(self._counted_to, wanted), COUNTED):
+                self._missing, self._counted_to = self._missing + 1, metadata.tid
+            self._counted_at = self._host.now()
+        self._more = self._counted_to < wanted
+        self._missing = max(self._missing, int(self._more))
+
+
+def _past(state: State) -> Any:
+    return state.cluster_id, state.history, state.facts.packed, state.facts.collected

@@ -1,0 +1,196 @@
+"""Each of the two clusters, as the follower reaches it."""
+from collections.abc import Iterator
+from operator import itemgetter
+from typing import Any, NamedTuple
+
+from ..client.core.client import Client
+from ..client.core.facts import Adopt, ReadFacts
+from ..client.core.operation import Operation
+from ..client.core.reads.scans import Chunk, RecordsChunk, TransactionsChunk
+from ..client.exception import RequestRefused, TransactionFailed
+from ..client.iteration import merged
+from ..cluster.facts import Facts
+from ..cluster.partition_table import PartitionTable
+from ..protocol.deflation import inflated
+from ..protocol.errors import ProtocolError
+from ..protocol.packets import CopyHistory, ListRecords, ListTransactions
+from ..protocol.types import ClusterState, ErrorCode, NodeKind, Pack, StoredMetadata, StoredRecord
+
+
+class Core(Client):
+    """A client without an application.  It meets each primary as if for the first time: the
+    follower itself finds out what has become of the history."""
+
+    def without_primary(self, reason: str) -> None:
+        super().without_primary(reason)
+        self.history, self.heard = None, 0
+
+    def give_up(self, error: Exception) -> None:
+        self.id, self.cluster_id, self.term = None, None, 0
+        super().give_up(error)
+
+    def ready(self) -> Any:
+        self.invalidations.clear()
+        return super().ready()
+
+
+class State(NamedTuple):
+    """Of a cluster."""
+    cluster_id: bytes
+    history: bytes
+    table: PartitionTable
+    last: int
+    connection: int             # counts those to its primaries
+
+    @property
+    def facts(self) -> Facts:
+        """After a truncation, they can reach beyond the last transaction."""
+        return Facts.of_table(self.table)
+
+    @property
+    def pack(self) -> Pack:
+        """All that may have been removed by now."""
+        facts = self.facts.up_to(self.last)
+        return Pack(facts.packed, 0, facts.collected)
+
+    @property
+    def whole_from(self) -> int:
+        """The first state of which packs have removed nothing."""
+        return self.facts.up_to(self.last).whole_from
+
+
+class Request(Operation):
+    """To one primary, and no later one.  Result: `(answer, State)`."""
+
+    __slots__ = 'packet',
+
+    def __init__(self, packet: Any) -> None:
+        super().__init__()
+        self.packet = packet
+
+    def resume(self, client: Any) -> None:
+        if client.phase != ClusterState.RUNNING:
+            client.operations.stall(self)
+        elif client.primary.knows(CopyHistory):
+            client.ask(client.primary, self.packet, self)
+        else:
+            self.fail(client, _too_old(client, client.primary))
+
+    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+        # A table is sent before the answers that follow it.
+        self.succeed(client, (answer, State(
+            client.cluster_id, client.history, client.table, getattr(answer, 'last_tid', 0),
+            client.activity.connections)))
+
+    def refused(self, client: Any, peer: Any, error: Any) -> None:
+        self.fail(client, (TransactionFailed if error.error == ErrorCode.NOT_READY
+                           else RequestRefused)(error.message))
+
+    def lost(self, client: Any, peer: Any) -> None:
+        self.fail(client, TransactionFailed('the primary of cluster %s was lost' % client.cluster))
+
+
+def _too_old(client: Any, peer: Any) -> RequestRefused:
+    return RequestRefused('%s of cluster %s runs an older release: upgrade it'
+                          % (peer, client.cluster))
+
+
+class Deflated(Chunk):
+    """A chunk that comes compressed, as slowly as the line wants."""
+
+    __slots__ = ()
+
+    def resume(self, client: Any) -> None:
+        for peer in client.peers.values():
+            if peer.kind == NodeKind.STORAGE and not peer.knows(CopyHistory):
+                self.fail(client, _too_old(client, peer))
+                return
+        super().resume(client)
+
+    def counts(self, client: Any) -> bool:
+        return bool(self.lacks(client))
+
+    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+        try:
+            inner = inflated(answer.parts)
+            wanted = ListTransactions.Answer if self.packet.metadata else ListRecords.Answer
+            if type(inner) is not wanted:
+                raise ProtocolError('unexpected answer %s' % type(inner).__qualname__)
+        except ProtocolError as error:
+            self.fail(client, RequestRefused('%s: %s' % (peer, error)))
+            raise
+        super().answered(client, peer, inner)
+
+
+class DeflatedTransactions(Deflated, TransactionsChunk):
+    __slots__ = ()
+
+
+class DeflatedRecords(Deflated, RecordsChunk):
+    __slots__ = ()
+
+
+class Fetch(NamedTuple):
+    """What `merged` is to read."""
+    metadata: bool
+    stop: int
+    storage: str | None = None  # as in RowsRead
+
+    @property
+    def order(self) -> Any:
+        return itemgetter(0) if self.metadata else itemgetter(1, 0)
+
+
+class Coming:
+    """A chunk that is asked for before it is needed."""
+
+    def __init__(self, session: Any, fetch: Fetch, rows: tuple[int, ...], position: Any) -> None:
+        self._session, self.rows, self.position = session, rows, position
+        kind = DeflatedTransactions if fetch.metadata else DeflatedRecords
+        start, after_oid = (position, None) if fetch.metadata else position
+        self._operation = session.call(Client.attempt, kind(
+            CopyHistory(fetch.metadata, start, after_oid, fetch.stop, rows), fetch.storage))
+
+    def answer(self) -> Any:
+        return self._session.run(lambda core: self._operation)
+
+
+class Site:
+    """`session` has a Core, and `run` and `call` as in neo.client.access.Session."""
+
+    def __init__(self, session: Any) -> None:
+        self.session = session
+        self.name: str = session.core.cluster
+
+    def ask(self, packet: Any) -> tuple[Any, State]:
+        answer, state = self.session.run(Client.attempt, Request(packet))
+        return answer, state
+
+    def next_oid(self) -> int:
+        return int(self.session.run(Client.attempt, ReadFacts()).next_oid)
+
+    def skip_oids(self, next_oid: int) -> None:
+        self.session.run(Client.attempt, Adopt(Facts(next_oid=next_oid)))
+
+    def described(self, tid: int) -> Any:
+        """What is the same of a transaction in both clusters; None if there is none."""
+        found = tid and self.session.run(Client.transaction_info, tid)
+        return found._replace(ttid=0) if found else None
+
+    def transactions(self, after: int, last: int) -> Iterator[StoredMetadata]:
+        return self._merged(Fetch(True, last + 1), after + 1)
+
+    def records(self, after: int, last: int) -> Iterator[StoredRecord]:
+        """As they are stored, by tid and oid, the chunks of blobs too."""
+        return self.scan(None, None, after + 1, last + 1)
+
+    def scan(self, storage: str | None, rows: tuple[int, ...] | None, start: int,
+             stop: int) -> Iterator[StoredRecord]:
+        """The same as a `Scan` of all_copies.py."""
+        return self._merged(Fetch(False, stop, storage), (start, None), rows)
+
+    def _merged(self, fetch: Fetch, position: Any, rows: Any = None) -> Iterator[Any]:
+        groups = [rows] if rows else self.session.call(Client.groups)
+        found: Iterator[Any] = merged(lambda *what: Coming(self.session, *what), groups, fetch,
+                                      position)
+        return found

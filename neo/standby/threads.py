@@ -1,0 +1,68 @@
+"""A follower with real connections."""
+import logging
+import random
+import time
+import traceback
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any, NamedTuple
+
+from ..client.access import Session
+from ..client.Storage import Storage
+from ..cluster.addresses import readable
+from ..protocol.limits import UPSTREAM_TIMEOUT
+from ..runtime import clock
+from ..runtime.protection import protection
+from ..runtime.threaded import ThreadedNode
+from .follower import AGAIN, Follower
+from .rescue import rescue
+from .sites import Core
+
+
+class Cluster(NamedTuple):
+    name: str
+    masters: list[tuple[str, int]]
+    files: dict[str, Any]       # as `protection` and `Storage` take them
+
+
+class ThreadHost:
+    """`name` is that of the admin node; in `folder` is kept what has to be removed."""
+
+    def __init__(self, here: Cluster, there: Cluster, name: str, folder: str,
+                 log: Callable[[int, str], None]) -> None:
+        self._here, self._there, self._name, self._folder = here, there, name, folder
+        self._log = log
+
+    def run(self) -> None:
+        """For ever."""
+        while True:
+            try:
+                here, there = self._session(self._here), self._session(self._there)
+                with closing(here.threads), closing(there.threads):
+                    Follower(self, here, there).run()
+            except Exception:           # the admin node goes on, and so does a new follower
+                self.log(logging.ERROR, 'the follower begins anew: ' + traceback.format_exc())
+                self.sleep(AGAIN)
+
+    def _session(self, cluster: Cluster) -> Session:
+        core = Core(random.Random(), cluster.name, cluster.masters, 0, UPSTREAM_TIMEOUT,
+                    name=('follower in %s of %s' % (self._name, self._here.name))[:255],
+                    slow_after=0)
+        return Session(core, ThreadedNode(
+            core, log=lambda level, text: self.log(level, 'as a client of %s: %s' % (
+                cluster.name, text)), certificates=protection(**cluster.files)))
+
+    def now(self) -> float:
+        return clock.now()
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def log(self, level: int, message: str) -> None:
+        self._log(level, message)
+
+    def keep(self, after: int, last: int) -> str:
+        name, masters, files = self._here
+        with closing(Storage([readable(it) for it in masters], name, read_only=True, cache_size=0,
+                             **files)) as storage:
+            return rescue(storage, after, last, self._folder)

@@ -1,0 +1,1 @@
+"""A storage's part in a commit: locks, conflicts, votes and the durable step."""

@@ -1,0 +1,1 @@
+"""How a storage replicates, verifies, repairs and removes its copies of partitions."""

@@ -1,0 +1,552 @@
+"""What the clients of tools/bench do, each in a process of its own.
+
+    work.py PEER ADDRESS
+
+reads lines of JSON, [WORK, ARGUMENT…], and prints the result of each as JSON.  Data are random
+bytes, so that nobody gains by compressing them.
+"""
+import gc
+import json
+import os
+import re
+import resource
+import socket
+import ssl
+import sys
+import tempfile
+import threading
+import time
+from pathlib import Path
+from random import Random
+from statistics import mean
+
+sys.path.insert(0, os.environ.get('NEO_BENCH_ROOT') or str(Path(__file__).resolve().parents[2]))
+
+import ZODB
+from BTrees.Length import Length
+from BTrees.OOBTree import OOBTree
+from persistent import Persistent
+from persistent.list import PersistentList
+from persistent.mapping import PersistentMapping
+from transaction import TransactionManager
+from ZODB.blob import Blob
+from ZODB.FileStorage import FileStorage
+from ZODB.POSException import ConflictError
+from ZODB.utils import p64, u64
+
+from benchmarks.site import SHORT, Site, text
+
+SIZE = 1024             # of each object
+FOLDER = 100            # small objects, one that refers to the others included
+PAGES = 3
+PART_SIZE, REFERENCE_SIZE = 62, 17      # of the record of a Part without text, and for each other
+WARM_UP = 5             # commits that are not counted
+
+
+class Item(Persistent):
+    """An object of about SIZE bytes."""
+
+    def __init__(self):
+        self.data = os.urandom(SIZE)
+
+
+class Folder(Persistent):
+    """Refers to `items`."""
+
+
+class Small(Persistent):
+    """An object as most are: some texts and numbers."""
+
+    def __init__(self, folder, number):
+        self.id = 'item-%d-%d' % (folder, number)
+        self.title = 'The item number %d of folder %d' % (number, folder)
+        self.numbers = list(range(20))
+
+
+class Part(Persistent):
+    """An object of a made-up site."""
+
+
+def open_storage(peer, address, **options):
+    if peer.startswith('NEO'):
+        if 'not ahead' in peer:
+            options['read_ahead'] = False
+        from neo.client.Storage import Storage
+        if peer == 'NEO, TLS':
+            options.update(certificates())
+        return Storage(master_nodes=address, name='bench', **options)
+    if peer == 'ZEO':
+        from ZEO.ClientStorage import ClientStorage
+        host, port = address.split(':')
+        return ClientStorage((host, int(port)), **options)
+    from relstorage.options import Options
+    from relstorage.storage import RelStorage
+    options = Options(keep_history=True, shared_blob_dir=False, **options)
+    return RelStorage(relstorage_adapter(peer, address, options), options=options)
+
+
+def certificates():
+    """The files for that, in the folder of the peer, where this process runs."""
+    from neo.cluster.roles import OPERATOR
+    from neo.scripts.neosimple import files
+    return files(Path('certificates').resolve(), OPERATOR)
+
+
+def relstorage_adapter(peer, address, options):
+    if peer.endswith('SQLite'):
+        from relstorage.adapters.sqlite.adapter import Sqlite3Adapter
+        return Sqlite3Adapter(address, pragmas={}, options=options)
+    if peer.endswith('MariaDB'):
+        from relstorage.adapters.mysql import MySQLAdapter
+        adapter = MySQLAdapter(options, unix_socket=address, user='root', db='bench')
+        # MariaDB takes a reference for wrong that names no column, and MySQL for nothing.
+        schema = adapter.schema
+        schema.CREATE_OBJECT_STATE_TMPL = re.sub(
+            r'REFERENCES \S+,', ',', schema.CREATE_OBJECT_STATE_TMPL)
+        return adapter
+    from relstorage.adapters.postgresql import PostgreSQLAdapter
+    return PostgreSQLAdapter("dbname='bench' user='bench' host='%s'" % address, options)
+
+
+class Work:
+    """One connection to the database of a peer."""
+
+    def __init__(self, peer, address, work='commit'):
+        self.peer, self.address = peer, address
+        self.folder = self.db = None
+        if work.endswith('_blobs'):
+            # Of this process alone: what is read comes from the server.
+            self.folder = tempfile.TemporaryDirectory(prefix='bench-blobs-', dir='.')
+            options = {'blob_dir': self.folder.name}
+        else:
+            options = {}
+        self.storage = open_storage(peer, address, **options)
+        self.manager = TransactionManager()
+
+    def open(self, cache=10_000):
+        self.db = ZODB.DB(self.storage, cache_size=cache)
+        self.connection = self.db.open(self.manager)
+
+    def add(self, count):
+        """New objects, which no other process changes."""
+        items = [Item() for _ in range(count)]
+        for item in items:
+            self.connection.add(item)
+        self.manager.commit()
+        return items
+
+    def commit(self, items):
+        """Seconds that a commit of new data in all these takes."""
+        for item in items:
+            item.data = os.urandom(SIZE)
+        start = time.perf_counter()
+        self.manager.commit()
+        return time.perf_counter() - start
+
+    # -- what can be asked for ----------------------------------------------------------------
+    def commits(self, count, objects):
+        """The time of each of `count` commits of so many objects."""
+        self.open()
+        items = self.add(int(objects))
+        for _ in range(WARM_UP):
+            self.commit(items)
+        return [self.commit(items) for _ in range(int(count))]
+
+    def together(self, count, objects):
+        """The same, beginning when a line is read: others begin at the same time.  When it has
+        ended, by the clock of the machine."""
+        self.open()
+        items = self.add(int(objects))
+        for _ in range(WARM_UP):
+            self.commit(items)
+        print('"ready"', flush=True)
+        sys.stdin.readline()
+        for _ in range(int(count)):
+            self.commit(items)
+        return time.perf_counter()
+
+    def undo(self, objects):
+        """Seconds to undo the last change of so many objects, which are what they were then."""
+        self.open(int(objects) + 10)
+        items = self.add(int(objects))
+        before = [item.data for item in items]
+        self.commit(items)
+        start = time.perf_counter()
+        self.db.undo(self.db.undoInfo(0, 1)[0]['id'], self.manager.get())
+        self.manager.commit()
+        seconds = time.perf_counter() - start
+        self.connection.sync()
+        assert before == [item.data for item in items]
+        return seconds
+
+    def fill(self, count):
+        """Make objects; gives their oids."""
+        self.open()
+        oids = []
+        while len(oids) < int(count):
+            oids += [u64(item._p_oid) for item in self.add(500)]
+        return oids[:int(count)]
+
+    def read(self, path):
+        """Objects per second, one by one, none of which this process has seen."""
+        with open(path) as file:
+            oids = json.load(file)
+        self.open(cache=len(oids) + 1000)
+        get = self.connection.get
+        start = time.perf_counter()
+        for oid in oids:
+            assert len(get(p64(oid)).data) == SIZE
+        return len(oids) / (time.perf_counter() - start)
+
+    def read_parts(self, path, size, prefetch=False):
+        """Seconds for each so many of them, none of which this process has seen."""
+        with open(path) as file:
+            oids = [p64(oid) for oid in json.load(file)]
+        self.open(cache=len(oids) + 1000)
+        get, found = self.connection.get, []
+        for number in range(0, len(oids), int(size)):
+            some = oids[number:number + int(size)]
+            start = time.perf_counter()
+            if prefetch:
+                self.connection.prefetch(some)
+            for oid in some:
+                get(oid).data                                   # noqa: B018
+            found.append(time.perf_counter() - start)
+        return found
+
+    def read_together(self, path):
+        """The same, beginning when a line is read.  When it has ended, by the clock of the machine.
+        """
+        with open(path) as file:
+            oids = json.load(file)
+        self.open(cache=len(oids) + 1000)
+        get = self.connection.get
+        print('"ready"', flush=True)
+        sys.stdin.readline()
+        for oid in oids:
+            get(p64(oid)).data                                  # noqa: B018
+        return time.perf_counter()
+
+    def read_again(self, path):
+        """Objects per second that are not in the connection of ZODB, but near it."""
+        with open(path) as file:
+            oids = json.load(file)
+        self.open(cache=len(oids) + 1000)
+        objects = [self.connection.get(p64(oid)) for oid in oids]
+        for _ in range(2):
+            self.connection.cacheMinimize()
+            start = time.perf_counter()
+            for item in objects:
+                item.data                                       # noqa: B018
+        return len(oids) / (time.perf_counter() - start)
+
+    def prefetch(self, path):
+        """Objects per second that are named first, and then read."""
+        with open(path) as file:
+            oids = json.load(file)[:1000]
+        self.open()
+        start = time.perf_counter()
+        self.connection.prefetch(map(p64, oids))
+        for oid in oids:
+            assert len(self.connection.get(p64(oid)).data) == SIZE
+        return len(oids) / (time.perf_counter() - start)
+
+    def pages(self):
+        """Pages as those of Plone are: a few hundred small objects in a tree, most of them lists in
+        mappings, and trees of which one path is needed."""
+        self.open()
+        pages = self.connection.root()['pages'] = PersistentList()
+        for _ in range(PAGES):
+            page = PersistentMapping()
+            for i in range(20):
+                page[i] = PersistentMapping({'part-%d' % j: PersistentList(['some text', i, j])
+                                             for j in range(12)})
+            page['index'] = OOBTree({'key-%04d' % i: Small(i, i) for i in range(1000)})
+            pages.append(page)
+            self.manager.commit()
+
+    def read_page(self, number):
+        """Milliseconds that one takes whose objects this process has not seen."""
+        self.open()
+        page = self.connection.root()['pages'][int(number)]
+        start = time.perf_counter()
+        for i in range(20):
+            for part in page[i].values():
+                assert part[0] == 'some text'
+        for i in range(0, 1000, 50):
+            assert page['index']['key-%04d' % i].id
+        return 1000 * (time.perf_counter() - start)
+
+    def container(self, count):
+        """A large one, as those of a catalog or of a folder are."""
+        self.open()
+        items = self.connection.root()['container'] = OOBTree()
+        for number in range(int(count)):
+            items['key-%06d' % number] = Small(0, number)
+            if number % 1000 == 999:
+                self.manager.commit()
+        self.manager.commit()
+        return int(count)
+
+    def read_random(self, path, count):
+        """So many objects of the container, per second, from empty caches."""
+        with open(path) as file:
+            last = json.load(file) - 1
+        self.open()
+        items, random = self.connection.root()['container'], Random(1)
+        start = time.perf_counter()
+        for _ in range(int(count)):
+            assert items['key-%06d' % random.randint(0, last)].id
+        return int(count) / (time.perf_counter() - start)
+
+    def make_site(self):
+        """Store the objects of a Site; gives the oids that each page loads."""
+        self.open()
+        site, random = Site(), Random(1)
+        parts = [Part() for _ in site.objects]
+        for part, made in zip(parts, site.objects):
+            part.others = [parts[number] for number in made.references]
+            part.text = text(random, made.size - PART_SIZE - REFERENCE_SIZE * len(part.others))
+        for start in range(0, len(parts), 1000):
+            for part in parts[start:start + 1000]:
+                self.connection.add(part)
+            self.manager.commit()
+        return [[u64(parts[number]._p_oid) for number in page] for page in site.pages]
+
+    def read_site(self, path, short, long):
+        """Milliseconds that the loads of an average page take, from empty caches: of so many short
+        ones, and of so many long ones."""
+        with open(path) as file:
+            pages = json.load(file)
+        return [1000 * mean([self.read_cold(list(map(p64, oids))) for oids in some])
+                for some in (pages[:len(SHORT)][:int(short)], pages[len(SHORT):][:int(long)])]
+
+    def read_page_again(self, path, count):
+        """Seconds that the loads of the first page take, each time from empty caches."""
+        with open(path) as file:
+            oids = list(map(p64, json.load(file)[0]))
+        return [self.read_cold(oids) for _ in range(int(count))]
+
+    def read_cold(self, oids):
+        """Seconds."""
+        storage = open_storage(self.peer, self.address)
+        db = ZODB.DB(storage)
+        load = db.open(self.manager)._storage.load      # of a snapshot, as objects are loaded
+        start = time.perf_counter()
+        for oid in oids:
+            load(oid)
+        seconds = time.perf_counter() - start
+        db.close()
+        return seconds
+
+    def count(self, count):
+        """Increments of one counter that others count with, as `together`."""
+        self.open()
+        counter = self.connection.root()['counter']
+        print('"ready"', flush=True)
+        sys.stdin.readline()
+        for _ in range(int(count)):
+            while True:
+                try:
+                    self.manager.begin()
+                    counter.change(1)
+                    self.manager.commit()
+                    break
+                except ConflictError:
+                    self.manager.abort()
+        return time.perf_counter()
+
+    def make_counter(self):
+        self.open()
+        self.connection.root()['counter'] = Length()
+        self.manager.commit()
+
+    def large(self, count):
+        """MB/s of objects of 4 MiB, a commit each."""
+        self.open()
+        item, = self.add(1)
+        spent = 0
+        for _ in range(int(count)):
+            item.data = os.urandom(4 << 20)
+            start = time.perf_counter()
+            self.manager.commit()
+            spent += time.perf_counter() - start
+        return int(count) * (4 << 20) / 1e6 / spent
+
+    def litter(self, count):
+        """Small objects, in folders of FOLDER; nothing refers to every other folder any more."""
+        self.open()
+        root = self.connection.root()
+        for number in range(int(count) // FOLDER):
+            root[number] = folder = Folder()
+            folder.items = [Small(number, i) for i in range(FOLDER - 1)]
+            if number % 10 == 9:
+                self.manager.commit()
+                self.connection.cacheMinimize()
+        for number in range(0, int(count) // FOLDER, 2):
+            del root[number]
+        self.manager.commit()
+
+    def steady(self):
+        """Commit, until a line is read; how often."""
+        self.open()
+        items = self.connection.root()['steady'] = self.add(1)
+        self.manager.commit()
+        ended, count = threading.Event(), 0
+        threading.Thread(target=lambda: (sys.stdin.readline(), ended.set())).start()
+        print('"ready"', flush=True)
+        while not ended.is_set():
+            self.commit(items)
+            count += 1
+        return count
+
+    def connect(self, count):
+        """New connections to the first master, one after another, as `together`.  Each ends when
+        the master has closed it, after it has taken the certificate, if there is one."""
+        host, _, port = self.address.split()[0].rpartition(':')
+        context = None
+        if self.peer == 'NEO, TLS':
+            given = certificates()
+            context = ssl.create_default_context(cafile=given['ca'])
+            context.load_cert_chain(given['cert'], given['key'])
+        print('"ready"', flush=True)
+        sys.stdin.readline()
+        for _ in range(int(count)):
+            connection = socket.create_connection((host, int(port)))
+            if context:
+                connection = context.wrap_socket(connection, server_hostname=host)
+            with connection:
+                connection.shutdown(socket.SHUT_WR)
+                while connection.recv(1000):
+                    pass
+        return time.perf_counter()
+
+    def pack(self):
+        """(Seconds that a pack takes, those of the processor among them, the highest memory of this
+        process in MB)."""
+        self.open()
+        start, worked = time.perf_counter(), time.process_time()
+        self.db.pack()
+        return (time.perf_counter() - start, time.process_time() - worked,
+                resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1000)
+
+    def iterate(self):
+        """MB/s of all transactions, with their data."""
+        start, size = time.perf_counter(), 0
+        iterator = self.storage.iterator()
+        for transaction in iterator:
+            size += sum([len(record.data or b'') for record in transaction])
+        return size / 1e6 / (time.perf_counter() - start)
+
+    def small(self, count):
+        """Transactions of one object each; the first and the last tid."""
+        self.open()
+        item, = self.add(1)
+        tids = []
+        for number in range(int(count)):
+            item.data = 'number %d' % number
+            self.manager.commit()
+            if number == 0:
+                tids.append(u64(self.storage.lastTransaction()))
+        return [*tids, u64(self.storage.lastTransaction())]
+
+    def iterate_small(self, path):
+        """Those of them per second that an iterator gives, with their data."""
+        with open(path) as file:
+            first, last = map(p64, json.load(file))
+        start, count = time.perf_counter(), 0
+        for transaction in self.storage.iterator(first, last):
+            count += len([record.data for record in transaction])
+        return count / (time.perf_counter() - start)
+
+    def copy(self, path):
+        """Copy a FileStorage there."""
+        source = FileStorage(path, read_only=True)
+        self.storage.copyTransactionsFrom(source)
+        source.close()
+
+    def copy_blobs(self, path, blob_dir):
+        """The same with blobs."""
+        source = FileStorage(path, blob_dir=blob_dir, read_only=True)
+        self.storage.copyTransactionsFrom(source)
+        source.close()
+
+    def write_blobs(self, size, count):
+        """MB/s, from the beginning of each commit to its end."""
+        self.open()
+        blobs = self.connection.root()['blobs'] = PersistentList()
+        self.manager.commit()
+        part, spent = os.urandom(1 << 20), 0
+        for _ in range(int(count)):
+            blob = Blob()
+            with blob.open('w') as file:
+                for left in range(int(size), 0, -len(part)):
+                    file.write(part[:left])
+            blobs.append(blob)
+            start = time.perf_counter()
+            self.manager.commit()
+            spent += time.perf_counter() - start
+        return int(size) * int(count) / 1e6 / spent
+
+    def read_blobs(self, size, count):
+        """MB/s, of blobs that this process has not seen."""
+        self.open()
+        blobs, spent = list(self.connection.root()['blobs'])[-int(count):], 0
+        for blob in blobs:
+            start = time.perf_counter()
+            with blob.open() as file:
+                spent += time.perf_counter() - start
+                assert os.fstat(file.fileno()).st_size == int(size)
+        return int(size) * int(count) / 1e6 / spent
+
+    def close(self):
+        self.manager.abort()
+        (self.db or self.storage).close()
+        if self.folder is not None:
+            self.folder.cleanup()
+
+
+def make_file(path, size):
+    """A FileStorage of about this size, as applications make them: transactions of ten objects."""
+    manager = TransactionManager()
+    storage = FileStorage(path)
+    db = ZODB.DB(storage)
+    connection = db.open(manager)
+    while storage.getSize() < size:
+        for _ in range(100):
+            for _ in range(10):
+                connection.add(Item())
+            manager.commit()
+        connection.cacheMinimize()
+    connection.close()
+    db.close()
+
+
+def make_file_with_blobs(path, blob_dir, megabytes):
+    """Each transaction has a MB: 50 objects, and a blob that is as large as they are together."""
+    db = ZODB.DB(FileStorage(path, blob_dir=blob_dir), cache_size=100)
+    for _ in range(megabytes):
+        with db.transaction() as connection:
+            folder = Folder()
+            folder.items = [PersistentList([os.urandom(10_000)]) for _ in range(50)]
+            folder.file = Blob(os.urandom(500_000))
+            connection.add(folder)
+    db.close()
+
+
+def main():
+    peer, address = sys.argv[1:]
+    for line in iter(sys.stdin.readline, ''):
+        work, *args = json.loads(line)
+        worker = Work(peer, address, work)
+        try:
+            result = getattr(worker, work)(*args)
+        finally:
+            worker.close()
+        del worker
+        gc.collect()
+        print(json.dumps(result), flush=True)
+
+
+if __name__ == '__main__':
+    main()

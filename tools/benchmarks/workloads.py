@@ -1,0 +1,198 @@
+"""What tools/bench measures.  Each function gives the figures of one round of one peer.
+
+`scale(count)` is how many to do of what a whole round does `count` times.
+"""
+import json
+import os
+import statistics
+import time
+from collections.abc import Callable
+from typing import Any
+
+from .pack import commits
+from .peers import NEO, NEO2, NEOTLS, NEONotAhead
+
+Scale = Callable[[int], int]
+Run = Callable[..., list[float]]
+
+
+def together(peer: Any, processes: int, *work: Any) -> float:
+    """Seconds that so many processes take which begin at the same time."""
+    workers = [peer.work(*work) for _ in range(processes)]
+    for worker in workers:
+        worker.hear()                       # it is ready
+    start = time.perf_counter()
+    for worker in workers:
+        worker.say()
+    return max([worker.answer() for worker in workers]) - start
+
+
+def made_once(peer: Any, work: str, *args: Any) -> str:
+    """The path of what this work gives, which each peer does once."""
+    path = os.path.join(peer.dir, work)
+    if not os.path.exists(path):
+        answer = peer.ask(work, *args)
+        with open(path, 'w') as file:
+            json.dump(answer, file)
+    return path
+
+
+def oids(peer: Any, scale: Scale) -> str:
+    """The path of a list of objects."""
+    return made_once(peer, 'fill', scale(5000))
+
+
+# -- commits ------------------------------------------------------------------------------------
+def commit_one(peer: Any, scale: Scale) -> list[float]:
+    times = sorted(peer.ask('commits', scale(500), 1))
+    return [1e3 * times[len(times) // 2], 1e3 * times[len(times) * 99 // 100]]
+
+
+def commit_100(peer: Any, scale: Scale) -> list[float]:
+    times = peer.ask('commits', scale(60), 100)
+    return [100 * len(times) / sum(times)]
+
+
+def undo(peer: Any, scale: Scale) -> list[float]:
+    return [peer.ask('undo', scale(10_000))]
+
+
+def large(peer: Any, scale: Scale) -> list[float]:
+    return [peer.ask('large', scale(10))]
+
+
+def counters(peer: Any, scale: Scale) -> list[float]:
+    count, processes = scale(100), 4
+    made_once(peer, 'make_counter')
+    return [processes * count / together(peer, processes, 'count', count)]
+
+
+def concurrent(peer: Any, scale: Scale) -> list[float]:
+    count, processes = scale(150), 8
+    peer.ask('fill', 1)         # the root is there: they would create it all at once
+    return [processes * count / together(peer, processes, 'together', count, 10)]
+
+
+def connections(peer: Any, scale: Scale) -> list[float]:
+    """Many clients come at once, while one commits."""
+    count, processes = scale(500), 4
+    seconds, meanwhile = commits(peer, lambda: together(peer, processes, 'connect', count))
+    return [processes * count / seconds, meanwhile]
+
+
+# -- reads --------------------------------------------------------------------------------------
+def reads(work: str) -> Run:
+    """… of these objects, by one process."""
+    return lambda peer, scale: [peer.ask(work, oids(peer, scale))]
+
+
+def readers(peer: Any, scale: Scale) -> list[float]:
+    path, processes = oids(peer, scale), 8
+    return [processes * scale(5000) / together(peer, processes, 'read_together', path)]
+
+
+def cold_pages(peer: Any, scale: Scale) -> list[float]:
+    made_once(peer, 'pages')
+    return [statistics.median([peer.ask('read_page', number) for number in range(3)])]
+
+
+def site(peer: Any, scale: Scale) -> list[float]:
+    return peer.ask('read_site', made_once(peer, 'make_site'), scale(8), scale(4))
+
+
+def random_reads(peer: Any, scale: Scale) -> list[float]:
+    """Most of what comes along is for nothing."""
+    return [peer.ask('read_random', made_once(peer, 'container', 30_000), scale(5000))]
+
+
+def iterate(peer: Any, scale: Scale) -> list[float]:
+    return [peer.ask('iterate_small', made_once(peer, 'small', scale(3000)))]
+
+
+# -- much at once -------------------------------------------------------------------------------
+def copy_file(peer: Any, scale: Scale, path: str) -> list[float]:
+    start = time.perf_counter()
+    peer.copy(path)
+    return [os.path.getsize(path) / 1e6 / (time.perf_counter() - start)]
+
+
+def copy_and_iterate(peer: Any, scale: Scale, path: str) -> list[float]:
+    """By the plain interface of ZODB, as its tools do it."""
+    start = time.perf_counter()
+    peer.ask('copy', path)
+    copied = os.path.getsize(path) / 1e6 / (time.perf_counter() - start)
+    return [copied, peer.ask('iterate')]
+
+
+def catch_up(peer: Any, scale: Scale) -> list[float]:
+    """A storage misses some data, and is started again."""
+    cluster, objects = peer.cluster, scale(250_000)     # in the table: 50 MB
+    storage = cluster.storages[-1]
+    storage.kill()
+    peer.ask('fill', objects)
+    cluster.start([storage])
+    storage.wait_up()
+    start = time.perf_counter()
+    cluster.wait_complete()
+    return [objects * 1024 / 1e6 / (time.perf_counter() - start)]
+
+
+def blobs(size: int, count: int) -> Run:
+    """Upload and download of so many blobs of `size` bytes, one after another, each in a
+    transaction of its own."""
+    def run(peer: Any, scale: Scale) -> list[float]:
+        number = max(1, scale(count))
+        written = peer.ask('write_blobs', size, number)
+        return [written, peer.ask('read_blobs', size, number)]
+    return run
+
+
+class Workload:
+    """`figures` are (title, unit); of times, less is better.  `file`: the bytes of a FileStorage
+    that it copies.  `fresh`: each round wants new servers.  `peers` are measured instead of those
+    asked for."""
+
+    def __init__(self, run: Run, rounds: int, *figures: tuple[str, str], file: int | None = None,
+                 fresh: bool = False, peers: tuple[Any, ...] | None = None) -> None:
+        self.run, self.rounds, self.figures = run, rounds, figures
+        self.file, self.fresh, self.peers = file, fresh or file is not None, peers
+
+
+WORKLOADS = {
+    'commit': Workload(commit_one, 5, ('commit of one object of 1 KiB, median', 'ms'),
+                       ('commit of one object of 1 KiB, p99', 'ms')),
+    'commit100': Workload(commit_100, 5, ('commits of 100 objects of 1 KiB', 'objects/s')),
+    'large': Workload(large, 3, ('commits of an object of 4 MiB', 'MB/s')),
+    'concurrent': Workload(concurrent, 5, ('8 processes commit 10 objects each', 'commits/s')),
+    'counter': Workload(counters, 3, ('4 processes increment one counter', 'commits/s')),
+    'undo': Workload(undo, 3, ('undo of 10,000 objects of 1 KiB', 's')),
+    'pages': Workload(cold_pages, 5, ('a cold page of 300 objects', 'ms')),
+    'site': Workload(site, 3, ('a cold page of a site, 300 loads', 'ms'),
+                     ('a cold page of a site, 2000 loads', 'ms')),
+    'read': Workload(reads('read'), 5, ('cold reads, one by one', 'objects/s')),
+    'readers': Workload(readers, 3, ('8 processes read, cold', 'objects/s')),
+    'hot': Workload(reads('read_again'), 5, ('reads from the cache of the client', 'objects/s')),
+    'prefetch': Workload(reads('prefetch'), 5, ('prefetch of 1000 objects', 'objects/s')),
+    'iterate': Workload(iterate, 5, ('iteration, one object each', 'transactions/s')),
+    'blobs-10k': Workload(blobs(10 << 10, 200), 3, ('upload of blobs of 10 KiB', 'MB/s'),
+                          ('download of blobs of 10 KiB', 'MB/s')),
+    'blobs-1m': Workload(blobs(1 << 20, 40), 3, ('upload of blobs of 1 MiB', 'MB/s'),
+                         ('download of blobs of 1 MiB', 'MB/s')),
+    'blobs-256m': Workload(blobs(256 << 20, 1), 1, ('upload of a blob of 256 MiB', 'MB/s'),
+                           ('download of a blob of 256 MiB', 'MB/s'), fresh=True),
+    'import': Workload(copy_file, 3, ('import of a FileStorage', 'MB/s'), file=50_000_000),
+    'copy': Workload(copy_and_iterate, 3, ('copyTransactionsFrom', 'MB/s'),
+                     ('iteration of what was copied', 'MB/s'), file=50_000_000),
+    'ahead': Workload(site, 3, ('a cold page of a site, 300 loads', 'ms'),
+                      ('a cold page of a site, 2000 loads', 'ms'),
+                      peers=(NEO, NEONotAhead)),
+    'random': Workload(random_reads, 5, ('random reads in a large container', 'objects/s'),
+                       peers=(NEO, NEONotAhead)),
+    'connections': Workload(connections, 3, ('new connections to the master', 'per s'),
+                            ('commits meanwhile', 'commits/s'), peers=(NEO, NEOTLS)),
+    'replicas': Workload(commit_one, 5, ('commit of one object of 1 KiB, median', 'ms'),
+                         ('commit of one object of 1 KiB, p99', 'ms'), peers=(NEO, NEO2)),
+    'concurrent-replicas': Workload(
+        concurrent, 5, ('8 processes commit 10 objects each', 'commits/s'), peers=(NEO, NEO2)),
+    'catch-up': Workload(catch_up, 3, ('catch-up of a storage', 'MB/s'), peers=(NEO2,)),
+}
