@@ -6,6 +6,7 @@ from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach
 from .balance import rows_text
 from .ids import node_order
 from .partition_table import PartitionTable
+from .quorum import agree, half, majority
 from .summary import Data, drained, has_room, may_lose, security, summary
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses, as monitoring plug-ins have them
@@ -140,12 +141,11 @@ def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
         return '%s is the only master that runs' % id
     voters = table.voters()
     # Another primary has to be elected; the same one goes on with half of them.
-    needed = len(voters) // 2 + 1 if id == description.primary else (len(voters) + 1) // 2
-    voting = [other for other in voters if other in left]
-    if id in voters and len(voting) < needed:
+    quorum = majority(voters) if id == description.primary else half(voters)
+    if id in voters and not agree(left, quorum):
         missing = sorted({*voters} - running, key=node_order)
         return 'without %s, fewer than %d of %d voters run%s' % (
-            id, needed, len(voters), ': %s is down' % ', '.join(missing) if missing else '')
+            id, quorum[1], len(voters), ': %s is down' % ', '.join(missing) if missing else '')
     return None
 
 

@@ -1,26 +1,33 @@
-"""How many voters have to agree: `(voters, how many of them)`, and who does (docs/architecture.md,
-"Who may serve")."""
+"""The safety rules of elections: when a voter grants a term, and how many voters must agree
+(docs/architecture.md, "Who may serve")."""
 from collections.abc import Collection
 
-Quorum = tuple[Collection[str], int]
+from ..protocol.packets import RequestTerm
+
+Quorum = tuple[Collection[str], int]    # the voters, and how many of them must agree
+
+
+def grants_term(request: RequestTerm, term: int, candidate: bytes | None) -> bool:
+    """Return whether a voter that has promised `term` to `candidate` grants this request."""
+    return request.term > term or (request.term, request.candidate) == (term, candidate)
 
 
 def all_of(voters: Collection[str]) -> Quorum:
-    """For a table that begins a history."""
+    """Return the quorum for a table that begins a timeline."""
     return voters, len(voters)
 
 
 def majority(voters: Collection[str]) -> Quorum:
-    """To be elected: nobody else can be."""
+    """Return the quorum for an election: no other candidate can have one too."""
     return voters, len(voters) // 2 + 1
 
 
 def half(voters: Collection[str]) -> Quorum:
-    """For a table that is to be in force, and to go on leading: no others are a majority."""
+    """Return the quorum to commit a table or to stay primary: the rest is not a majority."""
     return voters, (len(voters) + 1) // 2
 
 
 def agree(ids: Collection[str], quorum: Quorum) -> bool:
-    """Are these enough?"""
+    """Return whether these nodes make up the quorum."""
     voters, needed = quorum
     return len(set(ids).intersection(voters)) >= needed

@@ -6,6 +6,7 @@ from ..cluster.ids import LETTERS, tid_text, without_chunks
 from ..cluster.moves import changes_text
 from ..cluster.node import Refused, handles
 from ..cluster.partition_table import PartitionTable
+from ..cluster.quorum import grants_term
 from ..cluster.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Drain, DropLocked,
@@ -78,8 +79,7 @@ def confirm_term(node, peer, packet, request_id):
 @handles(RequestTerm, sender=MASTER)
 def request_term(node, peer, packet, request_id):
     state = node.state
-    promised = state.term, state.candidate
-    granted = packet.term > state.term or (packet.term, packet.candidate) == promised
+    granted = grants_term(packet, state.term, state.candidate)
     if granted:
         node.stop_serving('term %d begins' % packet.term)
         state.put(term=packet.term, candidate=packet.candidate)

@@ -5,6 +5,7 @@ import logging
 
 from ...cluster.node import Refused, handles
 from ...cluster.partition_table import FORGETS, would_forget
+from ...cluster.quorum import grants_term
 from ...protocol import limits
 from ...protocol.packets import (Canvass, ClusterStateChanged, CompareMasters, ConfirmTerm,
                                  RequestTerm, TableInForce, TakeOver, WriteTable)
@@ -87,8 +88,7 @@ def request_term(master, peer, packet, request_id):
     state = master.state
     if would_forget(peer, state.table):
         raise Refused(ErrorCode.VERSION, FORGETS)
-    granted = packet.term > state.term or (
-        (packet.term, packet.candidate) == (state.term, state.candidate))
+    granted = grants_term(packet, state.term, state.candidate)
     if granted:
         members = master.members
         reached = members.reached()
