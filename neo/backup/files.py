@@ -10,6 +10,7 @@ from typing import Any, BinaryIO, NamedTuple
 
 import msgpack
 
+from ..disk import fsync_path
 from ..cluster.facts import Facts
 from ..protocol.checksum import checksum
 from ..protocol.limits import MiB
@@ -128,21 +129,13 @@ class Writer:
         os.fsync(self._file.fileno())
         self._file.close()
         os.rename(self._path, os.path.join(self._folder, str(summary.name)))
-        sync_folder(self._folder)
+        fsync_path(self._folder)
 
     def close(self) -> None:
         with suppress(OSError):         # a full disk refuses again what it has refused
             self._file.close()
         with suppress(FileNotFoundError):
             os.remove(self._path)
-
-
-def sync_folder(path: str) -> None:
-    folder = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
 
 
 def _compressed(data: bytes) -> bytes:

@@ -4,11 +4,12 @@ import os
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 
+from ..disk import fsync_path
 from .branches import Branch, branches_of
 from .entries import TRANSACTION, Entry
 from .errors import BackupError, Damaged
 from .files import (DISCARDED, UNFINISHED, Extent, Name, Summary, Writer, read_entries,
-                    read_frames, read_summary, sync_folder)
+                    read_frames, read_summary)
 
 LOCK = 'lock'                   # a file
 
@@ -40,12 +41,12 @@ class Folder:
         """The folder is made, but not those above it: a disk may not be mounted."""
         with suppress(FileExistsError):
             os.mkdir(self.path)
-            sync_folder(os.path.dirname(os.path.abspath(self.path)))
+            fsync_path(os.path.dirname(os.path.abspath(self.path)))
         with self.alone():
             for name in os.listdir(self.path):
                 if name.startswith(UNFINISHED):
                     os.remove(os.path.join(self.path, name))
-            sync_folder(self.path)      # who was killed may have left a name that is not durable
+            fsync_path(self.path)      # who was killed may have left a name that is not durable
             self.refresh()
             yield self
 
@@ -163,7 +164,7 @@ class Folder:
     def _add_extent(self, extent: Extent) -> None:
         if extent not in self.extents:
             open(os.path.join(self.path, str(extent)), 'ab').close()
-            sync_folder(self.path)
+            fsync_path(self.path)
             self.extents.add(extent)
 
     def next_number(self) -> int:

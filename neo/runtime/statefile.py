@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from msgpack import packb, unpackb
 
+from ..disk import fsync_path
 from ..master.leading.state import StateError
 from ..protocol.checksum import checksum
 
@@ -66,8 +67,9 @@ class StateFile(SavedState):
         """The space of two files stays with them, for what is written next: a disk that others have
         filled stops no master."""
         new, former = self.path + '.new', self.path + '.former'
+        directory = os.path.dirname(os.path.abspath(self.path))
         if not self._is_synced:         # else it may have `new` by the name of the state
-            self._sync_folder()
+            fsync_path(directory)
         self._is_synced = False
         if _are_one(new, self.path):    # a crash may have left it so
             os.unlink(new)
@@ -83,15 +85,8 @@ class StateFile(SavedState):
         os.replace(new, self.path)
         with suppress(FileNotFoundError):
             os.rename(former, new)
-        self._sync_folder()
+        fsync_path(directory)
         self._is_synced = True
-
-    def _sync_folder(self):
-        folder = os.open(os.path.dirname(os.path.abspath(self.path)), os.O_RDONLY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
 
     def close(self):
         self._lock.close()

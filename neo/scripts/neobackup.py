@@ -36,7 +36,7 @@ from ..migrate.sides import MigrationError, reason
 from ..protocol.types import MAX_OID
 from .arguments import keep_private
 from .neomigrate import INTERRUPTED, Stop, writing
-from .options import Parser, integer, period, typed
+from .options import Parser, integer, period, tls_options, typed
 
 EXAMPLE = """\
   neobackup /backup/test -m 127.0.0.1:10000 -c test --keep 90d
@@ -112,11 +112,8 @@ def parser() -> Parser:
         ' zlib[=LEVEL] or zstd[=LEVEL] (default: no)')
     add('--encryption-key', metavar='FILE', help='key with which the backup is encrypted (default:'
         ' none)')
-    add('--ca', metavar='FILE', help='certificate of the cluster\'s authority, if that has TLS')
-    add('--cert', metavar='FILE', help='certificate of neobackup, for TLS; a read-only one is'
-        ' enough for backups')
-    add('--key', metavar='FILE', help='its private key')
-    add('--secret-file', metavar='FILE', help='secret of the cluster, if that has one')
+    for option in tls_options('neobackup; a read-only one is enough for backups'):
+        option.add_to(result, None)
     add('-l', '--logfile', metavar='FILE', help='log to this file (default: stderr)')
     add('-v', '--verbose', action='store_true', help='log more')
     add('--version', action='version', version='%(prog)s ' + __version__)

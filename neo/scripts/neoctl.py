@@ -19,7 +19,7 @@ from ..runtime.protection import ProtectionError, protection
 from .ctl.admin_connection import Admins, admin_addresses, tls_files
 from .ctl.confirmation import confirmed, is_terminal
 from .ctl.waiting import wait
-from .options import ADMIN_PORT, Parser, UsageError, seconds, typed
+from .options import ADMIN_PORT, Parser, UsageError, seconds, tls_options, typed
 
 
 UNKNOWN = 3                     # status of `--check`, as monitoring plug-ins have it
@@ -58,12 +58,8 @@ def add_general(parser, hidden=False):
     add('-t', '--timeout', metavar='SECONDS', type=typed(seconds),
         help=shown('how long to wait at most (default: %g for each answer, and no limit for `drain`'
                    ' and `drop`)' % TIMEOUT))
-    for option, what in {
-            'ca': 'certificate of the authority, if the cluster has TLS',
-            'cert': 'certificate of neoctl, if the cluster has TLS',
-            'key': 'private key of neoctl, if the cluster has TLS',
-            'secret-file': 'secret of the cluster, if it has one'}.items():
-        add('--' + option, metavar='FILE', help=shown(what))
+    for option in tls_options('neoctl'):
+        add('--' + option.key, metavar=option.metavar, help=shown(option.help))
 
 
 def pack(options, answers, tls):

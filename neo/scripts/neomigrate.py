@@ -19,7 +19,7 @@ from ..migrate.progress import Progress
 from ..migrate.sides import (MigrationError, StorageSide, check_masters, is_cluster, is_uri, reason,
                              shown)
 from .arguments import hide, keep_private
-from .options import Parser
+from .options import Parser, tls_options
 
 INTERRUPTED = 130       # exit status, as of a program that SIGINT has ended
 EXAMPLE = """\
@@ -61,12 +61,8 @@ def parser():
                         ' them). Where there are certificates, it needs that of an operator')
     result.add_argument('--compress', metavar='HOW', default='no', help='compress data in the'
                         ' cluster: yes, no, zlib[=LEVEL] or zstd[=LEVEL] (default: %(default)s)')
-    result.add_argument('--ca', metavar='FILE', help='certificate of the cluster\'s authority, if'
-                        ' that has TLS')
-    result.add_argument('--cert', metavar='FILE', help='certificate of neomigrate, for TLS')
-    result.add_argument('--key', metavar='FILE', help='its private key')
-    result.add_argument('--secret-file', metavar='FILE', help='secret of the cluster, if that has'
-                        ' one')
+    for option in tls_options('neomigrate'):
+        option.add_to(result, None)
     result.add_argument('-l', '--logfile', metavar='FILE',
                         help='log to this file (default: stderr)')
     result.add_argument('-v', '--verbose', action='store_true', help='log more')

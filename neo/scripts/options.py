@@ -188,6 +188,17 @@ class Option:
                                 help=text)
 
 
+def tls_options(holder):
+    """Return the options that name the TLS files, or the secret, of a node or a command."""
+    return [
+        Option('ca', None, path, 'CA certificate of the cluster; turns on TLS', 'FILE',
+               default='no TLS'),
+        Option('cert', None, path, 'TLS certificate of ' + holder, 'FILE'),
+        Option('key', None, path, 'private key of that certificate', 'FILE'),
+        Option('secret-file', None, path, 'shared secret of all nodes and clients, instead of TLS',
+               'FILE')]
+
+
 OPTIONS = [
     Option('cluster', 'c', cluster_name, 'name of the cluster: nodes and applications with another'
            ' one are refused', 'NAME', required=True),
@@ -201,12 +212,7 @@ OPTIONS = [
     Option('verbose', 'v', boolean, 'log more'),
     Option('log-format', None, choice(TEXT, JSON), 'lines of text, or a JSON object a line',
            '%s|%s' % (TEXT, JSON), default=TEXT),
-    Option('ca', None, path, 'certificate of the authority of the cluster: connections have TLS',
-           'FILE', default='no TLS'),
-    Option('cert', None, path, 'certificate of this node, for TLS', 'FILE'),
-    Option('key', None, path, 'private key of this node, for TLS', 'FILE'),
-    Option('secret-file', None, path, 'secret that all nodes and clients know, instead of TLS',
-           'FILE'),
+    *tls_options('this node'),
     Option('tls', None, choice(*STAGES), 'step of a change to TLS while the cluster runs: `accept`'
            ' it, `connect` with it, take it `only`', 'accept|connect|only', default=ONLY),
     Option('insecure', None, boolean, 'no warning though other machines can connect without TLS'),

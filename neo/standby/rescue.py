@@ -10,6 +10,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
 
+from ..disk import fsync_path
 from ..client.exception import NEOStorageError
 from ..client.filestorage_limits import LONGEST, cut
 
@@ -23,7 +24,7 @@ def rescue(storage: Any, after: int, last: int, folder: str) -> str:
             _write(storage, after, last, made)
             path = made.removesuffix('.part')
             os.rename(made, path)
-            _sync(folder)
+            fsync_path(folder)
         finally:
             shutil.rmtree(made, ignore_errors=True)
     except (OSError, POSError) as error:
@@ -46,7 +47,7 @@ def _write(storage: Any, after: int, last: int, folder: str) -> None:
             raise NEOStorageError('the history has changed meanwhile')
     for parent, _, names in os.walk(folder):
         for name in *names, '':
-            _sync(os.path.join(parent, name))
+            fsync_path(os.path.join(parent, name))
 
 
 def _fitted(transaction: Any, folder: str) -> Any:
@@ -75,11 +76,3 @@ def _restore(storage: Any, record: Any, file: Any, transaction: Any) -> None:
     with blob, tempfile.NamedTemporaryFile(dir=file.temporaryDirectory(), delete=False) as copy:
         shutil.copyfileobj(blob, copy)
     file.restoreBlob(record.oid, record.tid, record.data, copy.name, None, transaction)
-
-
-def _sync(path: str) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

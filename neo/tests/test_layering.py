@@ -13,11 +13,12 @@ ROOT = Path(__file__).parents[1]                    # of the package
 
 # Each floor may import itself and what is listed.  The longest matching name decides.
 BASE = {'neo.protocol', 'neo.cluster'}
-ENGINE_BASE = BASE | {'neo.storage.engine'}
+ENGINE_BASE = BASE | {'neo.storage.engine', 'neo.disk'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
-                      'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local'}
+                      'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', 'neo.disk'}
 MAY_IMPORT = {
+    'neo.disk': set(),
     'neo.protocol': {'neo.protocol'},
     'neo.cluster': BASE,
     'neo.master': BASE | {'neo.master'},
@@ -27,11 +28,11 @@ MAY_IMPORT = {
     'neo.client.core': BASE | {'neo.client.core', 'neo.client.exception'},
     'neo.admin': BASE | {'neo.admin'},
     'neo.ctl': BASE | {'neo.ctl'},
-    'neo.runtime': BASE | ROLES | {'neo.runtime'},
+    'neo.runtime': BASE | ROLES | {'neo.runtime', 'neo.disk'},
     'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby'},
     'neo.migrate': BASE | {'neo.client', 'neo.migrate'},
-    'neo.backup': BASE | {'neo.client', 'neo.migrate', 'neo.backup'},
-    'neo.standby': BASE | {'neo.client', 'neo.migrate', 'neo.runtime', 'neo.standby'},
+    'neo.backup': BASE | {'neo.client', 'neo.migrate', 'neo.backup', 'neo.disk'},
+    'neo.standby': BASE | {'neo.client', 'neo.migrate', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local'},
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,

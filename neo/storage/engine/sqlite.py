@@ -14,13 +14,14 @@ from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
 import msgpack
 
+from ...disk import fsync_path
 from ...protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from . import schema
 from .free_space import Reserve
 from .guard import guard
 from .interface import LARGE_COMMIT, EngineError
 from .sql import SqlEngine
-from .sqlite_files import Files, left_behind, sync_folder
+from .sqlite_files import Files, left_behind
 
 LOGGER = logging.getLogger(__name__)
 APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
@@ -347,7 +348,7 @@ def _renew_log(path):
         connection.close()
         with suppress(FileNotFoundError):
             os.unlink(path + '-shm')
-    sync_folder(os.path.dirname(path))
+    fsync_path(os.path.dirname(path))
 
 
 def _renew_log_anyway(path):
@@ -455,7 +456,7 @@ def _create(path):
             pass                    # another process was faster: it will be found in use
     finally:
         os.unlink(new)
-    sync_folder(folder)
+    fsync_path(folder)
 
 
 # -- as an adapter, see __init__.py -----------------------------------------------------------

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from operator import attrgetter
 
+from ...disk import fsync_path
 from ...protocol.limits import MiB
 
 LOGGER = logging.getLogger(__name__)
@@ -185,12 +186,4 @@ def _copy(source: str, name: str, gets_on: Callable[[], None]) -> None:
     finally:
         with suppress(FileNotFoundError):
             os.unlink(partial)
-    sync_folder(folder)
-
-
-def sync_folder(folder: str) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    fsync_path(folder)

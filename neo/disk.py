@@ -1,0 +1,12 @@
+"""Durability of files and directories, for every layer that does I/O."""
+import os
+
+
+def fsync_path(path: str) -> None:
+    """Flush a file or a directory to the disk.  A new, renamed or removed name is durable only
+    once its directory has been flushed."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
