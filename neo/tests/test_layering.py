@@ -166,6 +166,15 @@ def look(node):
 ''')) == [(8, 'tables'), (11, 'members')]
 
 
+def test_tests_replace_only_limits_and_the_standard_library():
+    patch = re.compile(r"patch\.setattr\((?:(\w[\w.]*),\s+)?'([\w.]+)'")
+    found = [(module, target, name) for path, module in modules()
+             for target, name in patch.findall(path.read_text())
+             if target.split('.')[0] not in sys.stdlib_module_names
+             and not name.split('.')[-1].isupper() and name != 'deleted_at_once']
+    assert not found
+
+
 def test_every_package_has_its_floor():
     assert {module.split('.')[1] for path, module in modules() if module.count('.')} == {
         package.split('.')[1] for package in MAY_IMPORT if package != 'neo'}

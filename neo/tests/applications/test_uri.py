@@ -36,11 +36,22 @@ def test_a_database(cluster):
 
 
 def test_beneath_a_demo_storage(cluster):
+    base = ZODB.DB(cluster.client())
+    with base.transaction() as connection:
+        connection.root()['base'] = 'in NEO'
+    base.close()
     db = open_uri('demo:(neo://%s@%s?read_only=1)/(memory://changes)#database_name=demo' % (
         cluster.name, cluster.masters))
     with db.transaction() as connection:
         connection.root()['only'] = 'in the demo'
+    db.cacheMinimize()
+    with db.transaction() as connection:
+        assert (connection.root()['only'], connection.root()['base']) == ('in the demo', 'in NEO')
     db.close()
+    base = ZODB.DB(cluster.client())
+    with base.transaction() as connection:
+        assert 'only' not in connection.root()
+    base.close()
 
 
 def test_several_masters_and_a_name_with_odd_characters():

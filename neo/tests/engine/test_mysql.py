@@ -114,9 +114,12 @@ def test_a_creation_that_was_cut_off(server):
     MysqlEngine(database).close()
     server.execute('DROP TABLE %s.config' % parse(database).name)
     engine = MysqlEngine(database)
-    add(engine, 1, 10, records=[record(5)])
+    add(engine, 1, 10, records=[record(5, b'kept')])
+    engine.put('name', 'value')
     engine.commit()
     engine.close()
+    with closing(MysqlEngine(database)) as engine:
+        assert (engine.load(5, MAX_ID)[4], engine.get('name')) == (b'kept', 'value')
 
 
 def test_a_copy_that_was_cut_off(server):

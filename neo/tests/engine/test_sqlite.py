@@ -46,17 +46,17 @@ def files(folder):
     return found
 
 
-def test_a_chain_of_undos_is_followed_once(path, monkeypatch):
+def test_a_chain_of_undos_is_followed_once(path):
     """Else the hundredth one would cost a hundred times as much as the first one."""
     engine, count = SqliteEngine(path), 100
     add(engine, 1, 1, [], [record(5)])
     for tid in range(2, count + 1):
         add(engine, tid, tid, [], [record(5, None, data_tid=tid - 1)])
-    asked, execute = [], engine._execute
-    monkeypatch.setattr(engine, '_execute', lambda *args: asked.append(args) or execute(*args))
+    asked = []
+    engine._connection.set_trace_callback(asked.append)
     assert [it.size for it in engine.history(5, MAX_ID, count)] == [4] * count
     assert len(engine.records(0, None, MAX_ID, 1, [0], count, 10 ** 6)[0]) == count
-    assert len(asked) < 5 * count
+    assert 0 < len(asked) < 5 * count
     add(engine, count + 1, count + 1, [], [record(5, None, data_tid=count)])
     engine.commit()
     del asked[:]

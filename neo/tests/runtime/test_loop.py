@@ -276,15 +276,14 @@ def test_who_asks_much_that_takes_long_lets_others_have_their_turn(monkeypatch, 
 class Slow(Toy):
     """Takes longer for each packet than a turn may last."""
 
-    def __init__(self, monkeypatch):
+    def __init__(self):
         super().__init__()
-        self.time = 1000.0
-        monkeypatch.setattr(clock, 'now', lambda: self.time)
         self.driver = Driver(Records())
         self.driver.node = self
 
     def received(self, connection, packet, request_id):
-        self.time += 2 * limits.TURN_TIME
+        end = clock.now() + 1.1 * limits.TURN_TIME
+        until(lambda: clock.now() > end)
 
     def turns(self, *happened):
         for event in happened:
@@ -294,19 +293,19 @@ class Slow(Toy):
         self.driver.close()
 
 
-def test_a_timer_that_is_moved_in_the_turn_that_had_no_time_for_it_is_not_due(monkeypatch):
+def test_a_timer_that_is_moved_in_the_turn_that_had_no_time_for_it_is_not_due():
     class Moves(Slow):
         def received(self, *packet):
             super().received(*packet)
             self.set_timer('late', self.now + 100)
 
-    node = Moves(monkeypatch)
+    node = Moves()
     node.driver.timers.set('late', 1)
     node.turns(events.Received(1, Ping(), 1))
     assert not events_of(node, events.TimerFired)
 
 
-def test_packets_stay_in_order_if_a_turn_is_cut_among_reads_and_among_others(monkeypatch):
+def test_packets_stay_in_order_if_a_turn_is_cut_among_reads_and_among_others():
     class Reads(Slow):
         def at_once(self, now, connection, packet):
             if type(packet) is not Load:
@@ -314,7 +313,7 @@ def test_packets_stay_in_order_if_a_turn_is_cut_among_reads_and_among_others(mon
             self.received(connection, packet, 0)
             return Error(ErrorCode.NOT_READY, '')
 
-    node = Reads(monkeypatch)
+    node = Reads()
     ours, theirs = socket.socketpair()
     with ours, theirs:
         number = node.driver.add(partial(Connection, socket=ours, accepted=None)).number

@@ -9,7 +9,9 @@ from neo.protocol.codec import encode
 from neo.protocol.packets import Error, Load, Ping
 from neo.protocol.types import ErrorCode
 from neo.protocol.versions import preamble
+from neo.runtime.driver import Driver
 
+from ..counting import calls_of
 from .peer import Peer, both, until
 from .toys import Echo, Toy, events_of, running
 
@@ -93,9 +95,8 @@ def test_it_is_not_looked_at_again_and_again(monkeypatch):
 
     monkeypatch.setattr(limits, 'OUTPUT_TOTAL', 64 << 20)
     node, count = News(), 40
-    with running(node) as (address, loop, status), ExitStack() as stack:
-        looked, memory = [], loop._memory
-        monkeypatch.setattr(loop, '_memory', lambda: looked.append(1) or memory())
+    with (calls_of(Driver._memory) as looked, running(node) as (address, loop, status),
+          ExitStack() as stack):
         for _ in range(8):
             stack.enter_context(Peer(address))
         until(lambda: len(loop._connections) == 8)

@@ -3,7 +3,9 @@ import sys
 
 from neo.protocol.packets import Conflict, GiveWay
 from neo.protocol.types import ErrorCode
+from neo.storage.commit.conflicts import CurrentTids
 
+from ..counting import calls_of
 from .script import OLD, TTID, YOUNG, answer, record
 
 
@@ -142,13 +144,14 @@ def test_who_gives_way_keeps_what_nobody_waits_for(script):
     assert calls(1000) < calls(100) + 100
 
 
-def test_conflicts_are_told_again_without_a_look_at_the_history(script, monkeypatch):
+def test_conflicts_are_told_again_without_a_look_at_the_history(script):
     oids = range(10, 20)
     script.commit(script.a, script.m, TTID, 100, *map(record, oids))
     script.b.store(YOUNG, *map(record, oids))
     script.b.take(Conflict)
-    monkeypatch.setattr(script.node.transactions, 'current', None)
-    script.b.give_way(YOUNG)
+    with calls_of(CurrentTids.__getitem__) as lookups:
+        script.b.give_way(YOUNG)
+    assert not lookups
     assert script.b.take(Conflict).conflicts == tuple((oid, 100) for oid in oids)
 
 

@@ -1,0 +1,38 @@
+"""The sdist has the whole project; the wheel that is built from it has only what runs."""
+import shutil
+import subprocess
+import sys
+import tarfile
+import zipfile
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+
+
+def build(kind: str, source: Path, directory: Path) -> Path:
+    subprocess.run([sys.executable, '-c', 'import setuptools.build_meta as backend, sys;'
+                    ' backend.build_%s(sys.argv[1])' % kind, directory],
+                   cwd=source, check=True, capture_output=True)
+    built, = directory.iterdir()
+    return built
+
+
+def files(root: Path, *directories: str) -> set[str]:
+    return {str(path.relative_to(root)) for name in directories for path in (root / name).rglob('*')
+            if path.is_file() and '__pycache__' not in path.parts}
+
+
+def test_sdist_and_wheel(tmp_path: Path) -> None:
+    source = shutil.copytree(ROOT, tmp_path / 'source', ignore=lambda directory, names: [
+        name for name in names if name == '__pycache__' or directory == str(ROOT) and (
+            name.startswith('.') or name.endswith('.egg-info') or name in ('var', 'build'))])
+    with tarfile.open(build('sdist', source, tmp_path / 'sdist')) as sdist:
+        names = {name.partition('/')[2] for name in sdist.getnames()}
+    assert files(source, 'neo', 'docs', 'deploy') | {'CHANGES', 'neo.conf'} <= names
+
+    shutil.unpack_archive(*(tmp_path / 'sdist').iterdir(), tmp_path / 'unpacked')
+    unpacked, = (tmp_path / 'unpacked').iterdir()
+    with zipfile.ZipFile(build('wheel', unpacked, tmp_path / 'wheel')) as wheel:
+        wheel.extractall(tmp_path / 'installed')
+    assert files(tmp_path / 'installed', 'neo') == (
+        files(source, 'neo') - files(source, 'neo/tests', 'neo/simulation'))
