@@ -1,5 +1,5 @@
 """A node writes its disk in the format of the oldest release that would miss nothing in it
-(docs/design/databases.md, "Going back").
+(docs/design/databases.md, "Downgrades").
 
 Releases are named by their protocol versions.  *Obstacles* map the description of each feature in
 use to the first release that knows it.

@@ -117,7 +117,7 @@ class PartitionTable:
         return self._readers
 
     def voters(self):
-        """Those, and the masters that vote (docs/architecture.md, "Who may serve")."""
+        """Those, and the masters that vote (docs/architecture.md, "Cluster recovery")."""
         return self.readers() + self.masters
 
     @property

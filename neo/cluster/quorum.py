@@ -1,5 +1,5 @@
 """The safety rules of elections: when a voter grants a term, and how many voters must agree
-(docs/architecture.md, "Who may serve")."""
+(docs/architecture.md, "Cluster recovery")."""
 from collections.abc import Collection
 
 from ..protocol.packets import RequestTerm

@@ -1,5 +1,5 @@
 """Partition tables on their way: sent, durable where it matters, in force (docs/architecture.md,
-"Who may serve").
+"Cluster recovery").
 
 A table once sent can't be withdrawn, only superseded.  It is in force when it is durable on half of
 its own voters and of those of the one in force before it; tables come in force one after another.

@@ -142,7 +142,7 @@ class ProbeStorage:
         failure: Optional(Text)     # None: it was reached
 
 
-# -- election, recovery, verification (docs/architecture.md, "Who may serve") ------------------
+# -- election, recovery, verification (docs/architecture.md, "Cluster recovery") ---------------
 @request(code=10, route='master -> storage, master -> master')
 class RequestTerm:
     """Obey the sender, and nobody of a lower term, from now on; durable before the answer.  All
@@ -994,7 +994,7 @@ class BackupKept:
     backup: Backup
 
 
-# -- a cluster that follows another one (docs/design/following.md) ----------------------------
+# -- a cluster that follows another one (docs/design/standby.md) ----------------------------
 @request(code=92, route='client -> storage', since=2)
 class CopyHistory:
     """As `ListRecords`, with the chunks of blobs, or as `ListTransactions` for `metadata`."""

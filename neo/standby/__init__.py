@@ -1,1 +1,1 @@
-"""Copying all that another cluster commits (docs/design/following.md)."""
+"""Copying all that another cluster commits (docs/design/standby.md)."""

@@ -1,5 +1,5 @@
-"""What a storage remembers for life, as named values of its engine (docs/architecture.md, "Who may
-serve")."""
+"""What a storage remembers for life, as named values of its engine (docs/architecture.md, "Cluster
+recovery")."""
 from ..cluster.downgrade import going_back_text, obstacles_in, of_stored, oldest_reader, stored
 from ..cluster.partition_table import of_first_version
 from ..protocol.types import NO_PACK, Member, TableKey

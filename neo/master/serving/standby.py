@@ -1,5 +1,5 @@
 """A cluster that follows another one: who may write in it, what is shown of it, and how that begins
-and ends (docs/design/following.md).  The copying is done by a client."""
+and ends (docs/design/standby.md).  The copying is done by a client."""
 from typing import Any
 
 from ...cluster.ids import node_order, tid_text, time_of

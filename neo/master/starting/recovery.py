@@ -1,4 +1,4 @@
-"""From a term to a table in force (docs/architecture.md, "Who may serve").
+"""From a term to a table in force (docs/architecture.md, "Cluster recovery").
 
     stand      every storage promises to obey this master's new term, and says what it has
                (leading/candidate.py)
