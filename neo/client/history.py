@@ -10,13 +10,12 @@ from ZODB.utils import p64
 
 from ..protocol import limits
 from ..protocol.types import CHUNKS
-from .asked import Asked
 from .blobs import record as blob_record
 from .core.client import Client
 from .core.reads.scans import Regroup
 from .exception import BrokenData, NoObject
 from .ids import bound, oid_to_read
-from .iteration import Iterator, Objects, Transactions, merged, stored_records
+from .iteration import Asked, Iterator, Objects, Transactions, merged, stored_records
 from .records import unpack, verify
 
 FIRST_PAGE = 20                 # transactions: what Zope shows at once

@@ -5,17 +5,20 @@ merged here.  While the application looks at one chunk, the next one is on its w
 only asked for where somebody iterates over a transaction.
 """
 from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
 from heapq import merge
 from itertools import count, islice, repeat
 from operator import itemgetter
 from struct import Struct
+from typing import Any
 
 from ZODB.BaseStorage import DataRecord, TransactionRecord
 
 from ..protocol.limits import ITERATION_MEMORY
 from ..protocol.types import CHUNKS, MAX_ID
 from .core.reads.scans import Regroup
-from .exception import NEOStorageError
+from .exception import ClientReplaced, NEOStorageError
 
 RECORD_OVERHEAD = 100           # bytes that are kept of a record beside its data
 OID = itemgetter(0)
@@ -42,6 +45,39 @@ class Stream:
         except BaseException as error:
             self._failure = '%s: %s' % (type(error).__name__, error)
             raise
+
+
+class Asked:
+    """A chunk that is requested ahead of its use, by the operation `fetch(core, rows, position)`.
+    If that fails before anyone waits for it, `answer` requests the chunk again."""
+
+    def __init__(self, access: Any, fetch: Callable[..., Any], rows: tuple[int, ...],
+                 position: Any) -> None:
+        self.rows, self.position = rows, position
+        self._access, self._fetch = access, fetch
+        self._session: Any = None
+        self._operation: Any = None
+        with suppress(NEOStorageError):
+            self._session, self._operation = access.repeat(self._ask)
+
+    def _ask(self, session: Any) -> tuple[Any, Any]:
+        return session, session.call(self._fetch, self.rows, self.position)
+
+    def answer(self) -> Any:
+        """Wait for `(items, next position or None)`, or for a Regroup."""
+        if self._session is not None:
+            with suppress(ClientReplaced):
+                return self._session.run(self._awaited)
+        return self._access.run(self._fetch, self.rows, self.position)
+
+    def _awaited(self, core: Any) -> Any:
+        operation = self._operation
+        if operation.error is not None:
+            return self._fetch(core, self.rows, self.position)
+        if not operation.done:
+            operation.waited = 0.0      # its timeout starts now
+            core.operations.wait_for(core, operation)
+        return operation
 
 
 def merged(ask, groups, fetch, position):

@@ -14,10 +14,9 @@ from typing import Any, NamedTuple
 from ..cluster.references import class_name
 from ..protocol.limits import TOP_CLASSES
 from ..protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord, as_label
-from .asked import Asked
 from .blobs import record as blob_record
 from .core.client import Client
-from .iteration import merged
+from .iteration import Asked, merged
 
 OTHERS = '(others)'             # the name of all classes beyond TOP_CLASSES
 SHOWN_EVERY = 500               # records

@@ -1,34 +1,17 @@
-"""The client as a node: which of its parts hears of what.
+"""The client as a node: it dispatches events to its parts.
 
-Each part keeps its own state, and is given the client with each call:
+Each part keeps its own state, and receives the client with each call:
 
-    primary.py, links.py        the connections, to the primary and to the storages
-    unreachable.py              ... and which of these fail, for the primary
-    operation.py                what an application has asked for
-    wait_timeout.py             what has not ended, and for how long it waits
-    id_blocks.py                ids taken ahead
-    read.py                     what all reads do when a storage can't serve them
-    loads.py, cache.py          reads of one object or transaction
-    ahead.py, changes.py        what comes along with it; how long that was current
-    scans.py                    reads of many rows, chunk by chunk
-    sync.py, measurement.py     until all was heard of; how much there is
-    undo_reads.py               what has to be known before something can be undone
-    write_routing.py            where transactions write
-    transactions.py, part.py    transactions, up to the vote;  states.py: how far they are
-    transaction_waits.py        what an application waits for in them
-    outages.py, begin_again.py  … when storages fail, and when the primary does
-    promises.py                 … after their vote
-    import_batch.py             many that exist already, committed as one
-    batching.py                 … made of those that come one by one
-    idle.py                     those whose application does nothing
-    finish.py, invalidations.py their end, and in which order it is told
-    catching_up.py              what was committed while the primary was lost
-    cache_refresh.py            … and since another process has saved its cache
-    pack_orders.py              what the primary is told about packs
-    activity.py                 … and about how long applications wait; how often what was done
-    conflicts.py                … and on which objects transactions conflict
-    slow.py                     commits and reads that have taken long
-    legacy.py                   what a client takes over from one that it replaces
+    primary.py, links.py            the connections to the primary and to the storages
+    unreachable.py                  the storages that cannot be reached, as reported to the primary
+    operation.py, wait_timeout.py   an application's requests, and how long they may wait
+    id_blocks.py                    ids allocated in advance
+    reads/                          loads, scans, failover, read-ahead and the cache
+    commit/                         transactions and imports, from begin to finish, and retries
+    invalidations.py, sync.py       the order in which ZODB learns of commits; waiting for them
+    pack_requests.py, facts.py, backup_report.py    other requests to the primary
+    metrics.py                      activity, conflicts and slow operations
+    inherited_state.py              what a client takes over from the one that it replaces
 
 client.py is what applications call.
 """
@@ -37,8 +20,7 @@ from ...cluster.node import Node, handler_table
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind
-from . import activity, id_blocks, links, pack_requests, primary
-from .activity import Activity
+from . import id_blocks, links, metrics, pack_requests, primary
 from .commit import finish, idle, outages, promises, retry, transactions
 from .commit.batching import Batching
 from .commit.finish import Finishing, Outcomes
@@ -46,7 +28,6 @@ from .commit.import_batch import ImportQueue
 from .commit.promises import Promises
 from .commit.transactions import Transaction
 from .commit.write_routing import Routing
-from .conflicts import ConflictReports
 from .inherited_state import legacy_of
 from .invalidations import Invalidations
 from .links import Links
@@ -55,7 +36,6 @@ from .reads import catching_up
 from .reads.cache import Cache
 from .reads.changes import Changes
 from .reads.read_ahead import Ahead
-from .slow import Slow
 from .wait_timeout import LATE, RETRY, Operations
 
 RUNNING = ClusterState.RUNNING
@@ -67,7 +47,7 @@ class ClientNode(Node):
     """`masters` are (host, port), `name` is what the operator reads of this process."""
 
     kind = NodeKind.CLIENT
-    handlers = handler_table(primary, promises, transactions, finish, idle, pack_requests, activity)
+    handlers = handler_table(primary, promises, transactions, finish, idle, pack_requests, metrics)
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='', around=0,
@@ -103,8 +83,8 @@ class ClientNode(Node):
             Links(), Operations(), Outcomes(), ImportQueue())
         self.promises = Promises()
         self.restoring = Batching()
-        self.activity, self.slow = Activity(), Slow(slow_after)
-        self.conflicts = ConflictReports()
+        self.activity, self.slow = metrics.Activity(), metrics.Slow(slow_after)
+        self.conflicts = metrics.ConflictReports()
         self.keeping = None             # the last KeepGarbage
         self.replaces = False           # … another one, and ZODB has not been told of that yet
         # A primary has lacked what was heard.  Maybe an old copy of the database was restored: then

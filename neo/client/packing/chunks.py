@@ -1,8 +1,8 @@
 """Chunks from all storages at once: each has the next one ready while the last is looked at."""
 from collections import deque
 
-from ..asked import Asked
 from ..core.reads.scans import Regroup
+from ..iteration import Asked
 
 
 def chunks(access, fetch, groups, position):

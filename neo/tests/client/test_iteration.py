@@ -7,11 +7,10 @@ import pytest
 from ZODB.utils import p64
 
 from ...client import iteration
-from ...client.asked import Asked
 from ...client.core.operation import failed, succeeded
 from ...client.core.reads.scans import Regroup
 from ...client.exception import NEOStorageError
-from ...client.iteration import Iterator
+from ...client.iteration import Asked, Iterator
 from ...protocol.types import StoredMetadata, StoredRecord
 from ..alarms import before_line
 

@@ -1,0 +1,187 @@
+"""What a client measures and reports to the primary: activity, conflicts and slow operations."""
+from collections import deque
+from collections.abc import Sequence
+from math import inf
+from typing import Any
+
+from ...cluster.activity import Histogram, all_since, since
+from ...cluster.conflicts import ConflictTable
+from ...cluster.node import handles
+from ...cluster.references import class_name
+from ...protocol.limits import CONFLICTS_KEPT, CONFLICTS_TOLD, MAX_NAME, SLOW_OF_CLIENT
+from ...protocol.packets import ConflictsMet, TellActivity
+from ...protocol.types import MAX_ID, Conflicts, NodeKind, SlowOperation, Spent, as_label
+from .reads.loads import LoadObject
+
+TIMER = 'conflicts'
+PAUSE = 1.0                     # seconds between two log lines about slow operations
+MB = 1e6
+SHOWN = 0.005                   # seconds: a part that took less would read 0.00 s
+NOTHING = Spent(0, 0, 0)
+
+
+class Activity:
+    """Counters since this client started."""
+
+    __slots__ = 'commits', 'reads', 'conflicts', 'written', 'retries', 'connections', '_reported'
+
+    def __init__(self) -> None:
+        self.commits, self.reads = Histogram(), Histogram()     # successful ones only
+        self.conflicts = 0
+        self.written = 0                # bytes
+        self.retries = 0                # transactions retried transparently
+        self.connections = 0            # successive connections to a primary
+        self._reported = self._all()
+
+    def _all(self) -> TellActivity.Answer:
+        return TellActivity.Answer(self.commits.pack(), self.reads.pack(), self.conflicts,
+                                   self.written & MAX_ID, 0, 0, ())
+
+    def report(self, slow: tuple[SlowOperation, ...]) -> TellActivity.Answer:
+        """Return the increase since the last report, with these `slow` operations."""
+        before, self._reported = self._reported, self._all()
+        now = self._reported
+        return TellActivity.Answer(
+            all_since(before.commits, now.commits), all_since(before.reads, now.reads),
+            since(before.conflicts, now.conflicts), since(before.written, now.written), 0, 0,
+            slow)
+
+
+@handles(TellActivity, sender=NodeKind.MASTER)
+def report_activity(client: Any, peer: Any, packet: TellActivity, request_id: int) -> None:
+    client.answer(peer, request_id, client.activity.report(client.slow.drain()))
+
+
+class ConflictReports:
+    """Counts conflicts by object, and sends the counts to the primary shortly afterwards."""
+
+    def __init__(self) -> None:
+        self._unsent: ConflictTable | None = None       # while there is one, the timer is set
+
+    def met(self, client: Any, transaction: Any, conflicts: Sequence[tuple[Any, ...]]) -> None:
+        """Count the conflicts that `Client.vote` returns.  The time that the transaction has waited
+        since its previous conflicts is divided among them."""
+        client.activity.conflicts += len(conflicts)
+        waited = max(0.0, transaction.took - transaction.took_to_conflict)
+        transaction.took_to_conflict = transaction.took
+        for oid, *_ in conflicts:
+            self._add(client, Conflicts(oid, _class_of(client, transaction, oid), 1, 0,
+                                        int(waited * 1e6 / len(conflicts)) & MAX_ID))
+
+    def not_resolved(self, client: Any, transaction: Any, oid: int) -> None:
+        """Record that the transaction fails because of a conflict that it has `met`."""
+        self._add(client, Conflicts(oid, _class_of(client, transaction, oid), 0, 1, 0))
+
+    def _add(self, client: Any, conflicts: Conflicts) -> None:
+        if self._unsent is None:
+            self._unsent = ConflictTable(CONFLICTS_KEPT)
+            self._send_soon(client)
+        self._unsent.add((conflicts, conflicts._replace(oid=None)))
+
+    def _send_soon(self, client: Any) -> None:
+        client.set_timer(TIMER, client.now + CONFLICTS_TOLD, self._send)
+
+    def _send(self, client: Any) -> None:
+        if client.primary is None:
+            self._send_soon(client)
+        elif self._unsent is not None:
+            client.send(client.primary, ConflictsMet(self._unsent.most()))
+            self._unsent = None
+
+
+def _class_of(client: Any, transaction: Any, oid: int) -> str:
+    """Return the class name from the stored record, or from the cache for a check or an undo."""
+    record = transaction.records.get(oid)
+    if record is not None and record.data is not None:
+        return class_name(record.encoding, record.data)
+    serial = transaction.checks.get(oid, 0) if record is None else record.base or 0
+    entry = client.cache.holds(oid, serial + 1, serial)
+    return '' if entry is None or entry.data is None else class_name(entry.encoding, entry.data)
+
+
+class Slow:
+    """Logs the commits and reads that take at least `after` seconds (0: none)."""
+
+    def __init__(self, after: float) -> None:
+        self.after = after or inf
+        self._latest: deque[SlowOperation] = deque(maxlen=SLOW_OF_CLIENT)
+        self._logged = -inf             # when one was last logged
+        self._unlogged = 0              # how many were not logged since
+
+    def drain(self) -> tuple[SlowOperation, ...]:
+        """Return and forget the latest slow operations."""
+        latest = tuple(self._latest)
+        self._latest.clear()
+        return latest
+
+    def commit(self, client: Any, transaction: Any, finish: float | None = None,
+               slowest: str | None = None, lock: float = 0.0, spent: Spent | None = None,
+               failure: str = '') -> None:
+        """Record a slow commit.  `finish` is the time since *finish* was sent, or None if it never
+        will be.  The `slowest` storage, if known, took `lock` seconds to make the commit durable,
+        which `spent` breaks down.  `failure` says how a failed finish ended."""
+        before = transaction.took
+        size = ' %.1f MB' % (transaction.size / MB) if transaction.size >= MB else ''
+        storage, voting = transaction.last_vote
+        behind, waited = transaction.behind
+        where = '%.2f s to store%s and vote' % (before, size)
+        if transaction.without:
+            where += ', without ' + ', '.join(transaction.without)
+        cut_off = [id for id, part in transaction.parts.items()
+                   if part.is_cut_off() and client.links.is_troubled(id)]
+        if finish is None and cut_off:
+            where += ', no answer from ' + ', '.join(cut_off)
+        elif storage is not None:
+            where += ', %s last' % storage + _parts(
+                before, (voting or NOTHING)._replace(lock=waited), behind,
+                bool(transaction.without or transaction.waited))
+        where += '; not committed' if finish is None else '; %.2f s to finish' % finish
+        if slowest is not None:
+            where += ', %.2f s of it on %s' % (lock, slowest) + _parts(lock, spent)
+        if failure:
+            where += '; ' + failure
+        _, user, description, _ = transaction.metadata
+        self._add(client, 'commit', SlowOperation(
+            client.now, '', int((before + (finish or 0)) * 1e6), None, '', as_label(user),
+            as_label(description), where[:MAX_NAME]))
+
+    def read(self, client: Any, load: LoadObject, seconds: float) -> None:
+        """Record a slow read."""
+        _, _, encoding, _, data, _ = load.result
+        where = 'with others' if load.peer is None else 'from %s' % load.peer.id
+        if load.tried:
+            where += ', after %s' % ', '.join(sorted(load.tried))
+        if load.peer is not None:
+            where += _parts(seconds, load.spent, missed=bool(load.tried or load.waited))
+        name = class_name(encoding, data)
+        self._add(client, 'read of object %#x%s' % (load.id, name and ' (%s)' % name),
+                  SlowOperation(client.now, '', int(seconds * 1e6), load.id, name, '', '',
+                                where[:MAX_NAME]))
+
+    def _add(self, client: Any, what: str, slow: SlowOperation) -> None:
+        self._latest.append(slow)
+        if client.now - self._logged < PAUSE:
+            self._unlogged += 1
+            return
+        by = ''.join([', %s %r' % (name, text) for name, text in (
+            ('user', slow.user), ('description', slow.description)) if text])
+        others = '; %d more before' % self._unlogged if self._unlogged else ''
+        client.log('slow %s: %.2f s (%s)%s%s', what, slow.microseconds / 1e6, slow.where, by,
+                   others)
+        self._logged, self._unlogged = client.now, 0
+
+
+def _parts(seconds: float, spent: Spent | None, behind: str | None = None,
+           missed: bool = False) -> str:
+    """Break `seconds` down, into parts that never exceed it whatever storages claim.  Time that no
+    storage has measured is attributed to the network or a queue, unless nodes were `missed`."""
+    lock, disk, fsync = [it / 1e6 for it in spent or NOTHING]
+    found = []
+    for name, part in {'for a lock of %s' % (behind or 'others'): lock, 'disk': disk,
+                       'fsync': fsync,
+                       'for missing nodes' if missed else 'network or queue': inf}.items():
+        part = min(part, seconds)
+        seconds -= part
+        if part >= SHOWN:
+            found.append('%.2f s %s' % (part, name))
+    return ': ' + ', '.join(found) if found else ''
