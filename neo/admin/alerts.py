@@ -6,9 +6,10 @@ told ever more rarely.
 import re
 from dataclasses import dataclass
 
-from ..cluster import health, summary
+from ..cluster import health, summary, wording_2_1
 from ..cluster.partition_table import PartitionTable
 from ..protocol.packets import DescribeCluster
+from ..protocol.types import DiskShortage
 
 LASTS = 30.0                    # seconds until something is told
 CONFIRMED = 5.0                 # ... if the primary has watched it for a while already
@@ -35,6 +36,7 @@ class Event:
     times: int = 0              # that it was told
     expected: bool = False      # told beside others only, and then that it is over
     delay: float = LASTS
+    about_disk: bool = False
 
     def news(self, now: float) -> bool:
         """Is there something to be told?"""
@@ -83,15 +85,18 @@ class Alerts:
         found = problems(description)
         if SERVES not in found:
             found.update(self._lags.look(now, description))
+        disks = {info.id: disk for info in description.nodes
+                 if (disk := info.disk or wording_2_1.disk_shortage(info.condition))}
         for key, text in found.items():
             event = self._events.setdefault(key, Event(text, now, expected=key[0] in EXPECTED))
-            event.text = text
+            id, event.text = key[0], text
+            event.about_disk = id in disks and text.removeprefix(id + ': ') in disks[id].text
             if key[1] == UNREACHABLE:
                 event.delay = CONFIRMED
             if not event.there:
                 event.there, event.changed = True, now
         for key, event in list(self._events.items()):
-            if event.there and key not in found and not _is_hidden(key, found):
+            if event.there and key not in found and not _is_hidden(key[0], event, found, disks):
                 event.there, event.changed = False, now
             if not event.there and not event.told and now - event.changed >= MOST_OVER:
                 del self._events[key]
@@ -123,13 +128,12 @@ def problems(description: DescribeCluster.Answer) -> dict[Key, str]:
     return found
 
 
-def _is_hidden(key: Key, found: dict[Key, str]) -> bool:
+def _is_hidden(id: str, event: Event, found: dict[Key, str],
+               disks: dict[str, DiskShortage]) -> bool:
     """Has something worse taken its place?  Without a cluster that serves, nobody knows what else
     is over; without a node, what was wrong with it."""
-    about, what = key
-    worse = [other for id, other in found if id == about]
-    return SERVES in found or health.DOWN % about in found.values() or (
-        what.startswith('disk ') and any(other.startswith('disk full') for other in worse))
+    return SERVES in found or health.DOWN % id in found.values() or (
+        event.about_disk and id in disks and disks[id].full)
 
 
 def _text(description: DescribeCluster.Answer, news: list[Event]) -> str:

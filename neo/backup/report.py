@@ -3,7 +3,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from ..cluster.ids import tid_text, utc
-from ..cluster.summary import duration
+from ..cluster.formatting import duration
 from ..migrate.progress import MB, Progress
 from .branches import Branch
 from .errors import Damaged

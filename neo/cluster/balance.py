@@ -12,9 +12,9 @@ A cell that shall go feeds until who comes for it is up to date: readable copies
 than they were, or than are wanted.  All here is pure: tables in, tables out.
 """
 from collections import Counter, deque
-from itertools import groupby
 
 from ..protocol.types import CellState
+from .formatting import rows_text
 from .ids import node_order
 from .partition_table import READABLE, PartitionTable
 
@@ -157,15 +157,6 @@ def lacking(table):
     """Rows with fewer copies than are wanted, of which no more are being made."""
     return [row for row, cells in enumerate(table.rows)
             if sum(state != FEEDING for state in cells.values()) <= table.replicas]
-
-
-def rows_text(rows):
-    """For people: `rows 1-3, 7`."""
-    spans = []
-    for _, span in groupby(enumerate(rows), lambda numbered: numbered[1] - numbered[0]):
-        span = [row for _, row in span]
-        spans.append('%d-%d' % (span[0], span[-1]) if len(span) > 1 else '%d' % span[0])
-    return 'row%s %s' % ('s' * (len(rows) > 1), ', '.join(spans))
 
 
 # -- who is to have what ----------------------------------------------------------------------

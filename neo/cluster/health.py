@@ -3,11 +3,11 @@ for whoever takes a machine out for maintenance."""
 from ..protocol.limits import FOLLOWER_LAG
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach
-from .balance import rows_text
+from .formatting import rows_text
 from .ids import node_order
 from .partition_table import PartitionTable
 from .quorum import agree, half, majority
-from .summary import Data, drained, has_room, may_lose, security, summary
+from .summary import Data, Security, drained, has_room, may_lose, security, summary
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses, as monitoring plug-ins have them
 NAMES = 'OK', 'WARNING', 'CRITICAL'
@@ -53,10 +53,10 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
                       if found['backup']['tid'] else 'no backup is known'))
     if _is_behind(found):
         wrong.append(('following', 'it follows ' + found['following']['text']))
-    protection = security(description) or ''
-    if protection.startswith('none'):
+    protection, _ = security(description)
+    if protection is Security.NONE:
         wrong.append(('security', 'whoever reaches the cluster can read and change all data'))
-    elif protection.startswith('changing'):
+    elif protection is Security.CHANGING:
         wrong.append(('security', 'who has no certificate can still connect'))
     return wrong
 
@@ -104,8 +104,9 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     elif found['lacking']:
         result.append('%s to make the copies that are missing.' % (
             'Run `neoctl tweak`' if has_room(found) else 'Add a storage, and run `neoctl tweak`,'))
-    if (found['security'] or '').startswith('changing'):
-        result.append('To go on with TLS: %s.' % found['security'].partition('Next: ')[2])
+    protection, step = security(description)
+    if protection is Security.CHANGING:
+        result.append('To go on with TLS: %s.' % step)
     if _is_restoring(description):
         result.append('If `neobackup --restore` is no longer running, repeat it. To abandon the'
                       ' restore, run `neoctl truncate 0x0`.')

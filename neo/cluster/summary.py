@@ -1,6 +1,7 @@
 """What there is to say of a cluster, as data: for `neoctl --json`, and for who watches it."""
 import re
 from collections.abc import Collection
+from enum import Enum
 from typing import Any
 
 from ..protocol.packets import DescribeCluster
@@ -9,6 +10,7 @@ from ..protocol.types import (CellState, ClusterState, NodeInfo, NodeKind, NodeS
 from . import balance
 from .addresses import readable
 from .facts import packed_so_far
+from .formatting import duration
 from .ids import moment, node_order, utc
 from .partition_table import PartitionTable
 
@@ -18,6 +20,14 @@ ID = '[MSAC][0-9]{1,11}'        # of a node
 
 class Nothing(Exception):
     """What was asked for is not there; the message says why."""
+
+
+class Security(Enum):
+    """How the cluster is protected.  The values are the text of the summary."""
+    NONE = 'none: whoever reaches the cluster can read and change all data'
+    CHANGING = 'changing to TLS'
+    SECRET = 'a shared secret'
+    TLS = 'TLS'
 
 
 def state_of(description: DescribeCluster.Answer) -> str:
@@ -225,33 +235,23 @@ def following(description: DescribeCluster.Answer) -> Data | None:
             'text': text + (trouble and '; it can not go on: ' + trouble)}
 
 
-def duration(seconds: int) -> str:
-    """For people: `50 s`, `12 min`, `3 h 5 min`, `4 days`."""
-    if seconds < 60:
-        return '%d s' % seconds
-    hours, minutes = divmod(seconds // 60, 60)
-    if hours >= 72:
-        return '%d days' % (hours // 24)
-    return '%d h %d min' % (hours, minutes) if hours else '%d min' % minutes
-
-
-def security(description: DescribeCluster.Answer) -> str | None:
-    """How nodes are protected, and what is next while that is changed; None: nobody
-    else can reach them, or they don't say."""
+def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]:
+    """Return the protection, and the next step while it is CHANGING.  The protection is None if no
+    outsider can reach the nodes, or if they do not report it."""
     running = [info for info in description.nodes if info.state == NodeState.RUNNING]
     by_kind: dict[Protection, list[str]] = {}
     for info in running:
         if info.kind != NodeKind.CLIENT and info.protection:
             by_kind.setdefault(Protection(info.protection), []).append(info.id)
     if not by_kind or by_kind.keys() == {Protection.TRUSTED}:
-        return None
+        return None, ''
     if by_kind.keys() == {Protection.TLS}:
-        return 'TLS'
+        return Security.TLS, ''
     if by_kind.keys() == {Protection.SECRET}:
-        return 'a shared secret'
+        return Security.SECRET, ''
     plain = [id for kind in (Protection.OPEN, Protection.TRUSTED) for id in by_kind.get(kind, ())]
     if by_kind.keys() <= {Protection.OPEN, Protection.TRUSTED}:
-        return 'none: whoever reaches the cluster can read and change all data'
+        return Security.NONE, ''
     accept, connect = by_kind.get(Protection.ACCEPTS, ()), by_kind.get(Protection.CONNECTS, ())
     without = [info.id for info in running if not info.protection]
     names = {info.id: '%s (%s)' % (info.id, info.name) if info.name else info.id
@@ -259,9 +259,9 @@ def security(description: DescribeCluster.Answer) -> str | None:
     for ids, wanted in ((plain, 'set `tls = accept` on %s'), (accept, 'set `tls = connect` on %s'),
                         (without, 'give certificates to %s'), (connect, 'remove `tls` on %s')):
         if ids:
-            return 'changing to TLS. Next: ' + wanted % ', '.join(
+            return Security.CHANGING, wanted % ', '.join(
                 [names[id] for id in sorted(ids, key=node_order)])
-    return 'TLS'
+    return Security.TLS, ''
 
 
 def has_room(found: Data) -> bool:
@@ -271,6 +271,7 @@ def has_room(found: Data) -> bool:
 
 def summary(description: DescribeCluster.Answer) -> Data:
     found = nodes(description)
+    protection, step = security(description)
     storages = [node for node in found if node['kind'] == 'storage']
     return {'cluster': description.cluster, 'state': state_of(description),
             'reason': description.reason, 'primary': primary(description),
@@ -293,5 +294,5 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'last_time': moment(description.last_tid),
             'backup': backup(description),
             'following': following(description),
-            'security': security(description),
+            'security': protection and protection.value + (step and '. Next: ' + step),
             'trouble': {node['id']: node['condition'] for node in found if node['condition']}}

@@ -1,11 +1,13 @@
 """What neoctl hears from the admin node."""
+from ..cluster import wording_2_1
 from ..cluster.addresses import readable
 from ..cluster.node import handles
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DescribeConflicts, DropStorage,
                                 Error, ForceStart, Identify, KillNode, PlanFollowing,
                                 PlanForcedStart, Retire, SetClusterState, SetPackGc, SetPrimary,
                                 SetReplicas, Shrink, Truncate, Tweak)
-from ..protocol.types import NodeKind
+from ..protocol.types import ErrorCode, NodeKind
+from ..protocol.versions import NEO_2_2
 
 ADMIN = NodeKind.ADMIN
 
@@ -15,7 +17,7 @@ def accepted(ctl, peer, answer, context):
     ctl.accept(peer, ADMIN, answer.id)
     if not peer.knows(ctl.request):
         ctl.fail('the admin node at %s runs an older release, without this command: upgrade it'
-                 % readable(peer.address))
+                 % readable(peer.address), unsupported=True)
         return
     ctl.ask(peer, ctl.request)
     ctl.was_asked = True
@@ -33,6 +35,7 @@ def answered(ctl, peer, answer, context):
 @handles(Error, sender=ADMIN)
 def refused(ctl, peer, error, context):
     if peer.identified:
-        ctl.fail(error.message)
+        ctl.fail(error.message, error.error == ErrorCode.VERSION if peer.version >= NEO_2_2
+                 else wording_2_1.is_unsupported(error.message))
     else:
         ctl.connect_failed(peer.address, error.message)

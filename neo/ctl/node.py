@@ -23,6 +23,7 @@ class Ctl(Node):
         self.was_asked = False          # the admin
         self.result = None
         self.failure = None
+        self.unsupported = False        # it failed because a node is too old for the request
         self.stops = type(request) is SetClusterState and request.state == ClusterState.STOPPING
 
     def starting(self):
@@ -65,8 +66,8 @@ class Ctl(Node):
     def stop(self):
         """A clean end of this process."""
 
-    def fail(self, reason):
-        self.failure = ' '.join(reason.split())
+    def fail(self, reason, unsupported=False):
+        self.failure, self.unsupported = ' '.join(reason.split()), unsupported
         self.exit(1)
 
     handlers = handler_table(answers)

@@ -1,9 +1,9 @@
 """What neoctl prints for people, from the description of a cluster; neo/cluster/summary.py has the
 same for programs."""
-from ..cluster import balance
+from ..cluster.formatting import duration, rows_text
 from ..cluster.partition_table import PartitionTable
-from ..cluster.summary import (Nothing, duration, has_room, ids, nodes, pack, primary, pt,
-                               state_of, summary, table_of)
+from ..cluster.summary import (Nothing, has_room, ids, nodes, pack, primary, pt, state_of, summary,
+                               table_of)
 from ..protocol.types import NodeState
 
 LETTERS = {NodeState.RUNNING: 'R', NodeState.DOWN: 'D', NodeState.PENDING: 'P',
@@ -93,19 +93,19 @@ def filling_text(found):
 
 def leaving_text(found):
     return '%s: waiting for other storages to copy %s before it is dropped' % (
-        found['id'], balance.rows_text(found['rows']))
+        found['id'], rows_text(found['rows']))
 
 
 def drained_text(found):
     if found['rows']:
         return '%s: waiting for other storages to copy %s' % (
-            found['id'], balance.rows_text(found['rows']))
+            found['id'], rows_text(found['rows']))
     return '%s: it has no rows until `neoctl drain --cancel %s`' % (found['id'], found['id'])
 
 
 def kept_text(found):
     return ('%s: it keeps %s until damaged records on %s are repaired. If that does not end, see'
-            ' the trouble lines' % (found['id'], balance.rows_text(found['rows']),
+            ' the trouble lines' % (found['id'], rows_text(found['rows']),
                                             ', '.join(found['broken'])))
 
 
@@ -151,7 +151,7 @@ def summary_lines(description):
                                       else 'no ' + noun for noun in ('storage', 'machine'))
     rows = found.pop('lacking')
     extra = [('lacking', 'copies of %s: %srun `neoctl tweak`' % (
-        balance.rows_text(rows), '' if enough else 'add a storage, then '))] * bool(
+        rows_text(rows), '' if enough else 'add a storage, then '))] * bool(
         rows)
     extra += [(name, text(one)) for name, text in (
         ('leaving', leaving_text), ('drained', drained_text), ('kept', kept_text),

@@ -1,17 +1,18 @@
 """What `neoctl top` prints for people, from what it prints as JSON."""
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from operator import itemgetter
 from typing import Any
 
-from ..cluster.formatting import printable
+from ..cluster.formatting import duration, printable, size_text
 from ..cluster.ids import utc
 from ..protocol.packets import DescribeConflicts
-from .show import count, duration
+from .show import count
 
 Data = dict[str, Any]
 # Its heading, and what it shows of a row.  Those that begin with `<` are texts, aligned left.
 Column = tuple[str, Callable[[Data], str]]
-UNITS = 'kB', 'MB', 'GB', 'TB', 'PB'
+size = partial(size_text, decimal=True)
 USER, DESCRIPTION = 24, 80      # characters that are shown
 CLASS: Column = '<class', lambda row: row['class'] or '(unknown)'
 COUNTED = ('Bytes are as stored: after compression, with blobs, for one copy, without indexes and'
@@ -128,16 +129,4 @@ def _short(text: str, most: int) -> str:
 
 
 def _seconds(seconds: float) -> str:
-    return '%.3f s' % seconds if seconds < 60 else duration(int(seconds))
-
-
-def size(number: int) -> str:
-    """Bytes for people: `512 B`, `1.5 MB`."""
-    if abs(number) < 1000:
-        return '%d B' % number
-    value = float(number)
-    for unit in UNITS:
-        value /= 1000
-        if abs(value) < 999.95:
-            break
-    return '%.1f %s' % (value, unit)
+    return '%.3f s' % seconds if seconds < 60 else duration(seconds)

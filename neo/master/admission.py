@@ -5,7 +5,7 @@ from ..cluster.node import Peer, Refused
 from ..cluster.partition_table import FORGETS, would_forget
 from ..cluster.places import make_room
 from ..protocol.limits import MAX_CLIENTS
-from ..protocol.packets import ClusterStateChanged, Identify
+from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, ErrorCode, NodeKind
 
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
@@ -47,7 +47,7 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         raise Refused(ErrorCode.NOT_READY, 'the cluster is stopping')
     else:
         master.keep_waiting(peer, packet, request_id)
-        master.send(peer, ClusterStateChanged(master.phase, master.reason))
+        master.send(peer, master.status.packet())
 
 
 def _last_table(master: Any) -> Any:

@@ -2,7 +2,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from ..cluster.balance import rows_text
+from ..cluster.formatting import rows_text
 from ..cluster.ids import LETTERS, utc
 from ..cluster.node import Node, Peer
 from ..protocol.packets import ClusterStateChanged, NodesChanged
@@ -49,7 +49,7 @@ class Announcements:
         lacks = self._storages.lacks(peer) if kind == NodeKind.STORAGE and self._is_served() else ()
         return NodeInfo(id, kind, data.address, NodeState.PENDING if pending else NodeState.RUNNING,
                         data.name, data.topology, condition_of(peer), data.database, lacks,
-                        data.protection or self._protection_of(peer))
+                        data.protection or self._protection_of(peer), disk=data.disk)
 
     def _info_for_storages(self, id: str) -> NodeInfo:
         client = self._members.clients.get(id)

@@ -19,7 +19,7 @@ class Joined:
     __slots__ = ('identity', 'address', 'name', 'topology', 'database', 'session', 'cluster_id',
                  'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled',
                  'condition', 'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful',
-                 'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable')
+                 'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
@@ -35,6 +35,7 @@ class Joined:
         self.held = None                        # TableKey of the newest it has written in this term
         self.canvassed = None                   # its Canvass.Answer
         self.settled = False                    # it was told in this term what to end
+        self.disk = None                        # of a storage: its DiskShortage
         self.condition = ''                     # what is wrong with it, in words
         self.lacks = ()                         # of a storage: rows in which records are broken …
         self.without = ()                       # … and RowCopy: these do not have them either

@@ -21,37 +21,42 @@ class Status:
     def __init__(self, node: Node, members: Members) -> None:
         self._node, self._members = node, members
         self.reason = ''                    # why the cluster does not run
+        self._awaits_start = False          # a new cluster waits for `neoctl start`
         self.since = 0.0                    # when this phase began
         self._what: str | None = None       # what it waits for, without a time …
         self._waits_since = 0.0             # … and since when
         self._reminding = 0.0               # how long until that is logged again
 
     def change(self, phase: ClusterState, reason: str = '', level: int = logging.INFO,
-               what: str | None = None) -> None:
+               what: str | None = None, awaits_start: bool = False) -> None:
         """Admins are told at once, and clients that wait; storages by what it means for them.
         Who stops does nothing else any more."""
         node = self._node
         if node.phase == STOPPING != phase:
             return
-        self._what = what
+        self._what, self._awaits_start = what, awaits_start
         reason = as_reason(reason)
         if (phase, reason) != (node.phase, self.reason):
             if phase != node.phase:
                 self.since = node.now
             node.phase, self.reason = phase, reason
             node.log('%s%s', phase.name, ': ' + reason if reason else '', level=level)
-            told = ClusterStateChanged(phase, reason)
+            told = self.packet()
             for peer in self._members.admins.values():
                 node.send(peer, told)
             for peer, _, _ in node.waiting.values() if phase != RUNNING else ():
                 node.send(peer, told)
 
-    def wait_for(self, what: str, level: int = logging.INFO) -> None:
+    def packet(self) -> ClusterStateChanged:
+        return ClusterStateChanged(self._node.phase, self.reason, self._awaits_start)
+
+    def wait_for(self, what: str, level: int = logging.INFO, awaits_start: bool = False) -> None:
         """Recovery can't go on without that; it is said again from time to time."""
         node = self._node
         if what != self._what or node.phase != RECOVERING:
             self._waits_since = node.now
-            self.change(RECOVERING, '%s, since %s' % (what, utc(node.now)), level, what)
+            self.change(RECOVERING, '%s, since %s' % (what, utc(node.now)), level, what,
+                        awaits_start)
             self._reminding = limits.REMIND
             node.set_timer(REMIND, node.now + self._reminding)
 

@@ -2,16 +2,11 @@
 import os
 import time
 
+from ..cluster.formatting import duration
+
 ON_TERMINAL = 0.2       # seconds between two looks of the line
 IN_LOG = 10.0           # … and between two lines where they are kept
 MB = 1e6
-
-
-def duration(seconds):
-    """`1:02:03`, or `2:03` below an hour."""
-    minutes, seconds = divmod(round(seconds), 60)
-    hours, minutes = divmod(minutes, 60)
-    return '%d:%02d:%02d' % (hours, minutes, seconds) if hours else '%d:%02d' % (minutes, seconds)
 
 
 def fitting(line, stream):

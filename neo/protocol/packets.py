@@ -9,14 +9,14 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_
                      MAX_OPEN, MAX_PARTITIONS, RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT,
                      UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
-                    ClusterStateType, Conflicts, Copies, Count, Data, Database, Durations,
-                    EncodingType, ErrorCodeType, Filling, Imported, Label, Lag, List, Loaded,
-                    Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType,
-                    ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, ProtectionType,
-                    Record, RecordPosition, Revision, RowCopy, RowTid, Rows, Session, SlowOperation,
-                    Span, Spent, StorageActivity, StorageId, StoredMetadata, StoredRecord, Table,
-                    TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished, Unreached, Upstream,
-                    Uuid, Vitals)
+                    ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
+                    Durations, EncodingType, ErrorCodeType, Filling, Imported, Label, Lag, List,
+                    Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo,
+                    NodeKindType, ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part,
+                    ProtectionType, Record, RecordPosition, Revision, RowCopy, RowTid, Rows,
+                    Session, SlowOperation, Span, Spent, StorageActivity, StorageId, StoredMetadata,
+                    StoredRecord, Table, TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished,
+                    Unreached, Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -86,6 +86,7 @@ class ClusterStateChanged:
     while they wait to be accepted, and not any more then."""
     state: ClusterStateType
     reason: Text
+    awaits_start: New(Bool, False, since=3)     # a new cluster waits for `neoctl start`
 
 
 @packet(code=7, since=2,
@@ -107,6 +108,7 @@ class ConditionChanged:
     broken: New(Rows, ())
     without: New(List(RowCopy), ())
     protection: New(ProtectionType, 0)
+    disk: New(Optional(DiskShortage), None, since=3)
 
 
 @packet(code=103, since=2, route='admin -> master, master -> master')

@@ -396,6 +396,8 @@ Member = Struct('Member', """Which storage or master has an id: it is known by i
 it knows its id itself.  By its last name and address, people know it while it is away.  Storages
 that were not `added` have no part in the cluster yet.""",
                 id=VoterId, identity=Uuid, name=Label, address=Optional(Address), added=Bool)
+DiskShortage = Struct('DiskShortage', """A storage's disk is `full`, or nearly so.  `text` is the
+part of its condition that reports this.""", full=Bool, text=Text)
 NodeInfo = Struct('NodeInfo', """`topology` is the machine of a storage that is there, `condition`
 says in words what is wrong with the node, if anything is, and `database` with what a storage keeps
 its data.  In the rows `broken` it lacks some records, until they are mended.  The `identity` of a
@@ -404,7 +406,8 @@ of `condition` says who cannot reach the node.""",
                   id=NodeId, kind=NodeKindType, address=Optional(Address),
                   state=NodeStateType, name=Label, topology=Machine, condition=Text,
                   database=Database, broken=New(Rows, ()), protection=New(ProtectionType, 0),
-                  identity=New(Optional(Uuid), None), reach=New(ReachType, 0, since=3))
+                  identity=New(Optional(Uuid), None), reach=New(ReachType, 0, since=3),
+                  disk=New(Optional(DiskShortage), None, since=3))
 Unreached = Struct('Unreached', storage=StorageId, reason=Text)
 Filling = Struct('Filling', """A storage that fills rows: bytes copied by now, and seconds that it
 still takes (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Optional(Count))

@@ -13,6 +13,10 @@ class NoAnswer(Exception):
     """The admin node can't be asked, or refuses; the message says why, in one line."""
 
 
+class Unsupported(NoAnswer):
+    """The admin node or the primary runs a release that lacks this request."""
+
+
 def ask(address, request, timeout=TIMEOUT, certificates=None):
     """The answer packet of the admin node at `(host, port)`; raises NoAnswer, or a
     KeyboardInterrupt that says if an order was on its way."""
@@ -38,5 +42,5 @@ def _run(node, certificates):
     finally:
         driver.close()
     if node.failure is not None:
-        raise NoAnswer(node.failure)
+        raise (Unsupported if node.unsupported else NoAnswer)(node.failure)
     return node

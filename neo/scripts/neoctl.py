@@ -14,7 +14,7 @@ from ..ctl import completion, top
 from ..ctl.commands import Misused, NotAvailable, add_commands, message, named, names_nodes
 from ..protocol.packets import DescribeCluster, ForceStart, PlanFollowing, PlanForcedStart
 from ..protocol.types import ClusterState
-from ..runtime.ask import TIMEOUT, NoAnswer
+from ..runtime.ask import TIMEOUT, NoAnswer, Unsupported
 from ..runtime.protection import ProtectionError, protection
 from .ctl.admin_connection import Admins, admin_addresses, tls_files
 from .ctl.confirmation import confirmed, is_terminal
@@ -118,9 +118,9 @@ def forces(options, answers):
     meant."""
     try:
         losses = answers(PlanForcedStart())
-    except NoAnswer as error:
-        if options.dry_run or 'older release' not in str(error):
-            raise                       # else the order would be refused as well
+    except Unsupported as error:
+        if options.dry_run:
+            raise
         losses = PlanForcedStart.Answer('can\'t tell what will be lost: %s' % error)
     if options.dry_run:
         show(options, message(PlanForcedStart()), losses)
@@ -138,9 +138,9 @@ def follows(options, answers):
         return True
     try:
         plan = answers(PlanFollowing())
-    except NoAnswer as error:
-        if options.dry_run or 'older release' not in str(error):
-            raise                       # the command itself would be refused as well
+    except Unsupported as error:
+        if options.dry_run:
+            raise
         plan = PlanFollowing.Answer('cannot tell what will be removed: %s' % error, True)
     if options.dry_run:
         show(options, message(PlanFollowing()), plan)

@@ -4,7 +4,7 @@ import logging
 from ..cluster.node import Refused
 from ..protocol.limits import MAX_MESSAGE
 from ..protocol.packets import ConditionChanged
-from ..protocol.types import ErrorCode, Protection
+from ..protocol.types import DiskShortage, ErrorCode, Protection
 from .engine.interface import BrokenData
 
 PLACES = 1000                   # so many broken places are told apart
@@ -23,6 +23,7 @@ class Conditions:
 
     def __init__(self, node):
         self._node = node
+        self._disk = None           # a DiskShortage
         self._texts = {}            # what is wrong -> in words
         # message -> position, or None.  What was broken before is not looked for again.
         self._broken = {broken_text(*place): tuple(place) for place in node.state.broken}
@@ -43,12 +44,16 @@ class Conditions:
             self._node.log('solved: %s', name)
         self.tell()
 
+    def change_disk(self, text, full=False):
+        self._disk = DiskShortage(full, text[:MAX_MESSAGE]) if text else None
+        self.change('disk', text)
+
     def tell(self):
         """To each master what it does not know yet."""
         node = self._node
-        told = self.text, node.mending.rows(), node.mending.without(), node.protection
+        told = self.text, node.mending.rows(), node.mending.without(), node.protection, self._disk
         for link in node.masters.joined():
-            if told != (link.told or ('', (), (), Protection.UNKNOWN)):
+            if told != (link.told or ('', (), (), Protection.UNKNOWN, None)):
                 link.told = told
                 node.send(link.peer, ConditionChanged(*told))
 

@@ -7,6 +7,7 @@ the primary leaves it behind, and clients go on without it (docs/design/database
 """
 import logging
 
+from ..cluster.formatting import size_text
 from ..cluster.node import Refused
 from ..protocol import limits
 from ..protocol.packets import DiskFull
@@ -17,27 +18,16 @@ SPACE = 'space'                 # timer
 PACKED = 'p'                    # what ZODB calls a transaction that a pack has made
 
 
-def in_words(size):
-    """Bytes for people: 12.3 MiB."""
-    for unit in 'bytes', 'KiB', 'MiB', 'GiB':
-        if size < 1024:
-            break
-        size /= 1024
-    else:
-        unit = 'TiB'
-    return '%d bytes' % size if unit == 'bytes' else '%.1f %s' % (size, unit)
-
-
 def in_full(space):
     return '%s has %s free, beside %s kept in reserve and %s promised to open transactions' % (
-        space.path, *map(in_words, space[1:4]))
+        space.path, *map(size_text, space[1:4]))
 
 
 def remedy(space, wanted):
     """What the operator can do until so many bytes are free."""
     missing = wanted - space.free + max(0, space.kept - space.reserved)
     return ('Free %s there, let the disk grow, add a storage, or run neoctl pack --days 7'
-            % in_words(missing))
+            % size_text(missing))
 
 
 def low(size):
@@ -82,7 +72,7 @@ class Space:
         node = self._node
         space = node.engine.space()
         text = 'no space for %s more: %s. %s' % (
-            in_words(size), in_full(space), remedy(space, size + limits.SPACE_BACK))
+            size_text(size), in_full(space), remedy(space, size + limits.SPACE_BACK))
         if self._refused_at is None or node.now - self._refused_at >= limits.SPACE_INTERVAL:
             self._refused_at = node.now         # who tries again at once is not worth a line
             node.log('%s', text, level=logging.WARNING)
@@ -132,11 +122,12 @@ class Space:
         return space is None or space.free >= limits.SPACE_BACK
 
     def _describe(self):
+        # Admin nodes of NEO 2.1 parse the first words: see cluster/wording_2_1.py.
         if self._refuses:
             return 'disk full: what is written to rows without another copy is refused'
         if self.full:
             return ('disk full: clients write to the other copies. It catches up once %s are free'
-                    % in_words(limits.SPACE_BACK))
+                    % size_text(limits.SPACE_BACK))
         return 'disk nearly full'
 
     def look(self):
@@ -156,10 +147,11 @@ class Space:
             if self._said is None or self._said[1] != what or (
                     not self._said[0] / 2 <= space.free <= self._said[0] * 2):
                 self._said = space.free, what
-                node.conditions.change('disk', '%s: %s. %s' % (what, in_full(space), remedy(
-                    space, limits.SPACE_BACK if self.full or self._refuses else low(space.size))))
+                full = self.full or self._refuses
+                node.conditions.change_disk('%s: %s. %s' % (what, in_full(space), remedy(
+                    space, limits.SPACE_BACK if full else low(space.size))), full)
         elif self._said is not None:
             self._said, self._refuses = None, False
-            node.conditions.change('disk', '')
+            node.conditions.change_disk('')
         if space is not None or self._said is not None or self.full or node.engine.wants_calls:
             node.set_timer(SPACE, node.now + limits.SPACE_INTERVAL)

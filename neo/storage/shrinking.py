@@ -1,8 +1,8 @@
 """Giving what the database does not use back to the file system, when the operator says so."""
+from ..cluster.formatting import size_text
 from ..cluster.node import handles
 from ..protocol.packets import Shrink
 from ..protocol.types import ClusterState, NodeKind
-from .full_disk import in_words
 from .serve_master import obeyed
 
 SHRINK = 'shrink'               # name of this background work
@@ -13,12 +13,12 @@ def shrink(node, peer, packet, request_id):
     obeyed(node, peer)
     unused = node.engine.unused()
     if unused:
-        node.log('shrinking the database: it has %s of unused space', in_words(unused))
+        node.log('shrinking the database: it has %s of unused space', size_text(unused))
         node.want_slices(SHRINK)
     else:
         node.log('the database has no space to give back')
     node.answer(peer, request_id, Shrink.Answer(
-        '%s are given back' % in_words(unused) if unused else 'there is nothing to give back'))
+        '%s are given back' % size_text(unused) if unused else 'there is nothing to give back'))
 
 
 def slice(node, amount):

@@ -62,6 +62,7 @@ class ClientNode(Node):
         self.term = 0
         self.primary = None             # the Peer
         self.reason = None              # why it does not accept this client yet
+        self.awaits_start = False       # that reason is a missing `neoctl start`
         self.table = None
         self.routing = None             # of transactions that begin now
         self.taken = None               # the key of the newest table by which all are routed
@@ -334,7 +335,7 @@ class ClientNode(Node):
         """What to do if no master is reached or it waits for the operator, or an empty string."""
         if self.primary is None and self.reason is None:
             return NO_PRIMARY
-        return '. New cluster? Run `neoctl start`' * ('`neoctl start`' in (self.reason or ''))
+        return '. New cluster? Run `neoctl start`' if self.reason and self.awaits_start else ''
 
     def give_up(self, error):
         """The cluster does not want this client."""

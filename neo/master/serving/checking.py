@@ -18,8 +18,8 @@ named as right: that goes on with another primary.  All else that was ordered is
 import logging
 from collections import Counter, deque
 
-from ...cluster.balance import rows_text
 from ...cluster.context import Context
+from ...cluster.formatting import rows_text
 from ...protocol import limits
 from ...protocol.packets import Digest, FoundEqual
 from ...protocol.types import MAX_TID, ClusterState, Dispute, RecordPosition

@@ -5,6 +5,7 @@ before anything has changed.  It is answered when the table that it makes is in 
 """
 from ...cluster import balance
 from ...cluster.context import Gathering
+from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
 from ...cluster.moves import moves_text
 from ...cluster.node import Refused, handles, refused
@@ -80,7 +81,7 @@ def check(master, peer, packet, request_id):
     rows = {}
     for asked in packet.rows:
         rows.update(dict.fromkeys(*checked(master.tables.in_force, asked)))
-    ordered(master, peer, 'the check of %s begins', balance.rows_text(sorted(rows)))
+    ordered(master, peer, 'the check of %s begins', rows_text(sorted(rows)))
     checking.order([Task(row, reference, packet.min_tid, packet.max_tid)
                     for row, reference in sorted(rows.items())])
     tables, disputes = master.tables, checking.disputes()
@@ -96,11 +97,11 @@ def check_text(table, rows):
     """What a check of these rows does."""
     alone = [row for row in rows if len(table.readable[row]) == 1]
     text = '%s: %s. What can\'t be repaired: neoctl print summary' % (
-        balance.rows_text(rows), 'records are checked' if alone == rows
+        rows_text(rows), 'records are checked' if alone == rows
         else 'copies are compared, and what is wrong is repaired')
     if alone:
         text += ('. Only one copy of %s can be read: it is searched for broken records, not'
-                 ' compared' % balance.rows_text(alone))
+                 ' compared' % rows_text(alone))
     return text
 
 
@@ -201,7 +202,7 @@ def drop(master, peer, packet, request_id):
     if feeds and id in master.members.storages and id not in before.leaving:
         raise refused('%s has to wait until others have copied %s from it: neoctl print summary.'
                       ' Without that: neoctl kill %s, and drop it then',
-                      id, balance.rows_text(feeds), id)
+                      id, rows_text(feeds), id)
     needed = id in master.members.storages and last_copies.reason(id)
     if needed:
         raise refused('%s: wait until that has ended (neoctl print summary). If these records may'

@@ -1,7 +1,8 @@
 """Storages that do not belong to the cluster any more."""
 from collections.abc import Iterable
 
-from ...cluster.balance import lacking, rows_text
+from ...cluster.balance import lacking
+from ...cluster.formatting import rows_text
 from ...cluster.node import Node, Peer
 from ...cluster.partition_table import PartitionTable
 from ...protocol.packets import Leave

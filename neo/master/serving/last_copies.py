@@ -7,7 +7,8 @@
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from ...cluster.balance import only_on, rows_text
+from ...cluster.balance import only_on
+from ...cluster.formatting import rows_text
 from ...cluster.node import refused
 from ...cluster.partition_table import READABLE, PartitionTable
 from ...protocol.types import CellState

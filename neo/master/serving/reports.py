@@ -43,7 +43,7 @@ def found_broken(master, peer, packet, request_id):
 @handles(ConditionChanged, sender=NodeKind.STORAGE)
 def condition_changed(master, peer, packet, request_id):
     # Also if this master does not lead yet: it is not said again when it does.
-    peer.data.condition = packet.condition
+    peer.data.condition, peer.data.disk = packet.condition, packet.disk
     peer.data.lacks, peer.data.without = packet.broken, packet.without
     peer.data.protection = packet.protection
     if master.serving is not None:

@@ -12,6 +12,7 @@ The table is all there is to remember: another primary goes on where this one wa
 from typing import Any
 
 from ...cluster import balance
+from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
 from ...cluster.moves import moves_text
 from ...cluster.node import Node, Peer, handles, refused
@@ -140,7 +141,7 @@ def future_text(table: PartitionTable, id: str) -> str:
         return '%s has no rows' % id
     return ('%s gives its %s to other storages' if id in table.drained else
             '%s leaves the cluster once other storages have copies of its %s') % (
-                id, balance.rows_text(rows))
+                id, rows_text(rows))
 
 
 @handles(Retire, sender=NodeKind.ADMIN)

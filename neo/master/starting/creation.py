@@ -43,7 +43,7 @@ class Creation:
         elif self._orders or self._starts_alone():
             return self._create(term)
         else:
-            status.wait_for(self._waits())
+            self._wait()
         return None
 
     def _starts_alone(self) -> bool:
@@ -53,18 +53,18 @@ class Creation:
             len(self._members.storages) >= self._autostart)
             and not self._members.fellows.missing())
 
-    def _waits(self) -> str:
+    def _wait(self) -> None:
         count, missing = len(self._members.storages), self._members.fellows.missing()
         alone = self._autostart if self._cluster.id is None else None
         what = []
         if not alone:
-            what = ['`neoctl start`']
+            what = ['`neoctl start`']       # clients of NEO 2.1 look for this text
         elif count < alone:
             what = ['%d more' % (alone - count)]
         if alone and missing:
             what.append(missing)
-        return 'a new cluster, with %d storage%s: waiting for %s' % (
-            count, 's' * (count != 1), ', and for '.join(what))
+        self._status.wait_for('a new cluster, with %d storage%s: waiting for %s' % (
+            count, 's' * (count != 1), ', and for '.join(what)), awaits_start=not alone)
 
     def is_possible(self, answers: dict[str, Any]) -> bool:
         """May this one of several masters stand to create a cluster?  `answers` are {id:
@@ -77,7 +77,7 @@ class Creation:
             return False                # whom they follow comes first
         if self._orders or self._starts_alone():
             return True
-        self._status.wait_for(self._waits())
+        self._wait()
         return False
 
     def lacks(self) -> str:

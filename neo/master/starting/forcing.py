@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from operator import itemgetter
 from typing import Any
 
-from ...cluster import balance
 from ...cluster.facts import packed_so_far
+from ...cluster.formatting import rows_text
 from ...cluster.ids import tid_text
 from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.partition_table import READABLE, PartitionTable
@@ -197,10 +197,10 @@ class Plan:
         if self.tid is not None:
             texts.append('transactions after %s are removed%s' % (
                 tid_text(self.tid), self.stale and ': no later copy is connected of %s'
-                % balance.rows_text(self.stale) or ''))
+                % rows_text(self.stale) or ''))
         if self.doubted:
             texts.append('the latest connected copy of %s was found wrong: some records may be'
-                         ' missing' % balance.rows_text(self.doubted))
+                         ' missing' % rows_text(self.doubted))
         named = [place for place in self.broken if place[0]]
         if named:
             texts.append('%d record%s broken in every connected copy: %s%s' % (
@@ -209,7 +209,7 @@ class Plan:
                 ', …' * (len(named) > SHOWN)))
         if len(named) < len(self.broken):
             texts.append('more records of %s may be broken in every connected copy' % (
-                balance.rows_text([row for tid, row in self.broken if not tid])))
+                rows_text([row for tid, row in self.broken if not tid])))
         return '; '.join(texts) or 'nothing is known to be lost'
 
 
@@ -262,10 +262,10 @@ def _reads(table: Table, row: int, id: str) -> bool:
 def _gone(members: Members, table: PartitionTable, states: States, rows: list[int]) -> Refused:
     away = {id: [row for row in rows if id in table.rows[row]] for id in table.storages()
             if id not in states}
-    missing = balance.rows_text(rows)
+    missing = rows_text(rows)
     remedy = ', or '.join(['%s: it has %s' % (
         members.describe(id), 'them' if held == rows and len(rows) > 1
-        else balance.rows_text(held)) for id, held in away.items() if held])
+        else rows_text(held)) for id, held in away.items() if held])
     return _refused('no connected storage has %s. %s' % (
         missing, 'Start ' + remedy if remedy else
         'A new cluster needs empty databases, and masters without state files'))

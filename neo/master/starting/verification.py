@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from ...cluster import timelines
-from ...cluster.balance import rows_text
+from ...cluster.formatting import ranges, rows_text
 from ...cluster.ids import node_order, tid_text
 from ...cluster.node import Node, Peer
 from ...protocol.packets import Error, FindTransactions, Settle, Unlock
@@ -66,7 +66,7 @@ class Verification:
             by_storage.setdefault(id, []).append(row)
         for id, rows in by_storage.items():
             self._node.log('%s lacks committed transactions; its copies are out of date (%d rows:'
-                           ' %s)', self._members.describe(id), len(rows), _ranges(rows),
+                           ' %s)', self._members.describe(id), len(rows), ranges(sorted(rows), 10),
                            level=logging.WARNING)
 
     def _find(self) -> None:
@@ -178,15 +178,3 @@ class Verification:
         if packet:
             node.ask(peer, packet, Obedience())
         return True
-
-
-def _ranges(rows: list[int]) -> str:
-    """[0, 1, 2, 5] to '0-2, 5'."""
-    texts, rows = [], sorted(rows)
-    while rows:
-        end = 1
-        while end < len(rows) and rows[end] == rows[0] + end:
-            end += 1
-        texts.append('%d' % rows[0] if end == 1 else '%d-%d' % (rows[0], rows[end - 1]))
-        rows = rows[end:]
-    return ', '.join(texts[:10]) + ', …' * (len(texts) > 10)

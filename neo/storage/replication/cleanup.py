@@ -3,7 +3,7 @@
 Clients that have not heard of that table yet may go on with what they have begun, so that something
 more may come: that is removed later, when no more can.
 """
-from ...cluster.balance import rows_text
+from ...cluster.formatting import rows_text
 from ...protocol.types import ClusterState
 from ..engine.interface import BrokenData
 

@@ -1,7 +1,7 @@
 """What a storage says of its rows to the primary, which compares it with what others say."""
 import msgpack
 
-from ...cluster.balance import rows_text
+from ...cluster.formatting import rows_text
 from ...cluster.node import Refused, handles
 from ...protocol.checksum import checksum
 from ...protocol.packets import Digest, FoundEqual

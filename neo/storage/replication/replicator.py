@@ -10,8 +10,8 @@ commit, whatever that is for.
 While no client is active, the source reads the next chunk as long as this storage writes one: what
 has come waits for the next turn, and the request that follows it is sent first.
 """
-from ...cluster.balance import rows_text
 from ...cluster.context import Context
+from ...cluster.formatting import rows_text, size_text
 from ...cluster.node import handles
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
@@ -19,7 +19,6 @@ from ...protocol.packets import Fill, Filled, ListRecords, ListTransactions, Row
 from ...protocol.types import MAX_ID, MAX_TID, ClusterState, ErrorCode, NodeKind
 from .. import serve_clients
 from ..engine.interface import COMMIT_ABOVE, COPIED, BrokenData
-from ..full_disk import in_words
 from .origins import Origins
 from .progress import Progress
 from .sources import Sources
@@ -390,7 +389,7 @@ class Filling:
             node.durable()
             node.set_timer(FILL, node.now)
             return
-        self._say(node, 'no space for the next %s of rows to copy' % in_words(size))
+        self._say(node, 'no space for the next %s of rows to copy' % size_text(size))
         self._until = node.now + limits.SPACE_INTERVAL
         node.set_timer(FILL, self._until)
 

@@ -2,8 +2,8 @@
 from typing import Any
 
 from neo.admin.alerts import LAGS, LASTS, MOST_OVER, OVER, Alerts
-from neo.protocol.types import Backup, BackupAge, ClusterState, Filling
-from neo.storage.full_disk import in_words
+from neo.cluster.formatting import size_text
+from neo.protocol.types import Backup, BackupAge, ClusterState, DiskShortage, Filling
 
 from ..cluster.test_health import described
 
@@ -59,9 +59,9 @@ def test_rows_that_move_lag_only_when_they_get_no_further() -> None:
         'test: WARNING: S2 lags: it has not caught up within 10 min']
 
 
-def test_a_disk_that_fills_is_one_event_until_it_has_room() -> None:
+def test_a_disk_of_neo_2_1_that_fills_is_one_event_until_it_has_room() -> None:
     def disk(how: str, free: int) -> dict[str, str]:
-        return {'S1': 'disk %s: /neo has %s free' % (how, in_words(free))}
+        return {'S1': 'disk %s: /neo has %s free' % (how, size_text(free))}
     clock = Clock()
     assert len(clock.told(600, wrong=disk('nearly full', 2 << 30))) == 1
     assert not clock.told(600, wrong=disk('nearly full', 2 << 20))
@@ -70,6 +70,17 @@ def test_a_disk_that_fills_is_one_event_until_it_has_room() -> None:
     assert clock.told(600, down='S1') == ['test: WARNING: S1 is down; no storage can be lost']
     over, = clock.told(600)
     assert over.startswith('test: OK: over: S1: disk nearly full')
+
+
+def test_a_full_disk_is_recognized_whatever_the_wording() -> None:
+    def nodes(disk: DiskShortage, other: str = '') -> list[Any]:
+        return [info._replace(condition=other + disk.text, disk=disk) if info.id == 'S1' else info
+                for info in described().nodes]
+    clock = Clock()
+    assert len(clock.told(600, nodes=nodes(DiskShortage(False, 'tight'), 'old key; '))) == 1
+    assert clock.told(600, nodes=nodes(DiskShortage(True, 'no room'))) == [
+        'test: WARNING: S1: no room', 'test: WARNING: over: S1: old key']
+    assert clock.told(600) == ['test: OK: over: S1: tight; over: S1: no room']
 
 
 def test_a_restart_is_not_told() -> None:

@@ -7,6 +7,7 @@ from ...cluster import events
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged, Identify, OrderPack, Sync
 from ...protocol.types import ClusterState, ErrorCode
+from ...protocol.versions import NEO_2_1, NEO_2_2
 from .conversation import MASTER, METADATA, Conversation, record
 
 
@@ -40,12 +41,18 @@ def test_no_master_is_said_at_once_and_every_few_seconds_and_in_the_exception():
     ('waiting for S2 (b, 10.0.0.2:1)', ''),
     ('a new cluster, with 1 storage: waiting for `neoctl start`',
      '. New cluster? Run `neoctl start`')])
-def test_a_cluster_that_does_not_run_says_why(reason, advice):
+@pytest.mark.parametrize('version', [NEO_2_1, NEO_2_2])
+def test_a_cluster_that_does_not_run_says_why(reason, advice, version):
     c = Conversation(wait_timeout=5.0)
     ready = c.do('when_ready')
     master = c.accepts(MASTER)
     _, answer = master.hears(Identify)
-    master.says(ClusterStateChanged(ClusterState.RECOVERING, reason))
+    peer, = c.client.peers.values()
+    peer.version = version
+    if version == NEO_2_2:
+        reason = 'any wording'
+    master.says(ClusterStateChanged(ClusterState.RECOVERING, reason,
+                                    bool(advice) and version == NEO_2_2))
     c.wait(6)
     described = 'the cluster is not running (RECOVERING: %s)' % reason
     assert waiting(c)[0] == described + '; giving up in 4 s' + advice

@@ -134,7 +134,7 @@ def test_dropped():
 
 
 def test_last_copy_is_not_dropped():
-    with pytest.raises(balance.Impossible, match='no other readable copy of rows 0-1, 3'):
+    with pytest.raises(balance.Impossible, match='no other readable copy of partitions 0-1, 3'):
         balance.dropped(table('S1 UUUU', 'S2 OOUO'), ['S1'])
 
 

@@ -37,8 +37,8 @@ def described(rows: str = 'S1 S2,S2 S3,S3 S1', masters: str = 'M1 M2 M3', down: 
     ('M1', None, {}),
     ('C7', None, {}),
     ('S9', 'there is no node S9', {}),
-    ('S1', 'only readable copy of row 0', {'rows': 'S1,S2 S1'}),
-    ('S1', 'only readable copy of row 0', {'down': 'S2'}),
+    ('S1', 'only readable copy of partition 0', {'rows': 'S1,S2 S1'}),
+    ('S1', 'only readable copy of partition 0', {'down': 'S2'}),
     ('S1', 'only readable copy', {'behind': 'S2'}),
     ('S2', None, {'down': 'S2'}),                       # it does not run
     ('M1', 'the only master that runs', {'masters': 'M1'}),

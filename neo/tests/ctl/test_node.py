@@ -8,6 +8,7 @@ from neo.cluster.node import IN_DOUBT
 from neo.ctl.node import Ctl
 from neo.protocol.packets import DescribeCluster, Error, Identify, Ping, SetClusterState
 from neo.protocol.types import ClusterState, ErrorCode
+from neo.protocol.versions import NEO_2_1, NEO_2_2
 
 ADDRESS = '127.0.0.1', 9999
 
@@ -40,6 +41,18 @@ def test_an_order():
     node, step, request_id = greeted(SetClusterState(ClusterState.RUNNING))
     left = step(events.Received(1, SetClusterState.Answer('it runs'), request_id))
     assert left.status == 0 and node.result.message == 'it runs' and node.failure is None
+
+
+@pytest.mark.parametrize('version, code, text, unsupported', [
+    (NEO_2_2, ErrorCode.VERSION, 'any wording', True),
+    (NEO_2_2, ErrorCode.REFUSED, 'M1 runs an older release, without this command', False),
+    (NEO_2_1, ErrorCode.REFUSED, 'M1 runs an older release, without this command', True),
+    (NEO_2_1, ErrorCode.REFUSED, 'there is nothing to force', False)])
+def test_an_unsupported_command_is_recognized(version, code, text, unsupported):
+    node, step, request_id = greeted(SetClusterState(ClusterState.RUNNING))
+    node.peers[1].version = version
+    step(events.Received(1, Error(code, text), request_id))
+    assert (node.failure, node.unsupported) == (text, unsupported)
 
 
 def test_a_sign_of_life_while_the_answer_takes_its_time():

@@ -189,7 +189,7 @@ STORAGES = tuple(NodeInfo('S%d' % n, NodeKind.STORAGE, ('host', n), NodeState.RU
 
 def test_rows_of_which_nobody_makes_the_copies_that_are_missing():
     found = description()
-    assert ('lacking    copies of rows 1-2: add a storage, then run `neoctl tweak`'
+    assert ('lacking    copies of partitions 1-2: add a storage, then run `neoctl tweak`'
             in show.summary_lines(found))
     assert show.summary(found)['lacking'] == [1, 2]
     rows = (('S1', U), ('S2', F), ('S3', B)), (('S1', U), ('S2', U))
@@ -222,7 +222,7 @@ def test_copies_that_stay_for_what_is_broken_elsewhere():
     broken = STORAGES[0]._replace(broken=(0, 1))
     found = description(table=table, nodes=(broken, STORAGES[1]))
     assert show.summary(found)['kept'] == [{'id': 'S2', 'rows': [0], 'broken': ['S1']}]
-    assert any(line.startswith('kept       S2: it keeps row 0 until damaged records on S1 are'
+    assert any(line.startswith('kept       S2: it keeps partition 0 until damaged records on S1 are'
                                ' repaired') for line in show.summary_lines(found))
     assert not show.summary(description(table=table, nodes=STORAGES))['kept']
 

@@ -43,7 +43,8 @@ def test_who_was_copied_from_another_one_is_no_witness_for_it(answers, origins, 
 def test_all_rows_are_compared_up_to_what_was_told():
     desk = Checked()
     desk.check()
-    assert desk.admin.take(Check.Answer)[0].message.startswith('rows 0-1: copies are compared')
+    assert desk.admin.take(Check.Answer)[0].message.startswith(
+        'partitions 0-1: copies are compared')
     end = RecordPosition(desk.told + 1, None)
     for row in (0, 1):
         for metadata in (True, False):
@@ -57,12 +58,13 @@ def test_a_single_copy_is_not_said_to_be_equal_to_anything():
     desk = Checked(1)
     desk.check()
     assert desk.admin.take(Check.Answer)[0].message.endswith(
-        'Only one copy of rows 0-1 can be read: it is searched for broken records, not compared')
+        'Only one copy of partitions 0-1 can be read: it is searched for broken records, not'
+        ' compared')
     for _ in range(4):
         desk.answer(GOOD)
     assert desk.talk.logged[-1] == (
-        'the check of 2 rows has ended: nothing wrong was found; only one copy of rows 0-1 could'
-        ' be read, so missing records would not be noticed there')
+        'the check of 2 rows has ended: nothing wrong was found; only one copy of partitions 0-1'
+        ' could be read, so missing records would not be noticed there')
 
 
 def test_the_range_is_as_long_as_the_shortest_of_all():
@@ -126,7 +128,7 @@ def test_another_primary_knows_which_copy_is_right():
     desk.check((1, 'S2'))
     write_all(*desk.storages)
     desk.change_primary()
-    assert 'neoctl check compares row 1 with S2' in desk.refusal(DropStorage('S2'))
+    assert 'neoctl check compares partition 1 with S2' in desk.refusal(DropStorage('S2'))
     desk.answer(GOOD, OTHER, GOOD), desk.answer(GOOD, GOOD, GOOD)
     write_all(*desk.storages)
     assert desk.letters() == ['S1 UC', 'S2 UU', 'S3 UC']
@@ -138,7 +140,7 @@ def test_another_primary_knows_where_copies_differ():
     desk.answer(GOOD, GOOD), desk.answer(GOOD, OTHER)
     write_all(*desk.storages)
     desk.change_primary()
-    assert 'S2 may have the right copy of row 1' in desk.refusal(DropStorage('S2'))
+    assert 'S2 may have the right copy of partition 1' in desk.refusal(DropStorage('S2'))
     assert all(peer.data.doubtful == {1} for peer in desk.talk.node.members.storages.values())
 
 
@@ -149,7 +151,7 @@ def test_where_nobody_knows_the_operator_is_told():
     desk.answer(GOOD, OTHER)
     for number in range(2):
         assert desk.condition(number) == (
-            'row 1: copies differ or are broken, and it is unknown which one is right.'
+            'partition 1: copies differ or are broken, and it is unknown which one is right.'
             ' To name it: neoctl check 1:STORAGE')
     assert 'neoctl check 1:STORAGE' in '\n'.join(desk.talk.logged)
     assert desk.is_in_doubt()
@@ -166,7 +168,7 @@ def test_a_difference_that_nobody_understands_leaves_the_row_as_it_is():
     desk.check((1, None))
     desk.answer(GOOD, None, upto=RecordPosition(3, None))
     desk.answer(GOOD, OTHER), desk.answer(GOOD, GOOD)
-    assert desk.is_in_doubt() and 'row 1' in desk.condition(1)
+    assert desk.is_in_doubt() and 'partition 1' in desk.condition(1)
 
 
 def test_each_is_broken_somewhere():
@@ -174,7 +176,7 @@ def test_each_is_broken_somewhere():
     desk.check((1, None))
     desk.answer(GOOD, None, upto=RecordPosition(3, None))
     desk.answer(None, GOOD), desk.answer(GOOD, GOOD)
-    assert desk.is_in_doubt() and 'row 1' in desk.condition(0)
+    assert desk.is_in_doubt() and 'partition 1' in desk.condition(0)
 
 
 def test_between_two_tids():
@@ -243,7 +245,7 @@ def test_a_copy_that_is_right_stays_until_a_pack_has_ended():
     desk.check((1, 'S2'))
     write_all(*desk.storages)
     assert 'row 1 is compared later: a pack is running' in desk.talk.logged
-    assert 'neoctl check compares row 1 with S2' in desk.refusal(DropStorage('S2'))
+    assert 'neoctl check compares partition 1 with S2' in desk.refusal(DropStorage('S2'))
     for storage in desk.storages:
         storage.say(PackProgress(desk.table.last_pack, 1000, 0))
     desk.answer(GOOD, GOOD), desk.answer(GOOD, GOOD)

@@ -116,7 +116,7 @@ def test_an_older_copy_takes_all_rows_back():
     assert written.letters('S1') == 'UU' and written.letters('S2') == 'OO'
     assert (removal.tid, removal.last) == (40, 70)
     assert 'transactions after 0x0000000000000028' in told
-    assert 'no later copy is connected of rows 0-1' in told
+    assert 'no later copy is connected of partitions 0-1' in told
     assert alone.talk.node.serving.transactions.last_given >= 70
     assert alone.talk.node.serving.transactions.last_told == 40
 
@@ -225,7 +225,7 @@ def test_what_is_to_be_removed_is_missed_nowhere():
     assert talk.node.phase == ClusterState.RUNNING
 
 
-NOTHING = 'no connected storage has row 1.'
+NOTHING = 'no connected storage has partition 1.'
 
 
 @pytest.mark.parametrize('state, why', [
@@ -239,7 +239,7 @@ def test_what_can_not_be_forced(state, why):
 
 def test_who_has_what_is_missing_is_named_and_nobody_else_is_waited_for():
     alone = Alone(table=cells({'S1': UP}, {'S2': UP}))
-    assert 'Start S2 (storage_02, 10.0.0.2:1234): it has row 1' in alone.refusal()
+    assert 'Start S2 (storage_02, 10.0.0.2:1234): it has partition 1' in alone.refusal()
     assert alone.talk.node.reason.startswith('waiting for S2 (storage_02, 10.0.0.2:1234)')
 
 

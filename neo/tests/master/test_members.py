@@ -5,7 +5,8 @@ from neo.cluster.ids import MAX_NUMBER
 from neo.protocol import limits
 from neo.protocol.packets import (ConditionChanged, Error, Identify, NodesChanged, Settle,
                                   TableChanged, WriteTable)
-from neo.protocol.types import MAX_TERM, ClusterState, ErrorCode, Member, NodeKind, NodeState
+from neo.protocol.types import (DiskShortage, MAX_TERM, ClusterState, ErrorCode, Member, NodeKind,
+                                NodeState)
 
 from .conversation import Conversation, grant, refusal, running, table, write
 
@@ -161,7 +162,8 @@ def test_the_condition_of_a_storage_is_told_to_admins():
     talk, (storage,) = running()
     admin, client = talk.admin(), talk.client()
     client.heard.clear()
-    storage.say(ConditionChanged('disk full'))
+    storage.say(ConditionChanged('disk full', disk=DiskShortage(True, 'disk full')))
+    assert nodes(admin)['S1'].disk == (True, 'disk full')
     assert nodes(admin)['S1'].condition == 'disk full' and not client.heard
     assert nodes(talk.admin())['S1'].condition == 'disk full'
 

@@ -152,8 +152,8 @@ def test_a_transaction_that_was_routed_to_a_cell_that_went():
 def test_drop():
     desk = Desk(2, replicas=1)
     assert desk.order(DropStorage('S2')).message == (
-        'S2 does not belong to the cluster any more. Rows 0-3 lack copies: add a storage, then run'
-        ' neoctl tweak')
+        'S2 does not belong to the cluster any more. Partitions 0-3 lack copies: add a storage,'
+        ' then run neoctl tweak')
     assert desk.letters() == ['S1 UUUU']
     assert desk.storages[1].take(Leave)[0].reason == 'it was dropped from the cluster'
     assert not desk.storages[1].open
@@ -168,12 +168,12 @@ def test_a_drop_that_comes_too_soon():
     desk.order(AddStorages(()))
     desk.order(Tweak(('S2',), False))
     assert desk.letters() == ['S1 U', 'S2 F', 'S3 O']
-    assert 'until others have copied row 0 from it' in desk.refusal(DropStorage('S2'))
+    assert 'until others have copied partition 0 from it' in desk.refusal(DropStorage('S2'))
     desk.storages[1].leave()
     write_all(desk.storages[0], desk.storages[2])
     assert desk.order(DropStorage('S2')).message == (      # the copy is on its way
-        'S2 does not belong to the cluster any more. Copies of row 0 are not up to date yet: see'
-        ' neoctl print summary')
+        'S2 does not belong to the cluster any more. Copies of partition 0 are not up to date yet:'
+        ' see neoctl print summary')
     assert desk.letters() == ['S1 U', 'S3 O']
 
 
@@ -210,7 +210,7 @@ def test_a_vote_of_who_was_dropped_is_not_needed():
 @pytest.mark.parametrize('order', [DropStorage, KillNode])
 def test_the_last_copy_is_not_given_up(order):
     why = Desk(2).refusal(order('S2'))
-    assert why.startswith('S2 can\'t be %s: there is no other readable copy of rows 1, 3'
+    assert why.startswith('S2 can\'t be %s: there is no other readable copy of partitions 1, 3'
                           % {DropStorage: 'dropped', KillNode: 'killed'}[order])
 
 
@@ -291,7 +291,7 @@ def test_feeding_cells_are_as_good_as_others():
     desk.order(AddStorages(()))
     desk.order(Tweak((), False))
     assert desk.table.rows[0]['S1'] == CellState.FEEDING
-    assert 'rows 0-3' in desk.refusal(DropStorage('S1'))
+    assert 'partitions 0-3' in desk.refusal(DropStorage('S1'))
     assert desk.order(Tweak(('S2',), False)).message == (
         'S1: 2 rows to keep after all; S2: 2 rows to remove')
     assert desk.letters() == ['S1 UUUU']

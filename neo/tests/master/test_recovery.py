@@ -44,6 +44,16 @@ def test_replicas_need_storages():
     assert not storage.hears(WriteTable)
 
 
+@pytest.mark.parametrize('autostart', [0, 2])
+def test_a_wait_for_neoctl_start_is_sent_as_a_flag_and_in_the_words_of_2_1(autostart):
+    talk = Conversation(partitions=2, autostart=autostart)
+    early = talk.client()
+    grant(talk.storage())
+    for client in early, talk.client():
+        packet = client.last(ClusterStateChanged)[0]
+        assert packet.awaits_start == ('`neoctl start`' in packet.reason) == (not autostart)
+
+
 def test_clients_wait_until_it_runs():
     talk = Conversation(partitions=2, autostart=1)
     client = talk.client()

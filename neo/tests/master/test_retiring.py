@@ -42,7 +42,7 @@ def test_others_copy_what_it_has_and_then_it_goes() -> None:
     desk = Spare()
     answer = desk.order(DROP)
     assert answer.message == (
-        'S1 leaves the cluster once other storages have copies of its rows 0-3')
+        'S1 leaves the cluster once other storages have copies of its partitions 0-3')
     assert answer.leaving == ('S1',) == desk.table.leaving
     assert desk.letters() == ['S1 FFFF', 'S2 UUUU', 'S3 OOOO']
     assert desk.storages[0].open and desk.readable() == [2] * 4
@@ -71,7 +71,7 @@ def test_it_stays_after_all() -> None:
 
 def test_who_is_drained_stays_without_rows() -> None:
     desk = Spare()
-    assert desk.order(DRAIN).message == 'S1 gives its rows 0-3 to other storages'
+    assert desk.order(DRAIN).message == 'S1 gives its partitions 0-3 to other storages'
     assert desk.letters() == ['S1 FFFF', 'S2 UUUU', 'S3 OOOO']
     desk.fill(desk.storages[2])
     assert desk.letters() == ['S2 UUUU', 'S3 UUUU'] and desk.table.drained == ('S1',)
@@ -118,7 +118,8 @@ def test_who_is_lost_goes_at_once() -> None:
     desk.storages[0].leave()
     write_all(desk.storages[1])
     answer = desk.order(DROP)
-    assert answer.message.endswith('Rows 0-3 lack copies: add a storage, then run neoctl tweak')
+    assert answer.message.endswith('Partitions 0-3 lack copies: add a storage, then run neoctl'
+                                   ' tweak')
     assert answer.leaving == ()
     assert desk.letters() == ['S2 UUUU']
 
@@ -170,7 +171,7 @@ def test_no_other_storage() -> None:
 
 def test_copies_are_made_by_who_is_left() -> None:
     assert Spare().order(DropStorage('S1')).message.endswith(
-        'Rows 0-3 lack copies: run neoctl tweak')
+        'Partitions 0-3 lack copies: run neoctl tweak')
 
 
 def test_no_room() -> None:
@@ -187,7 +188,8 @@ def test_no_room() -> None:
 def test_now() -> None:
     desk = Spare()
     desk.order(DROP)
-    assert 'Copies of rows 0-3 are not up to date yet' in desk.order(DropStorage('S1')).message
+    assert 'Copies of partitions 0-3 are not up to date yet' in desk.order(
+        DropStorage('S1')).message
     assert desk.table.leaving == () and desk.letters() == ['S2 UUUU', 'S3 OOOO']
 
 
@@ -289,12 +291,12 @@ def test_the_answers_and_the_log_say_who_goes_and_when() -> None:
     desk.order(AddStorages(()))
     before, both = desk.table, Retire(('S1', 'S2'), False)
     desk.order(both)
-    assert any('of its row 0. ' + moves_text(before, desk.table) in line
+    assert any('of its partition 0. ' + moves_text(before, desk.table) in line
                for line in desk.talk.logged)
     assert not any('have copied all' in line for line in desk.talk.logged)
     assert desk.order(Retire(both.nodes, True)).message.startswith('S1, S2 stay in the cluster')
     assert desk.order(Retire(('S3', 'S4'), False)).message.startswith('S3, S4 do not belong')
-    assert 'Row 0 lacks copies' in desk.order(DropStorage('S1')).message
+    assert 'Partition 0 lacks copies' in desk.order(DropStorage('S1')).message
 
 
 @pytest.mark.parametrize('busy', [None, 'writing', 'stopping'])

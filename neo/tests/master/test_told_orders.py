@@ -38,15 +38,15 @@ def test_one_leaves_when_others_have_its_rows_or_stays() -> None:
     desk.order(Retire(('S1',), False))
     desk.order(Retire(('S1',), True))
     assert ordered(desk.talk)[1:] == [
-        'S1 leaves the cluster once other storages have copies of its rows 0-3. S1: 4 rows to hand'
-        ' over to S3; S3: 4 rows to copy from S1 and S2',
+        'S1 leaves the cluster once other storages have copies of its partitions 0-3. S1: 4 rows'
+        ' to hand over to S3; S3: 4 rows to copy from S1 and S2',
         'S1 stays in the cluster']
 
 
 @pytest.mark.parametrize('packet, line', [
     (SetReplicas(1), 'replicas are 1 now, they were 0'),
     (SetPackGc(False), 'packs remove old revisions only, and keep objects that nothing refers to'),
-    (Check(((None, None),), 0, 1), 'the check of rows 0-3 begins'),
+    (Check(((None, None),), 0, 1), 'the check of partitions 0-3 begins'),
     (Shrink(), 'the databases of S1, S2 are to shrink'),
     (SetClusterState(ClusterState.STOPPING), 'the cluster is to stop')])
 def test_one_line(packet: Any, line: str) -> None:

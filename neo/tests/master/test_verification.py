@@ -129,7 +129,7 @@ def test_who_has_ordered_a_start_hears_what_is_in_no_copy():
     lacking.reply(FindTransactions, ())
     unlocked.reply(FindTransactions, (50,))
     assert talk.node.phase == RECOVERING
-    assert 'missing from every copy that is connected: row 0' in admin.take(Error)[0].message
+    assert 'missing from every copy that is connected: partition 0' in admin.take(Error)[0].message
 
 
 @pytest.mark.parametrize('last, kept', [(1000, True), (999, False)])

@@ -4,7 +4,7 @@ import pty
 import termios
 
 from ...client.imports import batches
-from ...migrate.progress import Progress, duration
+from ...migrate.progress import Progress
 from ...migrate.sides import Past
 
 
@@ -35,9 +35,9 @@ def test_progress_in_a_log():
         progress.update(20_000_000 + 2_000_000 * clock.now, 10 * clock.now)
     progress.end(120_000_000, 500)
     first, second, last = stream.getvalue().splitlines()
-    assert first == 'copying   33.3%  40.0 of 120.0 MB  2.0 MB/s  100 transactions  0:40 left'
+    assert first == 'copying   33.3%  40.0 of 120.0 MB  2.0 MB/s  100 transactions  40 s left'
     assert '50.0%' in second
-    assert last.endswith('500 transactions  in 0:24')
+    assert last.endswith('500 transactions  in 24 s')
 
 
 def test_progress_on_a_terminal():
@@ -50,8 +50,8 @@ def test_progress_on_a_terminal():
     progress.end(7, 7)
     shown = stream.getvalue().split('\r')
     assert [line.strip() for line in shown if line.strip()] == [
-        'copying  5 transactions  50/s  in 0:00', 'copying  5 transactions  12/s  in 0:00',
-        'copying  7 transactions  18/s  in 0:00']
+        'copying  5 transactions  50/s  in 0 s', 'copying  5 transactions  12/s  in 0 s',
+        'copying  7 transactions  18/s  in 0 s']
     assert shown[-1].endswith('\n')
 
 
@@ -66,7 +66,3 @@ def test_a_line_that_is_longer_than_the_terminal():
         shown = screen.read(1000).decode()
     assert shown.startswith('\rcopying   10.0%  100000.0 of') and len(shown) == 40, shown
     assert shown.endswith('…')
-
-
-def test_duration():
-    assert [duration(s) for s in (0, 61, 3661)] == ['0:00', '1:01', '1:01:01']

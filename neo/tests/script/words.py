@@ -6,7 +6,8 @@ from neo.protocol.types import CellState, NodeKind, NodeState
 
 # Nothing that a reader of a conversation misses.
 UNTOLD = {'clock', 'identity', 'candidate', 'cluster', 'cluster_id', 'history', 'encoding',
-          'checksum', 'name', 'address', 'condition', 'status', 'user', 'description', 'extension',
+          'checksum', 'name', 'address', 'condition', 'disk',
+          'status', 'user', 'description', 'extension',
           'members', 'kind', 'session', 'partitions', 'replicas', 'topology', 'digest', 'slowest',
           'microseconds', 'spent'}
 CELLS = {CellState.UP_TO_DATE: '', CellState.OUT_OF_DATE: ' out of date',

@@ -79,7 +79,7 @@ def test_one_of_two_that_differ_is_not_chosen():
     plant(sim, 'S1', 1, commit.tid)
     sim.neoctl.check()
     found = sim.neoctl.conditions()
-    assert found.keys() == {'S1', 'S2'} and all('row 1: copies differ' in it
+    assert found.keys() == {'S1', 'S2'} and all('partition 1: copies differ' in it
                                                 for it in found.values())
     sim.neoctl.check(CheckedRow(1, 'S2'))
     assert content(sim, 'S1') == content(sim, 'S2')

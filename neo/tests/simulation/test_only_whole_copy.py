@@ -72,7 +72,7 @@ def test_a_copy_that_catches_up_stays_until_others_are_mended(order: Any) -> Non
 def test_the_only_whole_copy_is_not_dropped() -> None:
     """Only if the operator says that it is lost."""
     sim = only_whole()
-    assert 'S2 may have records that are broken on S1 (row 0)' in sim.neoctl.refused(
+    assert 'S2 may have records that are broken on S1 (partition 0)' in sim.neoctl.refused(
         DropStorage('S2'))
     sim.kill('S2')
     sim.run_for(1)
@@ -96,7 +96,7 @@ def only_s2_is_right() -> Any:
 @pytest.mark.parametrize('order', [Tweak(('S2',), False), Retire(('S2',), False)])
 def test_the_reference_stays_until_it_was_compared(order: Any) -> None:
     sim = only_s2_is_right()
-    assert 'neoctl check compares row 0 with S2' in sim.neoctl.refused(DropStorage('S2'))
+    assert 'neoctl check compares partition 0 with S2' in sim.neoctl.refused(DropStorage('S2'))
     sim.neoctl.ask(order)
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.letters('S1') == 'U'
                        and sim.primary().tables.in_force.storages() == ('S1', 'S3'))

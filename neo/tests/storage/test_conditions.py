@@ -3,6 +3,7 @@ import pytest
 
 from neo.cluster import events
 from neo.cluster.node import Refused
+from neo.cluster.wording_2_1 import disk_shortage
 from neo.protocol import limits
 from neo.protocol.checksum import NO_DATA
 from neo.protocol.packets import (ConditionChanged, FindTransactions, ListRecords,
@@ -93,6 +94,17 @@ def test_what_was_promised_is_there_at_the_lock(small):
     for ttid in TTID, TTID + 1:
         small.m.unlock(ttid)
     assert small.nothing_left()
+
+
+def test_a_disk_shortage_is_sent_as_a_field_and_in_the_words_of_2_1():
+    script = Script(MemoryEngine(capacity=limits.FREE_SPACE_RESERVE + 100))
+    master = script.serve()
+    script.wait(limits.SPACE_INTERVAL)
+    for full in False, True:
+        packet = [it for it, _ in master.heard if type(it) is ConditionChanged][-1]
+        assert packet.disk == disk_shortage(packet.condition) == (full, packet.condition)
+        script.node.space.be_full()
+        script.wait(limits.SPACE_INTERVAL)
 
 
 def test_the_operator_hears_of_a_disk_that_gets_full_and_of_space_again():

@@ -142,7 +142,7 @@ def test_the_operator_hears_that_nobody_is_of_use_and_why(script):
     both(script)
     assert refuse_all(script, ErrorCode.BROKEN_DATA, 'broken page', 60) <= 8
     assert conditions(script) == [
-        'row 0 can\'t be copied here: S2: broken page, S3: broken page']
+        'partition 0 can\'t be copied here: S2: broken page, S3: broken page']
     assert len([line for line in script.logged if 'broken page' in line]) == 3
     script.wait(30)
     assert filled(script)
@@ -161,7 +161,7 @@ def test_the_operator_hears_that_nobody_can_be_reached(script):
         while script.connecting:
             script.step(events.ConnectFailed(script.connecting.pop(), 'refused'))
         script.wait(.1)
-    assert conditions(script) == ['row 0 can\'t be copied here: S2: refused, S3: refused']
+    assert conditions(script) == ['partition 0 can\'t be copied here: S2: refused, S3: refused']
     script.wait(2)
     both(script)
     assert filled(script)

@@ -32,7 +32,7 @@ def test_rows_go_elsewhere():
     master = script.join()
     script.recover(master, cells=cells(1, 1, 'UUUU'))
     assert said(script, lambda: script.write_table(master, cells(1, 2, 'U..U'))) == [
-        'removing rows 1-2, which moved to other storages']
+        'removing partitions 1-2, which moved to other storages']
 
 
 def test_it_leaves_and_stays_after_all():
@@ -68,7 +68,8 @@ def test_its_rows_are_compared():
             for metadata in True, False:
                 master.ask(Digest(row, metadata, start, stop))
     assert said(script, compare) == ['the primary compares rows with other copies']
-    assert said(script, lambda: script.fire('compared')) == ['compared with other copies: rows 0-1']
+    assert said(script, lambda: script.fire('compared')) == ['compared with other copies:'
+                                                             ' partitions 0-1']
 
 
 def test_its_database_shrinks():
