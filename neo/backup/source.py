@@ -2,24 +2,22 @@
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import groupby
-from operator import attrgetter
 from typing import Any, NamedTuple
 
-from ..client.all_copies import AllCopies, is_dangling
+from ..client.all_copies import HistoryReader, is_dangling
 from ..client.blobs import record as blob_record
 from ..client.core.client import Client
 from ..client.core.reads.scans import RowsRead
 from ..client.exception import BrokenData, NoObject, NoRevision
 from ..client.facts import ClusterFacts
 from ..client.records import unpack
+from ..cluster.facts import Facts
 from ..cluster.ids import without_chunks
 from ..cluster.timelines import since
 from ..protocol.checksum import checksum
 from ..protocol.packets import Load, ObjectHistory
 from ..protocol.types import CHUNKS, REMOVED_BY_PACK, Cut, Encoding, StoredMetadata, StoredRecord
 from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION, Entry
-from .errors import BackupError
 
 
 class State(NamedTuple):
@@ -36,7 +34,7 @@ class State(NamedTuple):
     @property
     def whole_from(self) -> int:
         """The first moment of which packs have removed nothing."""
-        return min(max(self.packed, self.collected), self.last)
+        return Facts(self.packed, self.collected).up_to(self.last).whole_from
 
     def lacks_deletions(self, history: bytes) -> bool:
         """Return whether a truncation since that history may have removed a pack's deletions.  The
@@ -76,21 +74,14 @@ class Source:
 
     def transactions(self, start: int, stop: int) -> Iterator[
             tuple[StoredMetadata, Iterator[Entry]]]:
-        """From `start` to below `stop`.  The entries of each are to be read before the next."""
-        described = self._history.stored_metadata(start, stop)
-        copies = AllCopies(self._history.table(), self._history.stored_records)
-        groups = groupby(copies.records(start, stop), attrgetter('tid'))
-        tid, group = next(groups, (stop, iter(())))
+        """Yield the transactions with start <= tid < stop.  Consume the entries of each one before
+        asking for the next."""
+        history = self._history
+        described = history.stored_metadata(start, stop)
+        reader = HistoryReader(self.name, history.table(), history.stored_records, start, stop)
         for metadata in described:
-            if tid < metadata.tid:
-                break
-            yield metadata, self._entries(metadata, copies.completed(
-                metadata.tid, without_chunks(metadata.oids), group if tid == metadata.tid else ()))
-            if tid == metadata.tid:
-                tid, group = next(groups, (stop, iter(())))
-        if tid < stop:
-            raise BackupError('cluster %s has records of transaction %#018x without its metadata:'
-                              ' run `neoctl check`' % (self.name, tid))
+            yield metadata, self._entries(metadata, reader.records_of(metadata))
+        reader.check_end()
 
     def _entries(self, metadata: StoredMetadata, records: Iterator[StoredRecord]) -> Iterator[
             Entry]:

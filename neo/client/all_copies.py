@@ -1,4 +1,4 @@
-"""Reading the history from every copy, for backups and standbys.
+"""The history reader of backups and standbys: it joins transactions with their records.
 
 A record that one storage has lost looks like a record that a pack has removed.  Only the other
 copies can show the difference (docs/design/backups.md, "Lost records").
@@ -8,9 +8,10 @@ from contextlib import suppress
 from heapq import merge
 from itertools import chain, groupby
 
+from ..cluster.ids import without_chunks
 from ..cluster.partition_table import PartitionTable
 from ..protocol.checksum import checksum
-from ..protocol.types import Encoding, StoredRecord
+from ..protocol.types import Encoding, StoredMetadata, StoredRecord
 from .blobs.record import chunks_of
 from .core.reads.scans import PLACE
 from .exception import BrokenData
@@ -19,14 +20,42 @@ from .exception import BrokenData
 Scan = Callable[[str | None, tuple[int, ...] | None, int, int], Iterator[StoredRecord]]
 
 
-class AllCopies:
-    """The records of the cluster with this `table`; `scan` reads them in the order of tids."""
+class HistoryReader:
+    """Reads the records with start <= tid < stop from the cluster `name`, in bounded memory.
+    `scan` yields records in tid order."""
 
-    def __init__(self, table: PartitionTable, scan: Scan) -> None:
+    def __init__(self, name: str, table: PartitionTable, scan: Scan, start: int, stop: int) -> None:
+        self._name, self._stop = name, stop
         self._readable, self._packed, self._scan = table.readable, table.packed, scan
         self._is_replicated = any(len(storages) > 1 for storages in table.readable)
+        self._records = self._range(start, stop)
+        self._next: StoredRecord | None = None
 
-    def records(self, start: int, stop: int) -> Iterator[StoredRecord]:
+    def records_of(self, metadata: StoredMetadata,
+                   with_chunks: bool = False) -> Iterator[StoredRecord]:
+        """Yield the records of the next transaction that any copy has; the caller decides whether a
+        pack explains the others.  `with_chunks` also searches for the chunks of its blobs."""
+        tid = metadata.tid
+        return self._completed(tid, without_chunks(metadata.oids), self._up_to(tid), with_chunks)
+
+    def check_end(self) -> None:
+        """Raise BrokenData if records follow the last transaction."""
+        next(self._up_to(self._stop), None)
+
+    def missing(self, what: str) -> BrokenData:
+        return BrokenData('cluster %s is missing %s: run `neoctl check` on that cluster'
+                          % (self._name, what))
+
+    def _up_to(self, tid: int) -> Iterator[StoredRecord]:
+        while (record := self._next or next(self._records, None)) is not None:
+            self._next = record if record.tid > tid else None
+            if record.tid > tid:
+                break
+            if record.tid < tid:
+                raise self.missing('the metadata of transaction %#018x' % record.tid)
+            yield record
+
+    def _range(self, start: int, stop: int) -> Iterator[StoredRecord]:
         """Read the packed part of a range from all copies, and the rest from any copy."""
         middle = min(max(start, self._packed + 1), stop)
         if middle == start or not self._is_replicated:
@@ -34,10 +63,9 @@ class AllCopies:
         return chain(self._union(range(len(self._readable)), start, middle),
                      self._scan(None, None, middle, stop))
 
-    def completed(self, tid: int, oids: Iterable[int], records: Iterable[StoredRecord],
-                  with_chunks: bool = False) -> Iterator[StoredRecord]:
-        """Yield the `records` of a transaction, then those of its `oids` that only other copies
-        have.  `with_chunks` also looks for the chunks of its blobs."""
+    def _completed(self, tid: int, oids: Iterable[int], records: Iterable[StoredRecord],
+                   with_chunks: bool) -> Iterator[StoredRecord]:
+        """Yield the `records` of a transaction, then those that only other copies have."""
         if tid <= self._packed or not self._is_replicated:
             yield from map(self._followed, records)
             return

@@ -287,15 +287,17 @@ class StorageSide(Side):
         """Restore the transactions of these, and give each batch when it is there."""
         for batch in batches:
             for past in batch.transactions:
-                self._restore(past, TransactionMetaData(
-                    past.user, past.description, past.extension))
+                self.restore(past, [(*it, past.blobs.get(it[0])) for it in past.revisions])
             yield batch
 
-    def _restore(self, past, transaction):
-        self.storage.tpc_begin(transaction, p64(past.tid), past.status)
+    def restore(self, past, records):
+        """Commit a transaction with the metadata of `past`.  `records` yields its revisions, each
+        extended by its ForeignBlob or None."""
         tid = p64(past.tid)
-        for oid, data, data_tid in past.revisions:
-            data_tid, blob = None if data_tid is None else p64(data_tid), past.blobs.get(oid)
+        transaction = TransactionMetaData(past.user, past.description, past.extension)
+        self.storage.tpc_begin(transaction, tid, past.status)
+        for oid, data, data_tid, blob in records:
+            data_tid = None if data_tid is None else p64(data_tid)
             if blob is None:
                 self.storage.restore(p64(oid), tid, data, '', data_tid, transaction)
             else:

@@ -2,57 +2,45 @@
 from collections.abc import Iterator
 from typing import Any
 
-from ..client.all_copies import AllCopies, is_dangling
+from ..client.all_copies import HistoryReader, is_dangling
 from ..client.core.client import Client
 from ..client.core.commit.part import size_of
 from ..client.core.operation import DONE, failed
-from ..client.exception import BrokenData, TransactionFailed
+from ..client.exception import TransactionFailed
 from ..client.imports import BATCH_BYTES, BATCH_RECORDS
 from ..cluster.ids import without_chunks
 from ..protocol.checksum import NO_DATA
 from ..protocol.limits import STORED_AT_ONCE
 from ..protocol.packets import MayBeAhead
-from ..protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata, StoredRecord
+from ..protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata
 from .sites import Site, State
 
 
 class Reading:
-    """All that follows tid `after` in the upstream cluster, which is in that `state`."""
+    """The upstream transactions above tid `after`, up to the last one of `state`."""
 
     def __init__(self, site: Site, state: State, after: int) -> None:
-        self._name, self._whole_from = site.name, state.whole_from
+        self._whole_from = state.whole_from
         # An undo up to here may point to a deletion that a pack has removed.
         self._last_packed = state.table.last_pack.last
         self.transactions = site.transactions(after, state.last)
-        self._copies = AllCopies(state.table, site.scan)
-        self._records = self._copies.records(after + 1, state.last + 1)
-        self._next: StoredRecord | None = None
+        self.reader = HistoryReader(site.name, state.table, site.scan, after + 1, state.last + 1)
 
     def records_of(self, metadata: StoredMetadata) -> Iterator[Record]:
-        """Those of the next transaction.  What a pack has removed is a deletion: either it was one,
-        or a later revision follows before the state is whole."""
+        """Yield the records of the next transaction.  A record that a pack has removed becomes a
+        deletion: either it was one, or a later revision follows before the state is consistent."""
         tid, missing = metadata.tid, set(without_chunks(metadata.oids))
-        for record in self._copies.completed(tid, missing, self._up_to(tid), with_chunks=True):
+        for record in self.reader.records_of(metadata, with_chunks=True):
             data_tid = record.data_tid if (record.data_tid or 0) > self._whole_from else None
-            if record.tid < tid or is_dangling(record) and (data_tid or tid > self._last_packed):
-                raise self.lacks('a part of transaction %#018x' % record.tid)
+            if is_dangling(record) and (data_tid or tid > self._last_packed):
+                raise self.reader.missing('a part of transaction %#018x' % tid)
             missing.discard(record.oid)
             yield Record(record.oid, None, tid, record.encoding, record.checksum, record.data,
                          data_tid)
         if missing and tid > self._whole_from:
-            raise self.lacks('object %#x of transaction %#018x' % (min(missing), tid))
+            raise self.reader.missing('object %#x of transaction %#018x' % (min(missing), tid))
         for oid in sorted(missing):
             yield Record(oid, None, tid, REMOVED_BY_PACK, NO_DATA, None, None)
-
-    def _up_to(self, tid: int) -> Iterator[StoredRecord]:
-        while (record := self._next or next(self._records, None)) is not None:
-            self._next = record if record.tid > tid else None
-            if record.tid > tid:
-                break
-            yield record
-
-    def lacks(self, what: str) -> BrokenData:
-        return BrokenData('cluster %s lacks %s: run `neoctl check` there' % (self._name, what))
 
 
 class Batch:

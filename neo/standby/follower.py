@@ -269,7 +269,7 @@ class Follower:
                         if batch.is_full():
                             break
                     if not batch.imported:
-                        raise reading.lacks('its last transaction, %#018x' % there.last)
+                        raise reading.reader.missing('its last transaction, %#018x' % there.last)
                 except NEOStorageError:
                     self._check_same(there)
                     raise

@@ -1,22 +1,25 @@
-"""Saving the end of a history before it is removed, as a FileStorage with its blobs."""
+"""Saving the last transactions of a standby, as a FileStorage with blobs, before a truncation."""
 import os
 import shutil
 import tempfile
 from contextlib import closing
+from functools import partial
 from typing import Any
 
-from ZODB.Connection import TransactionMetaData
-from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
 
-from ..disk import fsync_path
+from ..client.blobs.imports import ForeignBlob
 from ..client.exception import NEOStorageError
-from ..client.filestorage_limits import LONGEST, cut
+from ..client.filestorage_limits import LONGEST
+from ..client.Storage import Storage
+from ..disk import fsync_path
+from ..migrate.filestorage import NewFileSide
+from ..migrate.sides import MigrationError, Past
 
 
-def rescue(storage: Any, after: int, last: int, folder: str) -> str:
-    """The transactions above `after` up to `last`; gives the new folder that has them."""
+def rescue(storage: Storage, after: int, last: int, folder: str) -> str:
+    """Save the transactions with after < tid <= last in a new subdirectory, and return its path."""
     name = 'removed-%016x-%016x' % (after, last)
     try:
         made = tempfile.mkdtemp(prefix=name + '-', suffix='.part', dir=folder)
@@ -27,52 +30,40 @@ def rescue(storage: Any, after: int, last: int, folder: str) -> str:
             fsync_path(folder)
         finally:
             shutil.rmtree(made, ignore_errors=True)
-    except (OSError, POSError) as error:
+    except (OSError, POSError, MigrationError) as error:
         raise NEOStorageError('transactions that only this cluster has can not be saved in %s'
                               ' (`rescue-dir`): %s' % (folder, error)) from error
     return path
 
 
-def _write(storage: Any, after: int, last: int, folder: str) -> None:
-    with closing(FileStorage(os.path.join(folder, 'Data.fs'),
-                             blob_dir=os.path.join(folder, 'blobs'))) as file:
-        for transaction in storage.iterator(p64(after + 1), p64(last)):
-            metadata = _fitted(transaction, folder)
-            file.tpc_begin(metadata, transaction.tid, transaction.status)
-            for record in transaction:
-                _restore(storage, record, file, metadata)
-            file.tpc_vote(metadata)
-            file.tpc_finish(metadata)
-        if file.lastTransaction() != p64(last):
+def _write(storage: Storage, after: int, last: int, folder: str) -> None:
+    with closing(NewFileSide(os.path.join(folder, 'Data.fs'),
+                             os.path.join(folder, 'blobs'))) as file:
+        for it in storage.iterator(p64(after + 1), p64(last)):
+            past = Past(u64(it.tid), it.status, it.user, it.description, it.extension_bytes, ())
+            _save_long_metadata(past, folder)
+            file.restore(file.fit(past), ((u64(record.oid), record.data, None,
+                                           _blob_of(storage, record)) for record in it))
+        if file.last_tid() != last:
             raise NEOStorageError('the history has changed meanwhile')
     for parent, _, names in os.walk(folder):
         for name in *names, '':
             fsync_path(os.path.join(parent, name))
 
 
-def _fitted(transaction: Any, folder: str) -> Any:
-    """Return metadata that a FileStorage accepts.  Each longer value is saved in a file of its own.
-    """
-    values = {'user': transaction.user, 'description': transaction.description,
-              'extension': transaction.extension_bytes}
-    for name, value in values.items():
-        if len(value) > LONGEST:
-            path = os.path.join(folder, '%016x.%s' % (u64(transaction.tid), name))
-            with open(path, 'xb') as file:
+def _save_long_metadata(past: Past, folder: str) -> None:
+    """Save each value that is too long for a FileStorage in a file of its own."""
+    for name in 'user', 'description', 'extension':
+        if len(value := getattr(past, name)) > LONGEST:
+            with open(os.path.join(folder, '%016x.%s' % (past.tid, name)), 'xb') as file:
                 file.write(value)
-            values[name] = b'' if name == 'extension' else cut(value)
-    return TransactionMetaData(**values)
 
 
-def _restore(storage: Any, record: Any, file: Any, transaction: Any) -> None:
-    """Whether it is a blob is asked of the cluster: no pickle is loaded here."""
+def _blob_of(storage: Storage, record: Any) -> ForeignBlob | None:
+    """Ask the cluster whether the record is a blob: an admin node loads no pickle."""
+    if not record.data:
+        return None
     try:
-        blob = record.data and storage.openCommittedBlobFile(record.oid, record.tid)
+        return ForeignBlob(partial(storage.openCommittedBlobFile, record.oid, record.tid))
     except POSKeyError:
-        blob = None
-    if not blob:
-        file.restore(record.oid, record.tid, record.data, '', None, transaction)
-        return
-    with blob, tempfile.NamedTemporaryFile(dir=file.temporaryDirectory(), delete=False) as copy:
-        shutil.copyfileobj(blob, copy)
-    file.restoreBlob(record.oid, record.tid, record.data, copy.name, None, transaction)
+        return None

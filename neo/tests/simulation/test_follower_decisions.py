@@ -321,7 +321,7 @@ def test_each_transaction_gets_its_own_records(short: Case) -> None:
 
 def test_records_without_their_transaction_are_not_copied(short: Case) -> None:
     reading = Reading(short.host.there, short.there, 0)
-    with pytest.raises(BrokenData, match='a part of transaction'):
+    with pytest.raises(BrokenData, match='the metadata of transaction'):
         list(reading.records_of(list(reading.transactions)[1]))
 
 
