@@ -10,3 +10,12 @@ def fsync_path(path: str) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def make_directories(path: str) -> None:
+    """Create a directory and its missing parents durably."""
+    if not os.path.lexists(path):
+        parent = os.path.dirname(path.rstrip(os.sep)) or os.curdir
+        make_directories(parent)
+        os.makedirs(path, exist_ok=True)
+        fsync_path(parent)

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 
-from ..disk import fsync_path
+from ..disk import fsync_path, make_directories
 from .branches import Branch, branches_of
 from .entries import TRANSACTION, Entry
 from .errors import BackupError, Damaged
@@ -38,10 +38,8 @@ class Folder:
 
     @contextmanager
     def writing(self) -> Iterator['Folder']:
-        """The folder is made, but not those above it: a disk may not be mounted."""
-        with suppress(FileExistsError):
-            os.mkdir(self.path)
-            fsync_path(os.path.dirname(os.path.abspath(self.path)))
+        """Create the directory if necessary, and lock it for writing."""
+        make_directories(self.path)
         with self.alone():
             for name in os.listdir(self.path):
                 if name.startswith(UNFINISHED):

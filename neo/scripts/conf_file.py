@@ -90,7 +90,7 @@ def read_section(file: str, section: str | None, default_section: str, known: Co
     if section is None and not config.has_section(default_section):
         others = [name for name in config.sections() if name.startswith(default_section)]
         if others:
-            raise UsageError('%s: there is no section [%s]: choose one with -s: %s'
+            raise UsageError('%s: there is no section [%s]: choose one with --section: %s'
                              % (file, default_section, ', '.join(others)))
         return defaults, default_section, ()
     section = section or default_section

@@ -2,6 +2,7 @@
 import argparse
 import errno
 import logging
+import os
 import sys
 import tempfile
 import threading
@@ -30,13 +31,14 @@ from ..client.Storage import Storage
 from ..cluster.ids import tid_text
 from ..ctl import tids
 from ..ctl.show import count
+from ..disk import make_directories
 from ..migrate.migration import Interrupted
 from ..migrate.progress import MB, Progress
 from ..migrate.sides import MigrationError, reason
 from ..protocol.types import MAX_OID
 from .arguments import keep_private
 from .neomigrate import INTERRUPTED, Stop, writing
-from .options import Parser, integer, period, tls_options, typed
+from .options import Parser, add_client_options, complete_client, integer, period, typed
 
 EXAMPLE = """\
   neobackup /backup/test -m 127.0.0.1:10000 -c test --keep 90d
@@ -112,8 +114,7 @@ def parser() -> Parser:
         ' zlib[=LEVEL] or zstd[=LEVEL] (default: no)')
     add('--encryption-key', metavar='FILE', help='key with which the backup is encrypted (default:'
         ' none)')
-    for option in tls_options('neobackup; a read-only one is enough for backups'):
-        option.add_to(result, None)
+    add_client_options(result, 'neobackup; a read-only one is enough for backups', '-s')
     add('-l', '--logfile', metavar='FILE', help='log to this file (default: stderr)')
     add('-v', '--verbose', action='store_true', help='log more')
     add('--version', action='version', version='%(prog)s ' + __version__)
@@ -129,8 +130,10 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     job = next((job for job in reversed(TAKES) if job[2:].replace('-', '_') in given), 'a backup')
     for name in sorted(given & set().union(*TAKES.values()) - {*TAKES[job]}):
         reader.error('--%s is not an option of %s' % (name.replace('_', '-'), job))
-    if 'masters' in TAKES[job] and not {'masters', 'cluster'} <= given:
-        reader.error('%s needs the cluster: give -m and -c' % job)
+    if 'masters' in TAKES[job]:
+        complete_client(reader, options)
+        if options.masters is None or options.cluster is None:
+            reader.error('%s needs a cluster: specify -m and -c, or -f' % job)
     if job == '--object' and not options.restore:
         reader.error('--object is an option of --restore')
     if job == '--object' and options.at is None:
@@ -267,6 +270,7 @@ class Command:
                 if source.has_blobs and blob_dir is None:
                     raise BackupError('the backup has blobs: give a folder for them, --blob-dir')
                 stack.enter_context(writing(path))
+                make_directories(os.path.dirname(os.path.abspath(path)))
                 yield stack.enter_context(closing(FileSide(path, blob_dir, spool)))
                 return
             cluster = self.connect(read_only=False)

@@ -19,7 +19,7 @@ from ..migrate.progress import Progress
 from ..migrate.sides import (MigrationError, StorageSide, check_masters, is_cluster, is_uri, reason,
                              shown)
 from .arguments import hide, keep_private
-from .options import Parser, tls_options
+from .options import Parser, add_client_options, complete_client
 
 INTERRUPTED = 130       # exit status, as of a program that SIGINT has ended
 EXAMPLE = """\
@@ -38,12 +38,11 @@ def parser():
                     ' it, with its whole history.',
                     epilog=EXAMPLE, formatter_class=argparse.RawDescriptionHelpFormatter,
                     allow_abbrev=False)
-    result.add_argument('-s', '--source', required=True, help='a FileStorage, a URI, or the'
+    result.add_argument('-s', '--source', help='a FileStorage, a URI, or the'
                         ' masters of a cluster; it is never changed')
-    result.add_argument('-d', '--destination', required=True, help='the same; it is empty, or'
+    result.add_argument('-d', '--destination', help='the same; it is empty, or'
                         ' has the result of an earlier run')
-    result.add_argument('-c', '--cluster', required=True, metavar='NAME',
-                        help='name of the cluster')
+    result.add_argument('-c', '--cluster', metavar='NAME', help='cluster name (default: from -f)')
     result.add_argument('--quick', action='store_true', help='compare only the last transactions'
                         ' of a destination that is not empty (default: all)')
     result.add_argument('--follow', action='store_true', help='go on to copy what is new into the'
@@ -61,13 +60,28 @@ def parser():
                         ' them). Where there are certificates, it needs that of an operator')
     result.add_argument('--compress', metavar='HOW', default='no', help='compress data in the'
                         ' cluster: yes, no, zlib[=LEVEL] or zstd[=LEVEL] (default: %(default)s)')
-    for option in tls_options('neomigrate'):
-        option.add_to(result, None)
+    add_client_options(result, 'neomigrate')
     result.add_argument('-l', '--logfile', metavar='FILE',
                         help='log to this file (default: stderr)')
     result.add_argument('-v', '--verbose', action='store_true', help='log more')
     result.add_argument('--version', action='version', version='%(prog)s ' + __version__)
     return result
+
+
+def parse(arguments):
+    """Return the options.  With -f, the omitted side is the cluster of the configuration file."""
+    reader = parser()
+    options = reader.parse_args(arguments, argparse.Namespace(masters=None))
+    complete_client(reader, options)
+    if options.source is not None and options.destination is None:
+        options.destination = options.masters
+    elif options.source is None and options.destination is not None:
+        options.source = options.masters
+    missing = ['-%s/--%s' % (name[0], name) for name in ('source', 'destination', 'cluster')
+               if getattr(options, name) is None]
+    if missing:
+        reader.error('the following arguments are required: ' + ', '.join(missing))
+    return options
 
 
 # -- the sides ------------------------------------------------------------------------------
@@ -252,7 +266,7 @@ def unseen(migration):
 
 
 def main(given=None):
-    options = parser().parse_args(given)
+    options = parse(given)
     keep_private()
     for side in options.source, options.destination:
         for password in re.findall('//[^/@:]*:([^/@]+)@', side):

@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from functools import partial, wraps
 
 from .. import __version__
-from ..cluster.addresses import parse, parse_list
+from ..cluster.addresses import parse, parse_list, readable
 from ..cluster.quotes_and_comments import question, understood
 from ..protocol import limits
 from ..runtime.tls import ONLY, STAGES
@@ -400,6 +400,38 @@ def read(daemon, description, arguments=None):
     _complete(result)
     _settle(questions, result)
     return result
+
+
+def add_client_options(parser, holder, *section_flags):
+    """Add the options that `complete_client` reads, except the masters and the cluster name."""
+    parser.add_argument('-f', '--file', metavar='FILE', help='configuration file to read the'
+                        ' cluster name, masters and TLS files from; the command line overrides it')
+    parser.add_argument(*section_flags, '--section', metavar='NAME',
+                        help='section of that file (default: admin, as for neoctl)')
+    for option in tls_options(holder):
+        option.add_to(parser, None)
+
+
+def complete_client(parser, given):
+    """Take the connection options that the command line omits from the configuration file."""
+    if given.file is None:
+        if given.section is not None:
+            parser.error('--section needs a configuration file: specify it with -f')
+        return
+    keys = ['cluster', 'masters']       # TLS and a secret exclude each other
+    keys += [] if given.secret_file else ['ca', 'cert', 'key']
+    keys += [] if given.ca or given.cert or given.key else ['secret-file']
+    try:
+        texts = {'masters': BIND[MASTER],
+                 **read_section(given.file, given.section, 'admin', KEYS)[0]}
+        for option in OPTIONS:
+            if option.key in keys and getattr(given, option.attribute) is None:
+                value = _convert(option, partial(understood, option.convert), texts.get(option.key),
+                                 '%s: %s' % (given.file, option.key))
+                setattr(given, option.attribute,
+                        ' '.join(map(readable, value)) if option.key == 'masters' else value)
+    except UsageError as error:
+        parser.error(str(error))
 
 
 def _convert(option, convert, text, source):

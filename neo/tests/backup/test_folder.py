@@ -345,13 +345,12 @@ def test_a_new_copy_pays_after_a_pack(site: Site) -> None:
 
 
 @pytest.mark.parametrize('typed, said', [
-    ('F', 'give -m and -c'), ('--list F --keep 9d', '--keep is not an option of --list'),
+    ('F', 'specify -m and -c'), ('--list F --keep 9d', '--keep is not an option of --list'),
     ('F -m h:1 -c c --at 0x1', '--at is not an option of a backup'),
     ('--restore F -m h:1 -c c -n', '--dry-run is not an option of --restore'),
     ('--restore F -m h:1 -c c --object 0x0', 'give --at'), ('F --keep 90', 'not a length of time'),
     ('--restore F -m h:1 -c c --at 0x1 --object 0000000000000010', 'write it as in 0x1a2b'),
     ('F -m h:1 -c c --at 0x1 --object 0x1', 'an option of --restore'), ('F --keep 2m', 'weeks'),
-    ('--list F', 'there is no backup in'), ('--check F/nothing', 'No such file'),
-    ('F/not/mounted -m h:1 -c c', 'No such file')])
+    ('--list F', 'there is no backup in'), ('--check F/nothing', 'No such file')])
 def test_what_is_refused(tmp_path: Path, typed: str, said: str) -> None:
     assert said in fails(*typed.replace('F', str(tmp_path)).replace('h:1', '127.0.0.1:1').split())

@@ -6,28 +6,35 @@ import sys
 from pathlib import Path
 from textwrap import dedent
 
+import pytest
 import ZODB
 
 from neo.cluster.ids import moment
+from neo.scripts import neoctl
 
 from ..daemons import Cluster
 from ..pages import DOCS, text
+from .test_tls import files
 
 
-def test_the_commands(tmp_path: Path) -> None:
+@pytest.mark.parametrize('has_tls', [False, True])
+def test_the_commands(tmp_path: Path, has_tls: bool) -> None:
+    tls = files(tmp_path, 'node') if has_tls else {}
+    for typed in ('init', 'node node') * has_tls:
+        assert neoctl.main(['cert', *typed.split(), '--dir', str(tmp_path)]) == 0
     page = text('backups.md')
     first, encrypted, listing, drill, restore, to_file, one_object = [
         dedent(block) for block in re.findall(r'^ *```sh\n(.*?)^ *```', page, re.S | re.M)]
     nightly, weekly = re.findall(r'^ *0 \d [*\d ]+ neo  (.*)', page, re.M)
 
     def run(command: str) -> str:
-        for written, here in (('/backup/', '%s/' % tmp_path), ('=/backup', '=%s' % tmp_path),
-                              ('/etc/neo', str(tmp_path)), ('127.0.0.1:10000', cluster.masters),
+        for written, here in (('/backup/', '%s/new/parents/' % tmp_path),
+                              ('=/backup', '=%s' % tmp_path), ('/etc/neo', str(tmp_path)),
                               ('2026-12-19 22:00 +01:00', then), ('0x1a2b', '0x0')):
             command = command.replace(written, here)
         done = subprocess.run(
             ['sh', '-ec', command], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            env={**os.environ, 'NEO_ADMIN': str(cluster.admin_port),
+            env={**os.environ,
                  'PATH': '%s:%s/bin:%s' % (DOCS.parent, sys.prefix, os.environ['PATH'])})
         assert done.returncode == 0, done.stdout
         return done.stdout
@@ -38,7 +45,11 @@ def test_the_commands(tmp_path: Path) -> None:
                 connection.root()['count'] = value
             return int(connection.root()['count'])
 
-    with Cluster(admin=True) as cluster:
+    with Cluster(admin=True, tls=tls or None) as cluster:
+        cluster.options = tls
+        (tmp_path / 'neo.conf').write_text('\n'.join([
+            '[DEFAULT]', 'cluster = test', 'masters = %s' % cluster.masters,
+            *['%s = %s' % it for it in tls.items()], '[admin]', 'bind = %s' % cluster.admin_port]))
         db = ZODB.DB(cluster.client(server_sync=True))
         count(1)
         then = moment(int.from_bytes(db.lastTransaction(), 'big') + 200)
@@ -53,7 +64,7 @@ def test_the_commands(tmp_path: Path) -> None:
         assert '1 object restored' in run(one_object) and count() == 1
         count(3)
         db.close()
-        run('neoctl truncate 0x0')
+        run('neoctl -f /etc/neo/neo.conf truncate 0x0')
         assert 'cluster test is restored and compared: 2' in run(restore)
         db = ZODB.DB(cluster.client())
         assert count() == 1

@@ -203,7 +203,7 @@ def test_files_and_sections_that_are_not_there(conf, tmp_path):
     assert refused(STORAGE, '-f', conf('[a]\n'), '-s', 'b').endswith(
         'there is no section [b]; there are: a')
     assert refused(STORAGE, '-f', conf('[storage_1]\n[storage_2]\n')).endswith(
-        'there is no section [storage]: choose one with -s: storage_1, storage_2')
+        'there is no section [storage]: choose one with --section: storage_1, storage_2')
     assert 'secret' not in refused(STORAGE, '-f', conf('database = neo:secret@neo\n'))
     (tmp_path / 'binary').write_bytes(b'\xff\xfe\x00')
     assert 'binary: ' in refused(STORAGE, '-f', str(tmp_path / 'binary'))
