@@ -69,7 +69,8 @@ def _admit_storage(master: Any, peer: Peer, packet: Identify, request_id: int) -
     if master.phase == STOPPING:
         raise Refused(ErrorCode.NOT_READY, 'the cluster is stopping')
     if packet.address is None:
-        raise Refused(ErrorCode.REFUSED, 'a storage must give the address where clients reach it')
+        raise Refused(ErrorCode.REFUSED, 'a storage must announce the address where clients reach'
+                      ' it')
     fault = master.candidate.why_not_follow(packet.term)
     if fault is not None:
         raise Refused(ErrorCode.REFUSED, fault)
@@ -93,7 +94,7 @@ def _admit_storage(master: Any, peer: Peer, packet: Identify, request_id: int) -
         cluster.adopt(packet)
     namesake = members.namesake(packet)
     if namesake is not None:
-        master.part(namesake, 'its id belongs to a storage that was there before')
+        master.part(namesake, 'its id belongs to an existing storage')
     _join(master, peer, packet, request_id)
     master.joined(peer)
 
@@ -103,7 +104,7 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
         raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is another cluster of the same name')
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
-        raise Refused(ErrorCode.NOT_READY, '%d clients are connected, and no more are served'
+        raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'
                       % MAX_CLIENTS)
     _join(master, peer, packet, request_id)
     peer.data.taken = master.tables.in_force.key

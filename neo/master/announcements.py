@@ -173,10 +173,11 @@ def condition_of(peer: Peer) -> str:
     broken = peer.data.broken
     if broken:
         oid, tid = next(reversed(broken))
-        words.append('clients have found %d broken record%s here, the last of object %#x at %#x' % (
+        words.append('clients have found %d corrupt record%s here, the last of object %#x at'
+                     ' %#x' % (
             len(broken), 's' * (len(broken) > 1), oid, tid))
     if peer.data.doubtful:
         rows = sorted(peer.data.doubtful)
-        words.append('%s: copies differ or are broken, and it is unknown which one is right. To'
-                     ' name it: neoctl check %d:STORAGE' % (rows_text(rows), rows[0]))
+        words.append('%s: copies differ or are corrupt, and the correct one is unknown. To choose'
+                     ' it: neoctl check %d:STORAGE' % (rows_text(rows), rows[0]))
     return '; '.join(words + [peer.data.condition] * bool(peer.data.condition))

@@ -57,6 +57,7 @@ def leave_behind(master: Any, peer: Peer) -> None:
         master.begin_again('another master takes over' if master.hand_over.has_successor
                            else '%s is gone' % name)
     elif cells:
-        master.log('continuing without %s; its copies are out of date (%d rows)', name, len(cells),
+        master.log('continuing without %s; its copies are out of date (%d'
+                   ' partitions)', name, len(cells),
                    level=logging.WARNING)
         master.tables.outdate(cells)

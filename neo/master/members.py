@@ -112,7 +112,7 @@ class Members:
         """Raises Refused if this is none that may join, whichever cluster it is of."""
         for peer in self.storages.values():
             if peer.data.identity == packet.identity:
-                raise Refused(ErrorCode.NOT_READY, '%s is connected already' % peer.id)
+                raise Refused(ErrorCode.NOT_READY, '%s is already connected' % peer.id)
         if packet.id is not None and number_of(packet.id, STORAGE) is None:
             raise Refused(ErrorCode.REFUSED, '%s is not the id of a storage' % packet.id)
         if packet.cluster_id is not None and packet.id is not None:
@@ -129,7 +129,7 @@ class Members:
             raise Refused(ErrorCode.REFUSED, 'this storage is %s, not %s' % (own, id))
         other = self.storages.get(id)
         if other is not None and other.data.cluster_id is not None:
-            raise Refused(ErrorCode.REFUSED, 'another storage is %s already' % id)
+            raise Refused(ErrorCode.REFUSED, 'another storage already has the id %s' % id)
 
     def _known_id(self, identity):
         id = self._owned[STORAGE].get(identity)
@@ -203,7 +203,7 @@ class Members:
         back under their own names.  Were there any?"""
         misnamed = [peer for peer in self.storages.values() if not self.is_named_rightly(peer)]
         for peer in misnamed:
-            self._node.part(peer, 'it has another id: it will reconnect with that')
+            self._node.part(peer, 'it has another id: it will reconnect with that id')
         return bool(misnamed)
 
     def enlist(self, peer):

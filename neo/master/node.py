@@ -378,7 +378,7 @@ class Master(Node):
         if self.candidate.stand(ahead):
             self.recovery.consider()
         else:
-            self.status.wait_for('no number is left for another term')
+            self.status.wait_for('term numbers are exhausted')
 
     def step_down(self, reason):
         """Another master leads, or tries to."""

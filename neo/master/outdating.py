@@ -35,7 +35,8 @@ def disk_is_full(master: Any, peer: Peer, packet: DiskFull, request_id: int) -> 
     if cells:
         peer.data.full = True
         master.log('the disk of %s is full: continuing without it; its copies are out of date (%d'
-                   ' rows)', master.members.describe(peer.id), len(cells), level=logging.WARNING)
+                   ' partitions)', master.members.describe(peer.id), len(cells),
+                   level=logging.WARNING)
         # It goes on to take part: it must know what it lacks before anybody is told of more.
         master.tables.outdate(cells, concerned=[peer.id])
 
@@ -51,7 +52,7 @@ def do_without(node: Node, members: Members, tables: Tables, packet: Finish,
         (_, id), reason = next(iter(missing.items()))
         raise Refused(ErrorCode.RETRY, '%s %s' % (id, reason))
     ids = sorted({id for _, id in missing})
-    node.log('%s became readable during a commit, and will copy it',
+    node.log('%s became readable during a commit, and will replicate that transaction',
              ', '.join(map(members.describe, ids)))
     # Who has not heard of it might take what is told later for a sign that nothing is missing.
     tables.write(table, concerned=ids)

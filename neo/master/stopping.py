@@ -40,7 +40,7 @@ class Stopping:
     def order(self, peer: Peer, request_id: int) -> None:
         """Raises Refused, or answers when the cluster has stopped."""
         if self.stage == Stage.GONE:
-            raise Refused(ErrorCode.REFUSED, 'the cluster has stopped already')
+            raise Refused(ErrorCode.REFUSED, 'the cluster has already stopped')
         self.requests.append((peer, request_id))
         if self.stage == Stage.NONE:
             self._begin()

@@ -24,7 +24,7 @@ class Storages:
     def check(self, id: str) -> None:
         """Raises Refused if it does not belong to the cluster."""
         if not self.belongs(id):
-            raise refused('%s waits to be added: it does not belong to the cluster yet' if (
+            raise refused('%s is waiting to be added: it does not belong to the cluster yet' if (
                 id in self._members.storages) else 'there is no storage %s in the cluster', id)
 
     def staying(self, leaving: Container[str]) -> list[str]:

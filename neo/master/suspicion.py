@@ -33,4 +33,5 @@ class Suspicion(Context):
         suspect = self._suspect
         if suspect.silent and self._members.joined.get(suspect.id) is suspect and (
                 self._can_leave_behind(suspect, self._speaking)):
-            node.part(suspect, 'it does not answer, and others have copies of its rows')
+            node.part(suspect, 'it does not answer, and other storages have copies of its'
+                      ' partitions')

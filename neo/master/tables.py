@@ -302,8 +302,9 @@ class Tables:
     def check_routing(self, key: TableKey, oldest: TableKey) -> None:
         """Was the table with that key in force in this term, since `oldest`?  Raises Refused."""
         if key.term != self.in_force.term or not oldest <= key <= self.in_force.key:
-            raise Refused(ErrorCode.RETRY, 'the transaction was routed by table %d.%d, which its'
-                          ' client has not from this primary, or does not use any more' % key)
+            raise Refused(ErrorCode.RETRY, 'the transaction was routed with partition table %d.%d,'
+                          ' which did not come from this primary or is no longer in use by the'
+                          ' client' % key)
 
     def when_in_force(self, function: Then) -> None:
         """Call it once what has been sent by now is in force."""

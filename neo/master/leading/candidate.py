@@ -80,7 +80,7 @@ class Candidate:
         if self._members.fellows:
             self.hold_back()
             node.set_timer(PATIENCE, node.now + limits.CANDIDATE_TIME)
-            node.log('stands for primary, in term %d', term)
+            node.log('campaigning for primary in term %d', term)
         for peer in voters:
             self._ask(peer)
         return True
@@ -102,7 +102,7 @@ class Candidate:
     def why_not_follow(self, term: int) -> str | None:
         """Why a storage that has promised this term is of no use, and uses up terms."""
         most = self.term + MOST_TERMS_AHEAD if self._node.phase in PRIMARY else MAX_TERM - 2
-        return ('it has promised term %d, and the highest one that can be is %d' % (term, most)
+        return ('it has promised term %d, but the highest possible term is %d' % (term, most)
                 if term > most else None)
 
     def is_elected(self) -> bool:
@@ -149,4 +149,4 @@ def promised(master: Any, peer: Peer, answer: RequestTerm.Answer, ballot: Ballot
     elif master.fellows:
         master.begin_again('%s has promised term %d' % (master.members.describe(peer.id), term))
     else:
-        master.log('%s takes no part: it has promised the later term %d', peer, term)
+        master.log('%s does not participate: it has promised the later term %d', peer, term)

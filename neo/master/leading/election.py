@@ -88,7 +88,7 @@ class Election(Context):
         self.consider()
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
-        node.drop(peer, 'it refuses to say what it knows: %s' % error.message)
+        node.drop(peer, 'it refuses the pre-vote request: %s' % error.message)
 
     def consider(self) -> None:
         """Stand, if it could be won by what is known."""

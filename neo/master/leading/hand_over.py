@@ -54,7 +54,7 @@ class HandOver(Context):
         if not (self.begun or candidates):
             return False
         self._ends = True
-        self._node.log('told to stop: another master takes over, in %g s at most', STOP_GRACE)
+        self._node.log('asked to stop: handing over to another master within %g s', STOP_GRACE)
         if not self.begun:
             self._begin(candidates)
         return True
@@ -62,7 +62,8 @@ class HandOver(Context):
     def order(self, peer: Peer, request_id: int, id: str | None) -> None:
         """An operator wants this master to lead (None: any other one).  Raises Refused."""
         if self.begun:
-            raise Refused(ErrorCode.NOT_READY, 'another master takes over just now')
+            raise Refused(ErrorCode.NOT_READY, 'a handover to another master is already in'
+                          ' progress')
         wanted = sorted(self._members.masters(), key=node_order) if id is None else [id]
         reasons = {other: self._why_not(other, chosen=id is not None) for other in wanted}
         candidates = [candidate for candidate in self._who_may_lead({self._node.id})
@@ -71,7 +72,7 @@ class HandOver(Context):
             raise refused('%s', '; '.join(filter(None, reasons.values())) or (
                 'too few of the voters are connected to elect another primary' if reasons else
                 'there is no other master'))
-        ordered(self._node, peer, '%s is to take over as primary',
+        ordered(self._node, peer, '%s will take over as primary',
                 self._members.describe(candidates[0].id))
         self._order = peer, request_id
         self._begin(candidates)
@@ -82,7 +83,7 @@ class HandOver(Context):
         fellow = self._members.masters()[id]
         name, peer = self._members.describe(id), fellow.peer
         if peer is None:
-            return '%s is down: %s' % (name, fellow.trouble or 'it was not reached yet')
+            return '%s is down: %s' % (name, fellow.trouble or 'it has not been reached yet')
         if peer.silent:
             return '%s does not answer' % name
         if not peer.knows(TakeOver):
@@ -180,8 +181,8 @@ class HandOver(Context):
             self._node.answer(*order, packet)
 
     def _refuse(self) -> None:
-        self._answer(Error(ErrorCode.NOT_READY, 'no other master has taken over: the cluster'
-                           ' recovers. Check `neoctl print primary`, then repeat the command'))
+        self._answer(Error(ErrorCode.NOT_READY, 'no other master has taken over: the cluster is'
+                           ' recovering. Check `neoctl print primary`, then repeat the command'))
 
     def _fail(self, why: str) -> None:
         if self._ends:
@@ -215,6 +216,6 @@ def set_primary(master: Any, peer: Peer, packet: SetPrimary, request_id: int) ->
         raise refused('there is no master %s', id)
     if packet.leads == (id == master.id) and not master.hand_over.begun:
         master.answer(peer, request_id, SetPrimary.Answer(
-            '%s is %s' % (id, 'the primary already' if packet.leads else 'not the primary')))
+            '%s is %s' % (id, 'already the primary' if packet.leads else 'not the primary')))
     else:
         master.hand_over.order(peer, request_id, id if packet.leads else None)

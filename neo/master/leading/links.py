@@ -128,7 +128,7 @@ class Links:
             raise Refused(ErrorCode.REFUSED, 'it is this master itself, or has a copy of its state'
                           ' file')
         if fellow is None:
-            raise Refused(ErrorCode.REFUSED, '%s is not listed in its --masters, which has %s' % (
+            raise Refused(ErrorCode.REFUSED, '%s is not listed in its --masters, which lists %s' % (
                 packet.address and readable(packet.address), words(self._fellows.listed)))
         if state.is_member and packet.cluster_id not in (None, state.cluster_id):
             raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is a master of another cluster of the'
@@ -156,7 +156,7 @@ class Links:
     def compare(self, peer: Peer, packet: CompareMasters) -> None:
         """Raises Refused if who has called was told of other masters."""
         if set(packet.masters) != set(self._fellows.listed):
-            raise Refused(ErrorCode.REFUSED, 'its masters are %s, and those of the other one are'
+            raise Refused(ErrorCode.REFUSED, 'its masters are %s, but those of the other master are'
                           ' %s' % (words(packet.masters), words(self._fellows.listed)))
         peer.data.durable = packet.durable
 

@@ -72,5 +72,5 @@ class Fellows:
     def missing(self) -> str:
         """Those that can't, in words."""
         return ', '.join('the master at %s (%s)' % (
-            readable(fellow.address), fellow.trouble or 'not asked yet')
+            readable(fellow.address), fellow.trouble or 'not contacted yet')
             for fellow in self if fellow.peer is None)

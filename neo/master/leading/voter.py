@@ -112,11 +112,12 @@ def write_table(master, peer, packet, request_id):
     state, members, table = master.state, master.members, packet.table
     key = TableKey(table.term, table.ptid)
     if table.term != state.term:
-        raise Refused(ErrorCode.REFUSED, 'a table of term %d, while %d is promised'
+        raise Refused(ErrorCode.REFUSED, 'the partition table is from term %d, but term %d was'
+                      ' promised'
                       % (table.term, state.term))
     if not state.takes(packet):
-        raise Refused(ErrorCode.REFUSED, 'this master is of another cluster, or knows of a'
-                      ' later table')
+        raise Refused(ErrorCode.REFUSED, 'this master belongs to another cluster, or has a newer'
+                      ' partition table')
     state.put(cluster_id=packet.cluster_id, history=packet.history, table=table,
               members=packet.members)
     master.voter.written[key] = table

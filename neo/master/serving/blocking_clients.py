@@ -58,7 +58,7 @@ class BlockingClients:
         lagging = set()
         for peer in list(self._members.clients.values()):
             blocking = self._blocks(peer)
-            what = ['rows that have moved'] * (peer.data.taken < rows) + [
+            what = ['moved partitions'] * (peer.data.taken < rows) + [
                 'a pack'] * (undos_of(peer) < undos)
             if what:
                 lagging.add(peer)
@@ -96,7 +96,7 @@ class BlockingClients:
             del peer.data.ttids[ttid]
             self._blocking.get(peer, {}).pop(ttid, None)
         if ended:
-            self._node.log('%s has ended transaction %#x%s, idle or failed, which held up %s',
+            self._node.log('%s has aborted transaction %#x%s, idle or failed, which held up %s',
                            self._members.describe(peer.id), ended[0],
                            ' and %d others' % (len(ended) - 1) if len(ended) > 1 else '', what)
         if answer.left is not None:
@@ -109,8 +109,8 @@ class BlockingClients:
         denied = set(self._blocking.pop(peer, ()))
         false = denied & self._denied.get(peer, set())
         self._denied[peer] = denied
-        self._say(peer, false and 'transaction %#x holds up %s, and its client does not know it. To'
-                  ' end it: neoctl kill %s' % (min(false), what, peer.id) or '')
+        self._say(peer, false and 'transaction %#x holds up %s, but is unknown to its client. To'
+                  ' abort it: neoctl kill %s' % (min(false), what, peer.id) or '')
 
     def _say(self, peer: Peer, text: str) -> None:
         if text and peer.data.name:

@@ -220,7 +220,7 @@ class Checking:
     @property
     def progress(self):
         """Of what the operator has ordered, in words; empty when nothing is."""
-        return self._left and '%d of %d rows are compared' % (
+        return self._left and '%d of %d partitions have been compared' % (
             self._count - self._left, self._count) or ''
 
     def order(self, tasks):
@@ -286,7 +286,7 @@ class Checking:
         current = self.current
         if current is not None and current.ended:
             if not current.bad and self._has_changed():
-                self.again('its cells change')
+                self.again('its cells are changing')
                 return
             self._conclude(current)
             current = None
@@ -310,7 +310,7 @@ class Checking:
             if task.reference not in table.rows[task.row]:
                 task.reference = None
             if task.reference not in (None, *peers):
-                self._put_off(task, 'the copy of %s can\'t be read now' % task.reference)
+                self._put_off(task, 'the copy of %s is currently unreadable' % task.reference)
             elif task.reference is not None and start > task.start:
                 self._put_off(task, 'a pack is running')
             elif peers and start <= last:
@@ -339,7 +339,7 @@ class Checking:
         if current is None:
             self.resume()
         elif self._has_changed():
-            self.again('its cells change')
+            self.again('its cells are changing')
         else:
             current.ask(self._node)
 
@@ -377,8 +377,8 @@ class Checking:
         if later:
             self._unread[task.row, task.reference, task.start, task.last] = task.reference
         if task.ordered or not later:
-            self._node.log('row %d %s: %s', task.row, 'is compared later' if later else
-                           'can\'t be compared', reason, level=logging.WARNING)
+            self._node.log('partition %d %s: %s', task.row, 'will be compared later' if later else
+                           'cannot be compared', reason, level=logging.WARNING)
 
     def _settle(self):
         """Another comparison may have ended: cells that stayed for it may go, and another primary
@@ -395,7 +395,8 @@ class Checking:
         if task.ordered:
             self._left -= 1
             if not self._left:
-                self._node.log('the check of %d rows has ended: %s', self._count, self._result())
+                self._node.log('the check of %d partitions has finished:'
+                               ' %s', self._count, self._result())
 
     def _result(self):
         """Of what the operator has ordered, in words."""
@@ -403,7 +404,7 @@ class Checking:
             text = '%d copies are wrong or in doubt' % self._found
         elif self._in_part:
             text = ('older transactions were not compared, as a pack is running: repeat the check'
-                    ' when that has ended')
+                    ' when it has finished')
         else:
             text = 'nothing wrong was found' if self._alone else 'all copies are equal'
         if self._alone:
@@ -428,11 +429,11 @@ class Checking:
             # Else who is right might go before others are condemned: that may wait for a table.
             self._departures.differ(row)
         if doubtful:
-            node.log('row %d: the copies of %s differ or are broken, and it is unknown which one is'
-                     ' right. To name it: neoctl check %d:STORAGE',
+            node.log('partition %d: the copies on %s differ or are corrupt, and the correct one is'
+                     ' unknown. To choose it: neoctl check %d:STORAGE',
                      row, ', '.join(sorted(ids)), row, level=logging.ERROR)
         elif bad:
-            node.log('row %d of %s is wrong: it is copied again from %s', row,
+            node.log('partition %d on %s is wrong: replicating it again from %s', row,
                      ', '.join(sorted(bad)), ', '.join(sorted(ids - bad)), level=logging.WARNING)
             # Who is right, and can't be read now, has nothing of these.
             right = {it.right for it in self.disputes() if it.row == row}

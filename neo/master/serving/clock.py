@@ -24,7 +24,8 @@ class Clock:
                      min(offsets), level=logging.WARNING)
         ahead = time_of(last_tid) - self.time() if last_tid else 0.0
         if ahead > CLOCK_TOLERANCE:
-            node.log('the last transaction is %.0f s ahead of the clock: tids go on from there',
+            node.log('the last transaction is %.0f s ahead of the clock: new tids continue from'
+                     ' there',
                      ahead, level=logging.WARNING)
 
     def time(self) -> float:

@@ -28,7 +28,7 @@ def set_cluster_state(master, peer, packet, request_id):
     if state == ClusterState.RUNNING:
         start(master, peer, packet, request_id)
     elif state == ClusterState.STOPPING:
-        ordered(master, peer, 'the cluster is to stop')
+        ordered(master, peer, 'stopping the cluster')
         master.stopping.order(peer, request_id)
     elif state == ClusterState.STARTING_BACKUP:
         master.status.check_runs()
@@ -45,7 +45,7 @@ def start(master, peer, packet, request_id):
     if master.phase == ClusterState.STOPPING:
         raise refused('the cluster is stopping')
     if master.phase == ClusterState.RUNNING:
-        master.answer(peer, request_id, SetClusterState.Answer('the cluster is running already'))
+        master.answer(peer, request_id, SetClusterState.Answer('the cluster is already running'))
     else:
         lacks = master.creation.lacks() if master.tables.newest is None else (
             master.phase == ClusterState.RECOVERING and not master.tables.pending
@@ -53,7 +53,7 @@ def start(master, peer, packet, request_id):
         if lacks:
             raise Refused(ErrorCode.NOT_READY, lacks)
         master.start_orders.add(peer, request_id)
-        ordered(master, peer, 'the cluster is to start')
+        ordered(master, peer, 'starting the cluster')
         master.consider()
 
 
@@ -96,11 +96,11 @@ def check(master, peer, packet, request_id):
 def check_text(table, rows):
     """What a check of these rows does."""
     alone = [row for row in rows if len(table.readable[row]) == 1]
-    text = '%s: %s. What can\'t be repaired: neoctl print summary' % (
+    text = '%s: %s. To see what cannot be repaired: neoctl print summary' % (
         rows_text(rows), 'records are checked' if alone == rows
-        else 'copies are compared, and what is wrong is repaired')
+        else 'copies are compared, and wrong ones are repaired')
     if alone:
-        text += ('. Only one copy of %s can be read: it is searched for broken records, not'
+        text += ('. Only one copy of %s can be read: it is scanned for corrupt records, not'
                  ' compared' % rows_text(alone))
     return text
 
@@ -110,13 +110,14 @@ def checked(table, asked):
     read."""
     row, reference = asked
     if row is not None and row >= table.partitions:
-        raise refused('there is no row %d: the table has rows 0 to %d', row, table.partitions - 1)
+        raise refused('there is no partition %d: the cluster has partitions 0 to'
+                      ' %d', row, table.partitions - 1)
     rows = range(table.partitions) if row is None else [row]
     if reference is not None:
         rows = [row for row in rows if reference in table.readable[row]]
         if not rows:
-            raise refused('%s has no copy of %s that can be read', reference,
-                          'any row' if row is None else 'row %d' % row)
+            raise refused('%s has no readable copy of %s', reference,
+                          'any partition' if row is None else 'partition %d' % row)
     return rows, reference
 
 
@@ -127,12 +128,12 @@ def add(master, peer, packet, request_id):
     storages = master.storages
     waiting = [id for id in storages.all() if not storages.belongs(id)]
     if not waiting and not packet.nodes:
-        raise refused('no storage waits to be added')
+        raise refused('no storage is waiting to be added')
     ids = sorted(set(packet.nodes or waiting), key=node_order)
     for id in ids:
         if id not in waiting:
-            raise refused('%s belongs to the cluster already' if storages.belongs(id)
-                          else 'there is no storage %s: only one that runs can be added', id)
+            raise refused('%s already belongs to the cluster' if storages.belongs(id)
+                          else 'there is no storage %s: only a running storage can be added', id)
     checks, joined = master.serving.reachability.checks, master.members.storages
     if not all(storages.is_ready(id) and not checks.is_open(joined[id]) for id in ids):
         master.serving.orders.park(peer, packet, request_id)
@@ -148,7 +149,7 @@ def add(master, peer, packet, request_id):
         for id in ids:
             master.announcements.changed(id)
     master.serving.orders.write(peer, request_id, master.tables.newest.next(), AddStorages.Answer(
-        '%s belong%s to the cluster now. To move rows there: neoctl tweak' % (
+        '%s belong%s to the cluster now. To move partitions there: neoctl tweak' % (
             ', '.join(ids), 's' * (len(ids) == 1))), tell)
 
 
@@ -169,7 +170,8 @@ def tweak(master, peer, packet, request_id):
     moves, taken = moves_text(before, table), departing_cells.taken(wanted, table)
     words = [moves or 'there is nothing to change'] if moves or not taken else []
     if taken:
-        words.append('Copies that are out of date go once others were read: %s' % ', '.join(
+        words.append('Out-of-date copies on %s will be removed once the remaining copies have been'
+                     ' verified' % ', '.join(
             sorted({id for _, id in taken}, key=node_order)))
     if away:
         words.append('Not available, and left as %s: %s' % (
@@ -200,17 +202,17 @@ def drop(master, peer, packet, request_id):
     feeds = [row for row, cells in enumerate(before.rows) if cells.get(id) == CellState.FEEDING
              and CellState.OUT_OF_DATE in cells.values()]
     if feeds and id in master.members.storages and id not in before.leaving:
-        raise refused('%s has to wait until others have copied %s from it: neoctl print summary.'
-                      ' Without that: neoctl kill %s, and drop it then',
+        raise refused('%s cannot be dropped until other storages have replicated %s from it (neoctl'
+                      ' print summary). To skip the wait: neoctl kill %s, then drop it',
                       id, rows_text(feeds), id)
     needed = id in master.members.storages and last_copies.reason(id)
     if needed:
-        raise refused('%s: wait until that has ended (neoctl print summary). If these records may'
-                      ' be lost: neoctl kill %s, and drop it then', needed, id)
+        raise refused('%s: wait until that is resolved (neoctl print summary). If losing these'
+                      ' records is acceptable: neoctl kill %s, then drop it', needed, id)
     try:
         table = balance.dropped(before, [id])
     except balance.Impossible as impossible:
-        raise refused('%s can\'t be dropped: %s', id, impossible) from None
+        raise refused('%s cannot be dropped: %s', id, impossible) from None
     master.members.set_added([id], False)
     dropped = master.serving.dropped
     text = dropped.text(table, [id])
@@ -225,18 +227,18 @@ def set_replicas(master, peer, packet, request_id):
     replicas, before = packet.replicas, master.tables.newest
     count = len(master.storages.staying(before.leaving))
     if replicas > MAX_REPLICAS:
-        raise refused('%d replicas are too many: the highest number is %d', replicas, MAX_REPLICAS)
+        raise refused('%d replicas are too many: the maximum is %d', replicas, MAX_REPLICAS)
     if replicas >= count:
         raise refused('%d replicas need %d storages in the cluster, and there %s', replicas,
                       replicas + 1, 'is 1' if count == 1 else 'are %d' % count)
     if replicas == before.replicas:
         master.answer(peer, request_id, SetReplicas.Answer(
-            'there is nothing to change: replicas are %d already' % replicas))
+            'there is nothing to change: the number of replicas is already %d' % replicas))
         return
-    ordered(master, peer, 'replicas are %d now, they were %d', replicas, before.replicas)
+    ordered(master, peer, 'the number of replicas is now %d, it was %d', replicas, before.replicas)
     master.serving.orders.write(
         peer, request_id, before.next(replicas=replicas), SetReplicas.Answer(
-            'replicas are %d now, they were %d. To %s copies: neoctl tweak' % (
+            'the number of replicas is now %d, it was %d. To %s copies: neoctl tweak' % (
                 replicas, before.replicas, 'make' if replicas > before.replicas else 'remove')))
 
 
@@ -251,7 +253,7 @@ def shrink(master, peer, packet, request_id):
             master.answer(peer, request_id, Shrink.Answer('; '.join(
                 '%s: %s' % (storage.id, 'connection lost' if answer is None else answer.message)
                 for storage, answer in answers.items())))
-    ordered(master, peer, 'the databases of %s are to shrink', ', '.join(
+    ordered(master, peer, 'shrinking the databases of %s', ', '.join(
         [storage.id for storage in storages]))
     Gathering(master, dict.fromkeys(storages, packet), done)
 
@@ -272,15 +274,16 @@ def kill(master, peer, packet, request_id):
         ordered(master, peer, '%s is disconnected', name)
         master.part(node, 'it was disconnected by the operator')
         master.answer(peer, request_id, KillNode.Answer(
-            '%s was disconnected, and its locks are free. It connects again by itself' % name))
+            '%s was disconnected, and its locks were released. It will reconnect'
+            ' automatically' % name))
         return
     if node.kind == NodeKind.STORAGE:
         master.status.check_runs()
         master.serving.last_copies.check(id, 'killed')
     name = master.members.describe(id)
-    ordered(master, peer, '%s is told to end', name)
+    ordered(master, peer, 'asking %s to exit', name)
     if node is not peer:
         dismiss(master, node, 'it was killed by the operator')
-    master.answer(peer, request_id, KillNode.Answer('%s was told to end' % name))
+    master.answer(peer, request_id, KillNode.Answer('%s was asked to exit' % name))
     if node is peer:
         master.send(peer, Leave('it was killed by the operator'))

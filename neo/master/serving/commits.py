@@ -20,7 +20,7 @@ RUNNING = ClusterState.RUNNING
 # -- ids ------------------------------------------------------------------------------------
 def check_count(count, most, what):
     if not 0 < count <= most:
-        raise Refused(ErrorCode.REFUSED, '%d %s at once' % (count, what))
+        raise Refused(ErrorCode.REFUSED, 'cannot handle %d %s in one request' % (count, what))
 
 
 @handles(TakeTtids, sender=CLIENT, phase=RUNNING)
@@ -58,10 +58,10 @@ def finish(master, peer, packet, request_id):
     serving, tables = master.serving, master.tables
     transactions, ttid = serving.transactions, packet.ttid
     if ttid not in peer.data.ttids:
-        raise Refused(ErrorCode.RETRY, 'transaction %#x was not begun here by this client, or has'
-                      ' ended' % ttid)
+        raise Refused(ErrorCode.RETRY, 'transaction %#x was not begun by this client on this'
+                      ' primary, or has ended' % ttid)
     if ttid in transactions.parked:
-        raise Refused(ErrorCode.REFUSED, 'transaction %#x is being finished already' % ttid)
+        raise Refused(ErrorCode.REFUSED, 'transaction %#x is already being finished' % ttid)
     if packet.imposed:
         check_count(len(packet.imposed), MAX_IMPORTED, 'transactions')
     if tables.pending:
@@ -109,8 +109,8 @@ def check_oids(packet, most):
         for written in oids, without_chunks(oids):
             last = max(written, default=0)
             if last % CHUNKS > most:
-                raise Refused(ErrorCode.REFUSED, 'object %#x is above the highest one that can be'
-                              ' stored now, %#x' % (last, most))
+                raise Refused(ErrorCode.REFUSED, 'object %#x is above the highest oid that can'
+                              ' currently be stored, %#x' % (last, most))
         highest = max(highest, last)
     return highest
 
@@ -122,12 +122,12 @@ def highest_chunk(packet):
 
 def check_imposed(node, tables, transactions, clock, packet, may_be_ahead):
     if packet.oids:
-        raise Refused(ErrorCode.REFUSED, 'an import with oids of no tid')
+        raise Refused(ErrorCode.REFUSED, 'the import contains oids that belong to no tid')
     last = transactions.last
     used = max([cut.last for cut in binding(tables.in_force.cuts)], default=0)
     if last < packet.imposed[0].tid <= used:
         raise Refused(ErrorCode.REFUSED, 'tid %#018x belonged to a removed transaction, and'
-                      ' can\'t be used again yet. To allow that: neoctl truncate %#x' % (
+                      ' cannot be reused yet. To allow that: neoctl truncate %#x' % (
                           packet.imposed[0].tid, transactions.last_told))
     for imported in packet.imposed:
         if imported.tid <= last:
@@ -135,18 +135,19 @@ def check_imposed(node, tables, transactions, clock, packet, may_be_ahead):
                           % (imported.tid, last))
         last = imported.tid
     if last > MAX_TID:
-        raise Refused(ErrorCode.REFUSED, 'tid %#018x is above the highest one, %#018x'
+        raise Refused(ErrorCode.REFUSED, 'tid %#018x is above the highest possible tid, %#018x'
                       % (last, MAX_TID))
     ahead = clock.ahead(last)
     if ahead > MOST_AHEAD and not may_be_ahead:
         raise Refused(ErrorCode.REFUSED, 'transaction %s is more than a year ahead of the clocks'
                       ' of the cluster, and all new ones would be too. To import it anyway:'
-                      ' neomigrate --future, with the certificate of an operator if there are any'
+                      ' neomigrate --future, with an operator certificate if the cluster uses'
+                      ' certificates'
                       % tid_text(last))
     # Not for each batch: only when they are much further ahead than what was there.
     if ahead > CLOCK_TOLERANCE and ahead > 2 * clock.ahead(transactions.last):
-        node.log('transactions are imported that are %.0f s ahead of the clock, up to %s: tids go'
-                 ' on from there', ahead, tid_text(last), level=logging.WARNING)
+        node.log('importing transactions that are %.0f s ahead of the clock, up to %s: new tids'
+                 ' continue from there', ahead, tid_text(last), level=logging.WARNING)
 
 
 @handles(MayBeAhead, sender=CLIENT)
@@ -173,7 +174,7 @@ def votes(members, storages, tables, packet, touched):
             voted[id] = peer
     readable, given, key = table.readable, tables.past.was_given, packet.table
     now = key == table.key              # as nearly always
-    missing = {(row, id): 'has been away since it voted' if id in away else 'has not voted'
+    missing = {(row, id): 'has disconnected since it voted' if id in away else 'has not voted'
                for row in touched for id in readable[row]
                if id not in voted or not (now or given(row, id, key))}
     return list(voted.values()), missing

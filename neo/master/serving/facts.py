@@ -29,8 +29,8 @@ def adopt_facts(master: Any, peer: Peer, packet: AdoptFacts, request_id: int) ->
             raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
     most = highest_oid(serving.oids.next, peer.data.may_be_ahead)
     if packet.next_oid > most:
-        raise refused('oids up to %#x cannot be skipped: the limit is %#x. Use the certificate of'
-                      ' an operator', packet.next_oid, most)
+        raise refused('oids up to %#x cannot be skipped: the limit is %#x. Use an operator'
+                      ' certificate', packet.next_oid, most)
     if max(packet.packed, packet.collected) > serving.transactions.last_told:
         raise refused('the pack to adopt is above the last transaction, %s',
                       tid_text(serving.transactions.last_told))

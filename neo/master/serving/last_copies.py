@@ -81,13 +81,13 @@ class LastCopies:
             return 'neoctl check compares %s with %s' % (rows_text(held), id)
         doubtful = [it.row for it in disputes if it.right is None and id in table.rows[it.row]]
         if doubtful:
-            return '%s may have the right copy of %s, which differs from others' % (
+            return '%s may have the correct copy of %s, whose copies differ' % (
                 id, rows_text(doubtful))
         needed = {row: others for row in lacks
                   if (others := self._needed_by(row, id, table.rows[row], lacks))}
         if not needed:
             return ''
-        return '%s may have records that are broken on %s (%s)' % (
+        return '%s may have intact copies of records that are corrupt on %s (%s)' % (
             id, names(needed.values()), rows_text(sorted(needed)))
 
     def kept_text(self, table: PartitionTable) -> str:
@@ -100,7 +100,7 @@ class LastCopies:
                 for id, state in cells.items():
                     if state == CellState.FEEDING and self._needed_by(row, id, cells, lacks):
                         stay.setdefault(id, []).append(row)
-        return '. '.join(['%s keeps %s until records are mended that are broken elsewhere' % (
+        return '. '.join(['%s keeps %s until the corrupt records on other storages are repaired' % (
             id, rows_text(rows)) for id, rows in stay.items()])
 
     def only_on(self, id: str) -> list[int]:
@@ -113,7 +113,7 @@ class LastCopies:
         """Refused if something can't be read without this storage."""
         rows = self.only_on(id)
         if rows:
-            raise refused('%s can\'t be %s: there is no other readable copy of %s. %s', id, what,
+            raise refused('%s cannot be %s: there is no other readable copy of %s. %s', id, what,
                           rows_text(rows), self._advice(id, rows))
 
     def _advice(self, id: str, rows: Collection[int]) -> str:
@@ -121,7 +121,7 @@ class LastCopies:
         table = self._tables.newest
         others = self._storages.takers({*table.leaving, id}).keys()
         if all(table.rows[row].keys() & others for row in rows):
-            return 'Others are copying them: neoctl print summary'
+            return 'Other storages are replicating them: neoctl print summary'
         if len(others) > table.replicas:
             return 'To make copies elsewhere: neoctl drain ' + id
         return 'To make copies elsewhere, first start or add another storage'

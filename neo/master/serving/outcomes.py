@@ -57,7 +57,7 @@ def what_became_of(master: Any, peer: Peer, packet: WhatBecameOf, request_id: in
     ttid = packet.ttid
     outcomes = master.serving.outcomes
     if term_of(ttid) > master.term:
-        raise Refused(ErrorCode.REFUSED, 'ttid %#x is of a term to come' % ttid)
+        raise Refused(ErrorCode.REFUSED, 'ttid %#x is from a future term' % ttid)
     if ttid in master.serving.transactions.by_ttid:
         outcomes.wait(ttid, peer, request_id)
         return
@@ -68,6 +68,6 @@ def what_became_of(master: Any, peer: Peer, packet: WhatBecameOf, request_id: in
             # One of the former release has another identity then, and is where it was.
             if client.data.identity != peer.data.identity and (
                     peer.version >= NEO_2_1 or peer.role == READER or client.host != peer.host):
-                raise Refused(ErrorCode.REFUSED, 'transaction %#x is of another client' % ttid)
+                raise Refused(ErrorCode.REFUSED, 'transaction %#x belongs to another client' % ttid)
             del client.data.ttids[ttid]
     outcomes.ask_storages(ttid, peer, request_id)

@@ -22,8 +22,8 @@ from ..announcements import ordered
 from ..past_cells import BEFORE_ALL
 
 DONE = 1000                     # thousandths
-COLLECTS = 'packs remove objects that nothing refers to'
-KEEPS = 'packs remove old revisions only, and keep objects that nothing refers to'
+COLLECTS = 'packs remove unreferenced objects'
+KEEPS = 'packs remove old revisions only, and keep unreferenced objects'
 PACK = 'pack'                   # timer
 
 
@@ -149,7 +149,7 @@ class Packing:
             orders, self._orders = self._orders, {}
             removed = _removed(self.progress())
             node = self._node
-            node.log('the pack up to %s has ended: %d revisions were removed',
+            node.log('the pack up to %s has finished: %d revisions were removed',
                      tid_text(packed_so_far(self._tables.in_force.last_pack)), removed)
             for peer, request_id in orders:
                 if peer.connection in node.peers:
@@ -192,13 +192,13 @@ def order_pack(master, peer, packet, request_id):
         raise refused('packs keep garbage here (neoctl set pack-gc false), and this client is of an'
                       ' older release, which collects it: upgrade it, or use neoctl pack')
     if packet.tid > last_told:
-        raise Refused(ErrorCode.REFUSED, 'a pack up to %s: the last transaction is %s' % (
+        raise Refused(ErrorCode.REFUSED, 'cannot pack up to %s: the last transaction is %s' % (
             tid_text(packet.tid), tid_text(last_told)))
     # What has come back has the tids of what was removed.  Clients of the present release order
     # nothing by what they have found before; of an older one, nobody knows what it speaks of.
     cuts = binding(master.tables.cuts) if peer.version >= NEO_2_1 else master.tables.cuts
     if packet.collected > last_told or is_removed(cuts, packet.collected):
-        raise Refused(ErrorCode.REFUSED, 'the cluster was brought back since the pack has begun')
+        raise Refused(ErrorCode.REFUSED, 'the cluster has been truncated since the pack began')
     if master.truncations:
         raise Refused(ErrorCode.NOT_READY, 'the cluster is being truncated')
     master.serving.packing.order(peer, request_id, packet)
@@ -209,7 +209,7 @@ def set_pack_gc(master, peer, packet, request_id):
     master.status.check_runs()
     table, collects = master.tables.newest, packet.collects
     if collects and peer.kind == NodeKind.CLIENT:
-        raise refused('only an operator can have packs remove objects: neoctl set pack-gc true')
+        raise refused('only an operator can enable garbage collection: neoctl set pack-gc true')
     answer = SetPackGc.Answer(COLLECTS if collects else KEEPS)
     if collects == table.collects:
         master.answer(peer, request_id, answer)
@@ -218,8 +218,8 @@ def set_pack_gc(master, peer, packet, request_id):
     former = sorted([] if collects else [
         id for id, other in there.items() if other.version < NEO_2_1], key=node_order)
     if former:
-        raise refused('%s %s of an older release, which would go on to collect garbage: upgrade all'
-                      ' nodes and clients first', ', '.join(former),
+        raise refused('%s %s of an older release, which would continue to collect garbage: upgrade'
+                      ' all nodes and clients first', ', '.join(former),
                       'is' if len(former) == 1 else 'are')
     ordered(master, peer, '%s', answer.message)
     # Once it is answered, nobody who packs orders garbage to go.

@@ -272,8 +272,8 @@ class Reachability:
         exclusion = self._exclusions.get(storage.id)
         if not cut_off and not failures:
             if exclusion is not None and exclusion.held:
-                return Reach.PARTIAL, ('was unreachable, and is used again once applications have'
-                                       ' reached it for %.0f s' % exclusion.quiet)
+                return Reach.PARTIAL, ('was unreachable, and will be used again once applications'
+                                       ' have reached it for %.0f s' % exclusion.quiet)
             return Reach.OK, ''
         reasons = Counter([*cut_off.values(), *failures.values()])
         text = 'unreachable at %s from %s (%s). ' % (
@@ -294,7 +294,8 @@ class Reachability:
             text += 'It gets no data until that is fixed. '
         elif not self.checks.has_failed(storage):
             return Reach.PARTIAL, text + (
-                'Others reach it. Check firewalls, routes and name resolution on these machines')
+                'Other nodes can reach it. Check firewalls, routes and name resolution on these'
+                ' machines')
         return Reach.PARTIAL, text + FIX_STORAGE
 
     def _describe_primary(self, clients: list[Peer]) -> tuple[Reach, str]:

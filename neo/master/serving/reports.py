@@ -32,7 +32,8 @@ def found_broken(master, peer, packet, request_id):
     place = packet.oid, packet.tid
     if place not in found and len(found) < PLACES:
         found[place] = None
-        master.log_of(peer, '%s has found object %#x of transaction %#x broken on %s', peer, *place,
+        master.log_of(peer, '%s has found object %#x of transaction %#x corrupt on'
+                      ' %s', peer, *place,
                       master.members.describe(storage.id), level=logging.WARNING)
         master.announcements.condition_changed(storage)
         if master.serving is not None:

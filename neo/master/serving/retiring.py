@@ -83,9 +83,10 @@ class Retiring:
         if former:
             order, or_else = ('drained', '') if drains else (
                 'dropped', ', and neoctl drop --now NODE drops it')
-            raise refused('%s %s of an older release: a storage that runs can be %s once all'
+            raise refused('%s %s of an older release: a running storage can be %s once all'
                           ' masters and storages are upgraded. Until then, neoctl tweak NODE copies'
-                          ' what it has%s', ', '.join(former), 'is' if len(former) == 1 else 'are',
+                          ' its partitions%s', ','
+                          ' '.join(former), 'is' if len(former) == 1 else 'are',
                           order, or_else)
 
     def _check_room(self, table: PartitionTable, ids: list[str], drains: bool) -> None:
@@ -102,7 +103,7 @@ class Retiring:
             if not drains and not any(self._last_copies.only_on(id) or self._last_copies.reason(id)
                        for id in ids):
                 ways.append('drop it without a copy (neoctl drop --now %s)' % ' '.join(ids))
-            raise refused('other storages can\'t take the rows of %s: %s. %s', ' '.join(ids),
+            raise refused('other storages cannot take the partitions of %s: %s. %s', ' '.join(ids),
                           impossible, ', or '.join(ways)) from None
 
     # -- what comes of it -------------------------------------------------------------------------
@@ -129,7 +130,8 @@ class Retiring:
         table, gone = self._advanced(before)
         if gone:
             self._members.set_added(gone, False)
-            self._node.log('other storages have copied all. %s', self._dropped.text(table, gone))
+            self._node.log('replication to the other storages is complete.'
+                           ' %s', self._dropped.text(table, gone))
         if gone or table.rows != before.rows:
             self._tables.write(table, lambda: self._dropped.dismiss(gone))
 
@@ -138,8 +140,8 @@ def future_text(table: PartitionTable, id: str) -> str:
     """What becomes of one that leaves, or is drained."""
     rows = table.rows_of(id)
     if not rows:
-        return '%s has no rows' % id
-    return ('%s gives its %s to other storages' if id in table.drained else
+        return '%s has no partitions' % id
+    return ('%s is moving its %s to other storages' if id in table.drained else
             '%s leaves the cluster once other storages have copies of its %s') % (
                 id, rows_text(rows))
 
@@ -169,4 +171,4 @@ def keep(master: Any, peer: Peer, packet: Retire, request_id: int) -> None:
     stay = '%s stay%s in the cluster' % (', '.join(ids), 's' * (len(ids) == 1))
     ordered(master, peer, '%s', stay)
     serving.orders.write(peer, request_id, table, Retire.Answer(
-        stay + '. To spread the rows evenly: neoctl tweak', table.leaving))
+        stay + '. To spread the partitions evenly: neoctl tweak', table.leaving))

@@ -78,7 +78,7 @@ class Following:
         node, table = self._node, self._tables.newest
         self._check_settled()
         if table.follows:
-            text = 'the cluster follows cluster %s already' % table.upstream.cluster
+            text = 'the cluster is already a standby of cluster %s' % table.upstream.cluster
             node.answer(peer, request_id, PlanFollowing.Answer(text, False) if dry_run
                         else SetClusterState.Answer(text))
             return
@@ -87,7 +87,7 @@ class Following:
                           ' admin node')
         self._check_releases()
         if not dry_run:
-            ordered(node, peer, 'the cluster is to follow another one')
+            ordered(node, peer, 'making the cluster a standby')
         self._starting, self._appointed, self._dry_run = (peer, request_id), None, dry_run
         node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
 
@@ -109,8 +109,8 @@ class Following:
         former = sorted([id for id, peer in there.items() if peer.version < NEO_2_1],
                         key=node_order)
         if former:
-            raise refused('%s: an older release can not follow another cluster. Upgrade all nodes'
-                          ' and clients first', ', '.join(former))
+            raise refused('%s: an older release cannot be part of a standby cluster. Upgrade all'
+                          ' nodes and clients first', ', '.join(former))
 
     def _check_settled(self) -> None:
         """Nothing is decided by a table that may never be in force."""
@@ -124,10 +124,11 @@ class Following:
         node, table, last = self._node, self._tables.newest, self.last_shown
         if not table.follows:
             self._refuse_start(ErrorCode.REFUSED, 'it was cancelled by STOPPING_BACKUP')
-            node.answer(peer, request_id, SetClusterState.Answer('the cluster serves already'))
+            node.answer(peer, request_id, SetClusterState.Answer('the cluster is not a standby'))
             return
-        text = 'the cluster serves: it has %s of cluster %s' % (
-            'all up to %s' % tid_text(last) if last else 'nothing', table.upstream.cluster)
+        text = 'the cluster now accepts writes: it has %s of cluster %s' % (
+            'all transactions up to'
+            ' %s' % tid_text(last) if last else 'nothing', table.upstream.cluster)
         lag = self.lag()
         if lag is not None and lag.transactions != 0:
             text += '. That cluster %s later transactions, which are not here' % (
@@ -208,9 +209,9 @@ class Following:
         if packet.dry_run != self.is_dry_run:
             raise Refused(ErrorCode.NOT_READY, 'the operator has sent another command meanwhile')
         if peer is not self._appointed or not table.follows and self._starting is None:
-            raise Refused(ErrorCode.NOT_READY, 'this client is not appointed to follow')
+            raise Refused(ErrorCode.NOT_READY, 'this client is not the one appointed to replicate')
         if transactions.are_under_way or packet.last_tid != last:
-            raise refused('applications still commit to this cluster: stop them first')
+            raise refused('applications are still committing to this cluster: stop them first')
         self._check_releases()
         kept = last if keep is None else keep
         if packet.upstream.ended is not None or max(
@@ -219,7 +220,8 @@ class Following:
         if packet.last_pack not in (None, Pack(table.packed, 0, table.last_pack.collected)):
             raise Refused(ErrorCode.NOT_READY, 'this cluster was packed meanwhile')
         if packet.last_pack is None and 0 < kept < table.packed:    # a follower of NEO 2.1
-            raise refused('this cluster was packed beyond %s, where it has to go back to',
+            raise refused('this cluster was packed beyond %s, to which it would have to be'
+                          ' truncated',
                           tid_text(kept))
         if (pack != NO_PACK or kept < last) and not self._packing.is_over():
             raise Refused(ErrorCode.NOT_READY, 'a pack is running here: neoctl print pack')
@@ -228,13 +230,14 @@ class Following:
         """Clients come back by themselves, and look up what they were not told."""
         for peer in list(self._members.clients.values()):
             if peer is not self._appointed:
-                self._node.part(peer, 'a later state of the upstream cluster is whole now')
+                self._node.part(peer, 'a later consistent state of the upstream cluster is now'
+                                ' available')
 
 
 @handles(Follow, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def follow(master: Any, peer: Peer, packet: Follow, request_id: int) -> None:
     if not gives_orders(peer.role):
-        raise refused('to copy from another cluster needs the certificate of an admin node')
+        raise refused('replicating from another cluster requires an admin node certificate')
     serving = master.serving
     master.answer(peer, request_id, Follow.Answer(
         serving.following.appoint(peer, packet.lag), serving.transactions.last_told,

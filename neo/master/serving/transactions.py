@@ -66,7 +66,8 @@ class Finishing(Context):
                 self.storages.remove(peer)
                 self.answered(node, peer, None)
                 return
-            node.part(peer, 'it refuses to lock what it has voted: %s' % error.message)
+            node.part(peer, 'it refuses to lock a transaction that it voted for:'
+                      ' %s' % error.message)
             self.lost(node, peer)
             return
         self.refusal = peer, error
@@ -90,7 +91,7 @@ class Dropping(Context):
         self.transaction.answered(node, peer, answer)
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
-        node.part(peer, 'it can not drop a transaction: %s' % error.message)
+        node.part(peer, 'it cannot drop a transaction: %s' % error.message)
         self.lost(node, peer)
 
     def lost(self, node: Node, peer: Peer) -> None:
@@ -146,8 +147,8 @@ class Transactions:
         objects = len(packet.oids) + len(packet.checked) + sum(
             [len(imported.oids) for imported in packet.imposed])
         if self._objects[peer] + objects > limits.MAX_VALUES:
-            raise Refused(ErrorCode.NOT_READY, 'transactions of this client with %d objects wait'
-                          ' already' % self._objects[peer])
+            raise Refused(ErrorCode.NOT_READY, 'this client already has transactions with %d'
+                          ' objects waiting' % self._objects[peer])
         self._objects[peer] += objects
         self.parked[packet.ttid] = peer, packet, request_id
 

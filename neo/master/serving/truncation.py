@@ -52,7 +52,7 @@ class Truncation:
         if 0 < tid < table.packed:
             raise refused(PACKED, tid_text(tid), tid_text(table.packed))
         if not self._packing.is_over():
-            raise refused('a pack is running: wait until it has ended (`neoctl print pack`)')
+            raise refused('a pack is running: wait until it has finished (`neoctl print pack`)')
 
     def order(self, peer: Peer, request_id: int, tid: int, answers: Collection[Any]) -> None:
         """`answers` are what the storages have of it.  Raises Refused."""
@@ -72,8 +72,8 @@ class Truncation:
                 'nothing was committed after ' + tid_text(last) if last
                 else 'the cluster has no transactions')))
             return
-        ordered(node, peer, 'all %s is to be removed', (
-            'after %s' % tid_text(last) if last else 'that was committed'))
+        ordered(node, peer, 'removing all transactions%s', (
+            ' after %s' % tid_text(last) if last else ''))
         self._orders.append(Order(peer, request_id, self.cut(table, last, node.rnd.randbytes(16))))
 
     def cut(self, table: PartitionTable, last: int, history: bytes) -> Cut:
@@ -102,12 +102,13 @@ class Truncation:
                 continue
             if cut in self._tables.in_force.cuts:
                 node.answer(peer, request_id, answer or Truncate.Answer(
-                    'all after %s is removed: the last transaction is %s' % (
+                    'all transactions after %s were removed: the last transaction is %s' % (
                         tid_text(cut.tid), tid_text(self._transactions.last_told)) if cut.tid
-                    else 'everything is removed'))
+                    else 'all transactions were removed'))
             else:
                 node.refuse(peer, request_id, ErrorCode.NOT_READY, 'nothing was removed: another'
-                            ' master took over before the order was in force. Repeat the command')
+                            ' master took over before the truncation was committed. Repeat the'
+                            ' command')
         self._orders.clear()
 
 

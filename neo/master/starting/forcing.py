@@ -67,7 +67,7 @@ def force(master: Any, peer: Peer, packet: ForceStart | PlanForcedStart, request
         raise Refused(ErrorCode.NOT_READY, master.reason)
     master.start_orders.forced = ForcedStart(peer, request_id, is_question)
     if not is_question:
-        ordered(master, peer, 'the cluster is to start with the connected storages')
+        ordered(master, peer, 'starting the cluster with the connected storages')
     master.consider()
 
 
@@ -89,7 +89,7 @@ class Forcing:
         except Refused as refusal:
             self._orders.refuse_forced(str(refusal))
         else:
-            self._orders.tell('the last transaction that the connected storages know is %s. %s' % (
+            self._orders.tell('the last transaction known to the connected storages is %s. %s' % (
                 tid_text(max(map(_last, states.values()), default=0)), losses))
 
     def first_table(self, term: int, states: States,
@@ -155,8 +155,9 @@ class Plan:
         self.tid = min([*latest.values(), *[
             max(tid for _, tid in it.holders) for it in missing]], default=None)
         if self.tid is not None and self.tid < packed_so_far(table.last_pack):
-            raise _refused('the connected copies would bring it back to %s, and rows were packed up'
-                           ' to %s: what was current between is gone' % (
+            raise _refused('the connected copies would truncate it to %s, but partitions were'
+                           ' packed up to %s: the revisions that were current in between are'
+                           ' gone' % (
                                tid_text(self.tid), tid_text(packed_so_far(table.last_pack))))
         self.away = [id for id in table.storages() if id not in states]
         self.rows = [self._row(cells, older.get(row, ()), states)
@@ -196,19 +197,19 @@ class Plan:
                          ' lost' % tid_text(self.forgotten))
         if self.tid is not None:
             texts.append('transactions after %s are removed%s' % (
-                tid_text(self.tid), self.stale and ': no later copy is connected of %s'
+                tid_text(self.tid), self.stale and ': no later copy of %s is connected'
                 % rows_text(self.stale) or ''))
         if self.doubted:
             texts.append('the latest connected copy of %s was found wrong: some records may be'
                          ' missing' % rows_text(self.doubted))
         named = [place for place in self.broken if place[0]]
         if named:
-            texts.append('%d record%s broken in every connected copy: %s%s' % (
+            texts.append('%d record%s corrupt in every connected copy: %s%s' % (
                 len(named), ' is' if len(named) == 1 else 's are',
                 ', '.join([broken_text(*place) for place in named[:SHOWN]]),
                 ', …' * (len(named) > SHOWN)))
         if len(named) < len(self.broken):
-            texts.append('more records of %s may be broken in every connected copy' % (
+            texts.append('more records of %s may be corrupt in every connected copy' % (
                 rows_text([row for tid, row in self.broken if not tid])))
         return '; '.join(texts) or 'nothing is known to be lost'
 
@@ -272,4 +273,4 @@ def _gone(members: Members, table: PartitionTable, states: States, rows: list[in
 
 
 def _refused(reason: str) -> Refused:
-    return Refused(ErrorCode.NOT_READY, 'the start can\'t be forced: ' + reason)
+    return Refused(ErrorCode.NOT_READY, 'the start cannot be forced: ' + reason)

@@ -24,7 +24,7 @@ def unsound(members: Members, states: dict[str, Any], partitions: int) -> str | 
     """In words, if a storage speaks of rows that a table of so many does not have."""
     for id, state in states.items():
         if not in_doubt.is_sound(state, partitions):
-            return ('waiting for %s with its own database: the present one has rows that the'
+            return ('waiting for %s with its own database: the current one has partitions that the'
                     ' partition table does not have' % members.describe(id))
     return None
 
@@ -35,7 +35,7 @@ def waiting_for(members: Members, tables: Tables, states: dict[str, Any]) -> str
         return text
     for id, state in states.items():
         if state.history is not None and not tables.has_had(state.history):
-            return 'waiting for %s with its own database: the present one has another history' \
+            return 'waiting for %s with its own database: the current one is on another timeline' \
                 % members.describe(id)
     for ttid, said in in_doubt.contradictions(states):
         return 'transaction %s has conflicting tids (%s): see docs/troubleshooting.md' % (
@@ -49,12 +49,12 @@ def missing_text(members: Members, missing: list[in_doubt.Missing]) -> str:
     describe = members.describe
     if not all(it.knows for it in missing):
         return _back_in_time_text(members, missing)
-    texts = ['transaction %s in row %d, known by %s (%s)' % (
+    texts = ['transaction %s in partition %d, known by %s (%s)' % (
         tid_text(it.tid), it.row, ', '.join(map(describe, it.knows)),
-        ', '.join('%s has the row up to %s' % (describe(id), tid_text(tid))
+        ', '.join('%s has the partition up to %s' % (describe(id), tid_text(tid))
                   for id, tid in it.holders)) for it in missing[:SHOWN]]
     if len(missing) > SHOWN:
-        texts.append('and likewise in %d more rows' % (len(missing) - SHOWN))
+        texts.append('and likewise in %d more partitions' % (len(missing) - SHOWN))
     return 'committed data is missing from every copy that is connected: ' + '; '.join(texts)
 
 
@@ -64,7 +64,7 @@ def _back_in_time_text(members: Members, missing: list[in_doubt.Missing]) -> str
     names = ', '.join(map(members.describe, ids[:SHOWN]))
     if len(ids) > SHOWN:
         names += ' and %d more' % (len(ids) - SHOWN)
-    return ('a database went back in time: %s %s acknowledged transactions up to %s. Put the newest'
-            ' database back, or see what is lost with `neoctl start --force -n`' % (
+    return ('a database went back in time: %s %s acknowledged transactions up to %s. Restore the'
+            ' newest database, or see what is lost with `neoctl start --force -n`' % (
                 names, 'lacks' if len(ids) == 1 else 'lack',
                 tid_text(max(it.tid for it in missing))))

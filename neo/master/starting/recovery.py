@@ -118,6 +118,6 @@ class Recovery:
                     members.last_heard.get(id, node.now) for id in absent)
                 node.set_timer(GRACE, ballot.until)
             if node.now < ballot.until:
-                return 'waiting for %s, %g s at most, then starting without' % (
+                return 'waiting for %s, %g s at most, then starting anyway' % (
                     ', '.join(map(members.describe, absent)), limits.ABSENT_GRACE)
         return waiting_for(members, self._tables, states)

@@ -54,8 +54,8 @@ class StartOrders:
 
     def advice(self) -> str:
         """To who wants a cluster to start that waits."""
-        return ('the cluster starts by itself once it has what it needs: %s. To start now, and lose'
-                ' what is missing: neoctl start --force' % self._status.reason)
+        return ('the cluster will start automatically once it has what it needs: %s. To start now,'
+                ' and lose what is missing: neoctl start --force' % self._status.reason)
 
     def answer(self) -> None:
         """The cluster runs."""
@@ -64,7 +64,7 @@ class StartOrders:
         order, self.forced = self.forced, None
         if order is not None and order.peer.connection in self._node.peers:
             self._node.answer(order.peer, order.request_id, ForceStart.Answer(
-                'the cluster runs' + ('' if order.losses is None else '. ' + order.losses)))
+                'the cluster is running' + ('' if order.losses is None else '. ' + order.losses)))
         requests, self._requests = self._requests, []
         for peer, request_id in requests:
             self._node.answer(peer, request_id, SetClusterState.Answer('the cluster is running'))

@@ -65,9 +65,9 @@ class Verification:
         for row, id in cells:
             by_storage.setdefault(id, []).append(row)
         for id, rows in by_storage.items():
-            self._node.log('%s lacks committed transactions; its copies are out of date (%d rows:'
-                           ' %s)', self._members.describe(id), len(rows), ranges(sorted(rows), 10),
-                           level=logging.WARNING)
+            self._node.log('%s lacks committed transactions; its copies are out of date (%d'
+                           ' partitions: %s)', self._members.describe(id), len(rows),
+                           ranges(sorted(rows), 10), level=logging.WARNING)
 
     def _find(self) -> None:
         """Ask those who may have unlocked what others have only locked."""
@@ -85,7 +85,7 @@ class Verification:
         unable = ['%s (%s)' % (self._members.describe(peer.id), answer.message)
                   for peer, answer in answers.items() if type(answer) is Error]
         if unable:
-            self._orders.wait_for('waiting for an undamaged copy of what is broken on %s'
+            self._orders.wait_for('waiting for an intact copy of the data that is corrupt on %s'
                                   % ', '.join(unable))
             return
         having: dict[int, set[str]] = {}
@@ -170,8 +170,9 @@ class Verification:
         if lost:
             node.drop(peer, (
                 'it knows of transaction %s, which the running cluster does not have: a disk was'
-                ' restored from an older copy. What was committed since is only here. To use this'
-                ' storage again, start it with an empty database') % tid_text(lost))
+                ' restored from an older copy. Transactions committed since that copy exist only on'
+                ' this storage. To use this storage again, start it with an empty'
+                ' database') % tid_text(lost))
             return False
         node.ask(peer, Settle(()), Obedience())
         packet = removal(tables.in_force.cuts, peer)

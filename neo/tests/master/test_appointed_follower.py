@@ -166,7 +166,7 @@ def test_a_standby_is_neither_packed_nor_truncated_by_an_order() -> None:
 # -- STARTING_BACKUP and STOPPING_BACKUP ----------------------------------------------------------
 def test_a_second_order_to_follow_changes_nothing() -> None:
     assert 'is in progress' in Standby().refusal(START)
-    assert following().order(START).message == 'the cluster follows cluster paris already'
+    assert following().order(START).message == 'the cluster is already a standby of cluster paris'
 
 
 def test_the_order_waits_as_long_as_the_follower_is_there() -> None:
@@ -331,7 +331,7 @@ def test_a_dry_run_on_a_standby_removes_nothing() -> None:
 
 def test_the_real_order_is_logged_and_accepts_a_follower_of_2_1() -> None:
     desk = Standby()
-    assert any('is to follow' in line for line in desk.talk.logged)
+    assert any('making the cluster a standby' in line for line in desk.talk.logged)
     desk.client.leave()
     assert desk.applies(desk.talk.client(version=NEO_2_1))
 

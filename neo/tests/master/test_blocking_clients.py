@@ -51,7 +51,7 @@ def test_who_blocks_others_is_named_and_asked() -> None:
     pass_time(talk, LOOK)
     client.reply(EndIdle, (ttid, ttid, *range(1000)), None, 0, 0)
     assert condition(admin) == '' and client.open
-    assert ['has ended transaction %#x, idle' % ttid in line for line in talk.logged[-2:]] == [
+    assert ['has aborted transaction %#x, idle' % ttid in line for line in talk.logged[-2:]] == [
         False, True]                            # and nothing of those that never were
     pass_time(talk, LOCK_PATIENCE)
     assert not client.hears(EndIdle)
@@ -132,7 +132,7 @@ def test_who_keeps_rows_where_they_were(says_so: bool) -> None:
     pass_time(talk, 2 * LOOK)
     asked = client.reply(EndIdle, (), 5, 6, 7)
     assert asked.key > (1, 1) and asked.blocking == ()
-    assert 'holds up rows that have moved' in condition(admin)
+    assert 'holds up moved partitions' in condition(admin)
     if says_so:
         client.say(TableTaken(tables.in_force.key))
     while not says_so and tables.in_force.letters('S1') != '..':

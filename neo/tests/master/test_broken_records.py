@@ -47,8 +47,8 @@ def test_what_is_broken_in_all_copies_is_no_question_of_who_is_right(storages):
     desk.answer(GOOD, GOOD, upto=RecordPosition(3, 1))
     mends(desk, 60, *range(storages))
     desk.answer(GOOD, GOOD)
-    assert 'has ended: %d copies are wrong or in doubt' % storages in desk.talk.logged[-1]
-    assert not any('which one is right' in line for line in desk.talk.logged)
+    assert 'has finished: %d copies are wrong or in doubt' % storages in desk.talk.logged[-1]
+    assert not any('the correct one is unknown' in line for line in desk.talk.logged)
     assert [desk.condition(number) for number in range(storages)] == [''] * storages
 
 
@@ -70,7 +70,7 @@ def test_a_copy_with_very_many_broken_records_is_made_anew():
 def test_what_a_client_finds_broken_is_compared_and_made_anew():
     desk = Checked()
     desk.client.say(FoundBroken(3, desk.told, 'S2'))
-    assert 'clients have found 1 broken record here' in desk.condition(1)
+    assert 'clients have found 1 corrupt record here' in desk.condition(1)
     end = RecordPosition(desk.told + 1, None)
     assert desk.answer(GOOD, GOOD) == Digest(1, True, RecordPosition(desk.told, None), end)
     desk.answer(GOOD, None, upto=RecordPosition(desk.told, 3))
@@ -86,4 +86,4 @@ def test_what_a_client_finds_without_another_copy_is_only_told():
     desk = Checked(1)
     desk.client.say(FoundBroken(3, desk.told, 'S1'))
     desk.tick()
-    assert not desk.storages[0].hears(Digest) and 'broken' in desk.condition(0)
+    assert not desk.storages[0].hears(Digest) and 'corrupt' in desk.condition(0)

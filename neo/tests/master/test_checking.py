@@ -49,7 +49,7 @@ def test_all_rows_are_compared_up_to_what_was_told():
     for row in (0, 1):
         for metadata in (True, False):
             assert desk.answer(GOOD, GOOD) == Digest(row, metadata, RecordPosition(0, None), end)
-    assert 'the check of 2 rows has ended: all copies are equal' in desk.talk.logged
+    assert 'the check of 2 partitions has finished: all copies are equal' in desk.talk.logged
     desk.tick()
     assert not desk.storages[0].hears(Digest) and desk.letters() == ['S1 UU', 'S2 UU']
 
@@ -58,13 +58,13 @@ def test_a_single_copy_is_not_said_to_be_equal_to_anything():
     desk = Checked(1)
     desk.check()
     assert desk.admin.take(Check.Answer)[0].message.endswith(
-        'Only one copy of partitions 0-1 can be read: it is searched for broken records, not'
+        'Only one copy of partitions 0-1 can be read: it is scanned for corrupt records, not'
         ' compared')
     for _ in range(4):
         desk.answer(GOOD)
     assert desk.talk.logged[-1] == (
-        'the check of 2 rows has ended: nothing wrong was found; only one copy of partitions 0-1'
-        ' could be read, so missing records would not be noticed there')
+        'the check of 2 partitions has finished: nothing wrong was found; only one copy of'
+        ' partitions 0-1 could be read, so missing records would not be noticed there')
 
 
 def test_the_range_is_as_long_as_the_shortest_of_all():
@@ -96,7 +96,7 @@ def test_what_is_wrong_is_made_anew():
     desk.answer(GOOD, GOOD, GOOD)
     desk.answer(GOOD, OTHER, GOOD, upto=RecordPosition(5, 1))
     desk.answer(GOOD, GOOD, GOOD)
-    assert any('row 1 of S2 is wrong: it is copied again from S1, S3' in line
+    assert any('partition 1 on S2 is wrong: replicating it again from S1, S3' in line
                for line in desk.talk.logged)
     # It is corrupted first: it is not to take itself for one that misses the end only.
     write_all(*desk.storages)
@@ -109,7 +109,8 @@ def test_what_is_wrong_is_made_anew():
     desk.storages[1].say(Filled(order.rows, order.upto))
     write_all(*desk.storages)
     assert order.rows == (1,) and desk.letters() == ['S1 UU', 'S2 UU', 'S3 UU']
-    assert 'the check of 1 rows has ended: 1 copies are wrong or in doubt' in desk.talk.logged
+    assert 'the check of 1 partitions has finished: 1 copies are wrong or in doubt' in (
+        desk.talk.logged)
 
 
 def test_the_reference_is_right():
@@ -140,7 +141,7 @@ def test_another_primary_knows_where_copies_differ():
     desk.answer(GOOD, GOOD), desk.answer(GOOD, OTHER)
     write_all(*desk.storages)
     desk.change_primary()
-    assert 'S2 may have the right copy of partition 1' in desk.refusal(DropStorage('S2'))
+    assert 'S2 may have the correct copy of partition 1' in desk.refusal(DropStorage('S2'))
     assert all(peer.data.doubtful == {1} for peer in desk.talk.node.members.storages.values())
 
 
@@ -151,8 +152,8 @@ def test_where_nobody_knows_the_operator_is_told():
     desk.answer(GOOD, OTHER)
     for number in range(2):
         assert desk.condition(number) == (
-            'partition 1: copies differ or are broken, and it is unknown which one is right.'
-            ' To name it: neoctl check 1:STORAGE')
+            'partition 1: copies differ or are corrupt, and the correct one is unknown. To choose'
+            ' it: neoctl check 1:STORAGE')
     assert 'neoctl check 1:STORAGE' in '\n'.join(desk.talk.logged)
     assert desk.is_in_doubt()
     # Until they are found to be equal, all of them.
@@ -186,14 +187,14 @@ def test_between_two_tids():
     assert (asked.start, asked.stop) == ((desk.told - 5, None), (desk.told - 1, None))
     desk.answer(GOOD, GOOD)
     desk.check((0, None), first=desk.told + 1)          # there is nothing, yet
-    assert desk.talk.logged[-1].endswith('has ended: all copies are equal')
+    assert desk.talk.logged[-1].endswith('has finished: all copies are equal')
 
 
 # -- what is refused ---------------------------------------------------------------------------
 @pytest.mark.parametrize('row, why', [
-    ((2, None), 'there is no row 2: the table has rows 0 to 1'),
-    ((1, 'S9'), 'S9 has no copy of row 1 that can be read'),
-    ((None, 'S9'), 'S9 has no copy of any row that can be read')])
+    ((2, None), 'there is no partition 2: the cluster has partitions 0 to 1'),
+    ((1, 'S9'), 'S9 has no readable copy of partition 1'),
+    ((None, 'S9'), 'S9 has no readable copy of any partition')])
 def test_what_can_not_be_checked(row, why):
     desk = Checked()
     assert desk.refusal(Check([CheckedRow(0, None), CheckedRow(*row)], 0, MAX_TID)) == why
@@ -204,7 +205,7 @@ def test_a_reference_that_is_out_of_date():
     desk = Checked()
     desk.storages.pop().leave()
     write_all(*desk.storages)
-    assert 'S2 has no copy' in desk.refusal(Check([CheckedRow(0, 'S2')], 0, MAX_TID))
+    assert 'S2 has no readable copy' in desk.refusal(Check([CheckedRow(0, 'S2')], 0, MAX_TID))
 
 
 def test_one_check_at_a_time():
@@ -212,7 +213,7 @@ def test_one_check_at_a_time():
     desk.check()
     desk.answer(GOOD, GOOD), desk.answer(GOOD, GOOD)
     assert desk.refusal(Check([CheckedRow(None, None)], 0, MAX_TID)) == (
-        'another check is in progress: 1 of 2 rows are compared')
+        'another check is in progress: 1 of 2 partitions have been compared')
 
 
 def test_tids_in_the_wrong_order():
@@ -244,7 +245,7 @@ def test_a_copy_that_is_right_stays_until_a_pack_has_ended():
     desk = packing()
     desk.check((1, 'S2'))
     write_all(*desk.storages)
-    assert 'row 1 is compared later: a pack is running' in desk.talk.logged
+    assert 'partition 1 will be compared later: a pack is running' in desk.talk.logged
     assert 'neoctl check compares partition 1 with S2' in desk.refusal(DropStorage('S2'))
     for storage in desk.storages:
         storage.say(PackProgress(desk.table.last_pack, 1000, 0))

@@ -41,19 +41,20 @@ def still_works(talk, storages):
 @pytest.mark.parametrize('fields, message', [
     ({'voted': ()}, 'has not voted'),
     ({'voted': (('S1', 1), ('S1', 1), ('S2', 2))}, 'voted twice'),
-    ({'voted': (('S1', 1), ('S2', 3))}, 'been away'),
+    ({'voted': (('S1', 1), ('S2', 3))}, 'has disconnected'),
     ({'oids': (MAX_OID + 1,)}, 'above the highest'),
     ({'oids': (MAX_OID + 1, CHUNKS + 1)}, 'above the highest'),
     ({'oids': (1, CHUNKS + MAX_OID + 1)}, 'above the highest'),
     ({'oids': (), 'imposed': ((1000, (MAX_OID + 1,)),)}, 'above the highest'),
-    ({'imposed': ((1000, (1,)),)}, 'oids of no tid'),
+    ({'imposed': ((1000, (1,)),)}, 'oids that belong to no tid'),
     ({'oids': (), 'imposed': ((1000, (1,)), (1000, (2,)))}, 'is not above'),
     ({'oids': (), 'imposed': ((1001, (1,)), (1000, (2,)))}, 'is not above'),
     ({'oids': (), 'imposed': ((0, (1,)),)}, 'is not above'),
     ({'oids': (), 'imposed': ((MAX_TID + 1, (1,)),)}, 'above the highest'),
-    ({'oids': (), 'imposed': [(1000 + i, ()) for i in range(limits.MAX_IMPORTED + 1)]}, 'at once'),
-    ({'ttid': first_ttid(2)}, 'was not begun here by this client'),
-    ({'ttid': first_ttid(1) + 999}, 'was not begun here by this client'),
+    ({'oids': (), 'imposed': [(1000 + i, ()) for i in range(limits.MAX_IMPORTED + 1)]},
+     'in one request'),
+    ({'ttid': first_ttid(2)}, 'was not begun by this client'),
+    ({'ttid': first_ttid(1) + 999}, 'was not begun by this client'),
 ])
 def test_a_wrong_claim_fails_that_transaction(fields, message):
     talk, storages = running(2, replicas=1)
@@ -123,7 +124,7 @@ def test_an_import_that_is_ahead_does_not_fill_the_log():
         tid = tid_at(talk.now + 1000 + number)
         finish(client, begin(client), [storage], imposed=((tid, (1,)),))
         assert lock(storage).tid == tid
-    assert len([line for line in talk.logged if 'transactions are imported' in line]) == 1
+    assert len([line for line in talk.logged if 'importing transactions' in line]) == 1
 
 
 def test_a_clock_of_a_storage_that_is_right_counts():

@@ -30,7 +30,7 @@ def test_a_row_that_can_not_be_compared_is_given_up():
         desk.asked(0)
         _, request_id = desk.asked(1)
         desk.storages[1].say(Error(ErrorCode.NOT_READY, 'not now'), request_id)
-    assert "row 0 can't be compared: S2: not now" in desk.talk.logged
+    assert "partition 0 cannot be compared: S2: not now" in desk.talk.logged
     assert not any('all copies are equal' in line for line in desk.talk.logged)
     assert not desk.talk.node.serving.checking.progress
 
@@ -42,7 +42,7 @@ def test_what_is_to_be_compared_with_a_copy_that_is_right_is_not_given_up():
     for _ in range(5):
         _, request_id = desk.asked(1)
         desk.storages[1].say(Error(ErrorCode.NOT_READY, 'not now'), request_id)
-    assert 'row 0 is compared later: S2: not now' in desk.talk.logged
+    assert 'partition 0 will be compared later: S2: not now' in desk.talk.logged
     for storage in desk.storages:
         while storage.hears(Digest):
             storage.take(Digest)

@@ -20,7 +20,7 @@ def test_no_cluster_is_created_with_who_has_locked_something_in_other_rows() -> 
     talk = Conversation(partitions=4, autostart=1)
     storage = talk.storage()
     grant(storage, unfinished=(Unfinished(1, 5, 5, (777,)),))
-    assert not storage.hears(WriteTable) and 'has rows that' in talk.node.status.reason
+    assert not storage.hears(WriteTable) and 'has partitions that' in talk.node.status.reason
 
 
 def test_terms_are_not_used_up_while_the_cluster_is_served() -> None:

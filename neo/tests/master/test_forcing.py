@@ -68,7 +68,7 @@ def test_who_is_away_is_left_out():
     assert alone.talk.node.serving.oids.next >= 1 << 32
     assert written.term > 256               # who is left out may have had some of those between
     assert removal == RemoveAbove(cut.history, MAX_TID, 0)
-    assert told == ('the cluster runs. S2 (storage_02, 10.0.0.2:1234) is left out:'
+    assert told == ('the cluster is running. S2 (storage_02, 10.0.0.2:1234) is left out:'
                     ' transactions that are only there are lost')
     assert alone.talk.node.serving.transactions.last_told == 50
 
@@ -77,7 +77,7 @@ def test_what_would_be_lost_is_told_and_nothing_changes():
     alone = Alone(last_tid=tid_at(1e9))
     alone.admin.say(PlanForcedStart())
     assert alone.admin.take(PlanForcedStart.Answer)[0].message == (
-        'the last transaction that the connected storages know is 0x%016x (2001-09-09 01:46:40'
+        'the last transaction known to the connected storages is 0x%016x (2001-09-09 01:46:40'
         ' UTC). S2 (storage_02, 10.0.0.2:1234) is left out: transactions that are only there are'
         ' lost' % tid_at(1e9))
     assert not alone.storage.hears(WriteTable) and alone.talk.node.tables.newest.cuts == ()
@@ -87,8 +87,8 @@ def test_what_would_be_lost_is_told_and_nothing_changes():
 
 
 @pytest.mark.parametrize('places, words', [
-    ([(60, 3)], '1 record is broken in every connected copy: object 0x3 of '),
-    ([(61, None), (50, 2)], '2 records are broken in every connected copy: object 0x2 of ')])
+    ([(60, 3)], '1 record is corrupt in every connected copy: object 0x3 of '),
+    ([(61, None), (50, 2)], '2 records are corrupt in every connected copy: object 0x2 of ')])
 def test_what_is_broken_in_the_only_copies_is_said(places, words):
     alone = Alone(last_tid=70, broken=[RecordPosition(*place) for place in places])
     assert words in alone.starts(70)[2]
@@ -116,7 +116,7 @@ def test_an_older_copy_takes_all_rows_back():
     assert written.letters('S1') == 'UU' and written.letters('S2') == 'OO'
     assert (removal.tid, removal.last) == (40, 70)
     assert 'transactions after 0x0000000000000028' in told
-    assert 'no later copy is connected of partitions 0-1' in told
+    assert 'no later copy of partitions 0-1 is connected' in told
     assert alone.talk.node.serving.transactions.last_given >= 70
     assert alone.talk.node.serving.transactions.last_told == 40
 
@@ -232,7 +232,7 @@ NOTHING = 'no connected storage has partition 1.'
     ({'table': cells({'S1': UP}, {'S2': UP})}, NOTHING),
     ({'table': cells({'S1': UP}, {'S1': OUT, 'S2': UP})}, NOTHING),
     ({'told': (RowTid(1, 5),), 'lacks': (1,)}, NOTHING),
-    ({'told': (RowTid(7, 5),)}, 'rows that the partition table does not have')])
+    ({'told': (RowTid(7, 5),)}, 'partitions that the partition table does not have')])
 def test_what_can_not_be_forced(state, why):
     assert why in Alone(**state).refusal()
 

@@ -49,7 +49,7 @@ def test_a_departing_cell_stays_until_the_remaining_copy_is_repaired() -> None:
     desk.compare()
     assert desk.letters() == ['S1 F.', 'S2 UU'] and desk.storages[0].open
     assert desk.order(Tweak((), True)).message.endswith(
-        'S1 keeps row 0 until records are mended that are broken elsewhere')
+        'S1 keeps partition 0 until the corrupt records on other storages are repaired')
     corrupt(desk, 2)
     assert desk.letters() == ['S2 UU'] and not desk.storages[0].open
 
@@ -83,7 +83,7 @@ def test_a_storage_that_another_one_needs_is_not_dropped_at_once() -> None:
     desk = Spare(partitions=2)
     corrupt(desk, 2, 1)
     assert desk.refusal(DropStorage('S1')).startswith(
-        'S1 may have records that are broken on S2 (row 1)')
+        'S1 may have intact copies of records that are corrupt on S2 (partition 1)')
     desk.order(DropStorage('S3'))       # it has no cell
     desk.order(DropStorage('S2'))       # only its own records are corrupt
 
@@ -134,7 +134,8 @@ def test_no_cell_goes_while_nobody_knows_which_copy_is_right() -> None:
     serving = desk.talk.node.serving
     assert serving.checking.doubtful == {1}
     assert serving.last_copies.kept(desk.table, table('UU', '.U')) == ({1: cells('F')}, [])
-    assert serving.last_copies.reason('S1').startswith('S1 may have the right copy of row 1')
+    assert serving.last_copies.reason('S1').startswith('S1 may have the correct copy of partition'
+                                                       ' 1')
     assert serving.last_copies.reason('S3') == ''
 
 
@@ -238,4 +239,5 @@ def test_an_absent_storage_that_another_one_needs_is_not_retired() -> None:
     assert 'drop --now' not in desk.refusal(DROP)
     desk.storages[0].leave()
     write_all(desk.storages[1])
-    assert desk.refusal(DROP).startswith('S1 may have records that are broken on S2 (row 0)')
+    assert desk.refusal(DROP).startswith('S1 may have intact copies of records that are corrupt on'
+                                         ' S2 (partition 0)')

@@ -95,7 +95,7 @@ def test_no_id_is_given_twice_in_one_life():
     ({'id': 'C1', 'identity': b'?' * 16}, 'C1 is not the id of a storage'),
     ({'id': 'S01', 'identity': b'?' * 16}, 'S01 is not the id of a storage'),
     ({'id': 'S99999999999', 'identity': b'?' * 16}, 'is not the id of a storage'),
-    ({'term': MAX_TERM}, 'the highest one that can be'),
+    ({'term': MAX_TERM}, 'the highest possible term'),
     ({'address': None}, 'where clients reach it'),
 ])
 def test_claims_that_are_refused(claim, message):

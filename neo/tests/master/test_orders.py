@@ -20,7 +20,7 @@ def test_add_makes_a_storage_a_member_without_rows():
     desk.newcomer(), desk.newcomer()
     assert desk.states() == {'S2': NodeState.PENDING, 'S3': NodeState.PENDING}
     assert desk.order(AddStorages(('S3',))).message == (
-        'S3 belongs to the cluster now. To move rows there: neoctl tweak')
+        'S3 belongs to the cluster now. To move partitions there: neoctl tweak')
     assert desk.states() == {'S3': NodeState.RUNNING}
     assert desk.letters() == ['S1 UUUU']
     assert desk.order(AddStorages(())).message.startswith('S2 belongs')
@@ -42,7 +42,7 @@ def test_who_is_only_just_coming_is_waited_for(end):
     else:
         (storage if end == 'gone' else desk.storages[0]).leave()
         assert desk.admin.take(Error)[0].message.startswith(
-            'no storage waits' if end == 'gone' else 'the cluster must be RUNNING')
+            'no storage is waiting' if end == 'gone' else 'the cluster must be RUNNING')
 
 
 def test_who_was_added_gets_rows_before_it_has_written_that_table():
@@ -70,10 +70,10 @@ def test_who_was_added_is_so_after_a_restart():
 
 
 @pytest.mark.parametrize('packet, why', [
-    (AddStorages(()), 'no storage waits to be added'),
-    (AddStorages(('S1',)), 'S1 belongs to the cluster already'),
-    (AddStorages(('S9',)), 'there is no storage S9: only one that runs can be added'),
-    (AddStorages(('M1',)), 'there is no storage M1: only one that runs can be added')])
+    (AddStorages(()), 'no storage is waiting to be added'),
+    (AddStorages(('S1',)), 'S1 already belongs to the cluster'),
+    (AddStorages(('S9',)), 'there is no storage S9: only a running storage can be added'),
+    (AddStorages(('M1',)), 'there is no storage M1: only a running storage can be added')])
 def test_who_can_not_be_added(packet, why):
     assert Desk(2).refusal(packet) == why
 
@@ -129,7 +129,7 @@ def test_tweak_that_can_not_keep_the_copies():
     assert desk.refusal(Tweak(('S3',), False)) == 'there is no storage S3 in the cluster'
     desk.newcomer()
     assert desk.refusal(Tweak(('S3',), True)) == (
-        'S3 waits to be added: it does not belong to the cluster yet')
+        'S3 is waiting to be added: it does not belong to the cluster yet')
 
 
 def test_a_transaction_that_was_routed_to_a_cell_that_went():
@@ -168,7 +168,8 @@ def test_a_drop_that_comes_too_soon():
     desk.order(AddStorages(()))
     desk.order(Tweak(('S2',), False))
     assert desk.letters() == ['S1 U', 'S2 F', 'S3 O']
-    assert 'until others have copied partition 0 from it' in desk.refusal(DropStorage('S2'))
+    assert 'until other storages have replicated partition 0 from it' in desk.refusal(
+        DropStorage('S2'))
     desk.storages[1].leave()
     write_all(desk.storages[0], desk.storages[2])
     assert desk.order(DropStorage('S2')).message == (      # the copy is on its way
@@ -210,7 +211,7 @@ def test_a_vote_of_who_was_dropped_is_not_needed():
 @pytest.mark.parametrize('order', [DropStorage, KillNode])
 def test_the_last_copy_is_not_given_up(order):
     why = Desk(2).refusal(order('S2'))
-    assert why.startswith('S2 can\'t be %s: there is no other readable copy of partitions 1, 3'
+    assert why.startswith('S2 cannot be %s: there is no other readable copy of partitions 1, 3'
                           % {DropStorage: 'dropped', KillNode: 'killed'}[order])
 
 
@@ -226,10 +227,10 @@ def test_a_copy_of_who_is_not_there_is_none():
 def test_replicas():
     desk = Desk(2)
     assert desk.order(SetReplicas(1)).message == (
-        'replicas are 1 now, they were 0. To make copies: neoctl tweak')
+        'the number of replicas is now 1, it was 0. To make copies: neoctl tweak')
     assert desk.table.replicas == 1 and desk.letters() == ['S1 U.U.', 'S2 .U.U']
     assert desk.order(SetReplicas(1)).message == (
-        'there is nothing to change: replicas are 1 already')
+        'there is nothing to change: the number of replicas is already 1')
     desk.order(Tweak((), False))
     assert desk.letters() == ['S1 UOUO', 'S2 OUOU']
     assert desk.order(SetReplicas(0)).message.endswith('To remove copies: neoctl tweak')
@@ -237,7 +238,7 @@ def test_replicas():
 
 @pytest.mark.parametrize('number, why', [
     (2, '2 replicas need 3 storages in the cluster, and there are 2'),
-    (16, '16 replicas are too many: the highest number is 15')])
+    (16, '16 replicas are too many: the maximum is 15')])
 def test_too_many_replicas(number, why):
     assert Desk(2).refusal(SetReplicas(number)) == why
 
@@ -245,7 +246,7 @@ def test_too_many_replicas(number, why):
 # -- kill --------------------------------------------------------------------------------------
 def test_kill():
     desk = Desk(2, replicas=1)
-    assert 'was told to end' in desk.order(KillNode('S2')).message
+    assert 'was asked to exit' in desk.order(KillNode('S2')).message
     assert desk.storages[1].hears(Leave) and not desk.storages[1].open
     assert desk.letters() == ['S1 UUUU', 'S2 OOOO']
     other = desk.talk.admin()
@@ -331,7 +332,7 @@ def catching_up():
     desk.storages[1] = back(desk.talk, desk.storages[1])
     desk.order(SetReplicas(0))
     assert desk.order(Tweak((), False)).message == (
-        'Copies that are out of date go once others were read: S2')
+        'Out-of-date copies on S2 will be removed once the remaining copies have been verified')
     assert desk.letters() == ['S1 U', 'S2 O']           # until S1 was read
     return desk
 

@@ -19,10 +19,10 @@ def test_it_is_durable_before_it_is_answered(who: str) -> None:
     if who == 'client':
         assert not peer.hears(SetPackGc.Answer)
         peer.reply(Ping)
-    assert 'keep objects that nothing refers to' in peer.take(SetPackGc.Answer)[0].message
+    assert 'keep unreferenced objects' in peer.take(SetPackGc.Answer)[0].message
     desk.order(SetPackGc(False))                # nothing to do
     assert not desk.table.collects
-    assert 'remove objects that nothing' in desk.order(SetPackGc(True)).message
+    assert 'remove unreferenced objects' in desk.order(SetPackGc(True)).message
     assert desk.table.collects
 
 
@@ -53,7 +53,7 @@ def test_a_node_that_would_forget_it(kind: str) -> None:
     old = desk.talk.node.peers[party.connection]
     old.version = NEO_2_0
     assert desk.refusal(SetPackGc(False)) == (
-        '%s is of an older release, which would go on to collect garbage: upgrade all nodes and'
+        '%s is of an older release, which would continue to collect garbage: upgrade all nodes and'
         ' clients first' % old.id)
     desk.order(SetPackGc(True))
 

@@ -17,12 +17,12 @@ def test_what_clients_find_broken_is_told_to_the_operator_once():
     client.say(FoundBroken(5, 17, 'S1'))
     other.say(FoundBroken(5, 17, 'S1'))
     found, = conditions(admin)
-    assert 'found 1 broken record here' in found and '0x5 at 0x11' in found
+    assert 'found 1 corrupt record here' in found and '0x5 at 0x11' in found
     client.say(FoundBroken(6, 18, 'S1'))
-    assert 'found 2 broken records here' in conditions(admin)[-1]
+    assert 'found 2 corrupt records here' in conditions(admin)[-1]
     client.say(FoundBroken(6, 18, 'S9'))            # of which nothing is known
     assert client.open and len(conditions(admin)) == 2
-    assert len([line for line in talk.logged if 'broken' in line]) == 2
+    assert len([line for line in talk.logged if 'corrupt' in line]) == 2
 
 
 def test_which_table_a_client_has_taken():

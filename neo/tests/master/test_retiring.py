@@ -71,12 +71,12 @@ def test_it_stays_after_all() -> None:
 
 def test_who_is_drained_stays_without_rows() -> None:
     desk = Spare()
-    assert desk.order(DRAIN).message == 'S1 gives its partitions 0-3 to other storages'
+    assert desk.order(DRAIN).message == 'S1 is moving its partitions 0-3 to other storages'
     assert desk.letters() == ['S1 FFFF', 'S2 UUUU', 'S3 OOOO']
     desk.fill(desk.storages[2])
     assert desk.letters() == ['S2 UUUU', 'S3 UUUU'] and desk.table.drained == ('S1',)
     assert desk.storages[0].open and 'S1' in desk.talk.node.members.added()
-    assert desk.order(DRAIN).message == 'S1 has no rows'
+    assert desk.order(DRAIN).message == 'S1 has no partitions'
     desk.order(Tweak((), False))
     assert desk.letters() == ['S2 UUUU', 'S3 UUUU']
     assert 'need 3 storages' in desk.refusal(SetReplicas(2))
@@ -166,7 +166,7 @@ def test_no_other_storage() -> None:
     assert Desk(1).refusal(DROP).endswith('0 are available. Add a storage')
     assert Desk(1).refusal(DropStorage('S1')).endswith('first start or add another storage')
     assert one_is_back().refusal(DropStorage('S1')).endswith(
-        'Others are copying them: neoctl print summary')
+        'Other storages are replicating them: neoctl print summary')
 
 
 def test_copies_are_made_by_who_is_left() -> None:
@@ -293,7 +293,8 @@ def test_the_answers_and_the_log_say_who_goes_and_when() -> None:
     desk.order(both)
     assert any('of its partition 0. ' + moves_text(before, desk.table) in line
                for line in desk.talk.logged)
-    assert not any('have copied all' in line for line in desk.talk.logged)
+    assert not any('replication to the other storages is'
+                   ' complete' in line for line in desk.talk.logged)
     assert desk.order(Retire(both.nodes, True)).message.startswith('S1, S2 stay in the cluster')
     assert desk.order(Retire(('S3', 'S4'), False)).message.startswith('S3, S4 do not belong')
     assert 'Partition 0 lacks copies' in desk.order(DropStorage('S1')).message

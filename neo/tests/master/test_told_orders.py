@@ -44,11 +44,11 @@ def test_one_leaves_when_others_have_its_rows_or_stays() -> None:
 
 
 @pytest.mark.parametrize('packet, line', [
-    (SetReplicas(1), 'replicas are 1 now, they were 0'),
-    (SetPackGc(False), 'packs remove old revisions only, and keep objects that nothing refers to'),
+    (SetReplicas(1), 'the number of replicas is now 1, it was 0'),
+    (SetPackGc(False), 'packs remove old revisions only, and keep unreferenced objects'),
     (Check(((None, None),), 0, 1), 'the check of partitions 0-3 begins'),
-    (Shrink(), 'the databases of S1, S2 are to shrink'),
-    (SetClusterState(ClusterState.STOPPING), 'the cluster is to stop')])
+    (Shrink(), 'shrinking the databases of S1, S2'),
+    (SetClusterState(ClusterState.STOPPING), 'stopping the cluster')])
 def test_one_line(packet: Any, line: str) -> None:
     desk = Desk(2)
     desk.admin.say(packet)
@@ -59,17 +59,18 @@ def test_a_node_is_killed() -> None:
     desk = Desk(2, replicas=1)
     desk.order(KillNode('S2'))
     line, = ordered(desk.talk)
-    assert line.startswith('S2 (') and line.endswith(') is told to end')
+    assert line.startswith('asking S2 (') and line.endswith(') to exit')
 
 
 def test_the_cluster_is_truncated() -> None:
     talk, storages, _, admin, tids = committing()
     order(storages, admin, tids[0])
     line, = ordered(talk)
-    assert line.startswith('all after %#018x (' % tids[0]) and line.endswith(') is to be removed')
+    assert line.startswith('removing all transactions after %#018x (' % tids[0])
+    assert line.endswith(')')
     talk, storages, _, admin, _ = committing()
     admin.say(Truncate(0))
-    assert ordered(talk) == ['all that was committed is to be removed']
+    assert ordered(talk) == ['removing all transactions']
 
 
 def test_the_cluster_starts() -> None:
@@ -77,13 +78,13 @@ def test_the_cluster_starts() -> None:
     admin, storage = talk.admin(), talk.storage()
     grant(storage)
     admin.say(SetClusterState(ClusterState.RUNNING))
-    assert ordered(talk) == ['the cluster is to start']
+    assert ordered(talk) == ['starting the cluster']
 
 
 def test_a_start_is_forced() -> None:
     alone = Alone()
     alone.admin.say(ForceStart())
-    assert ordered(alone.talk) == ['the cluster is to start with the connected storages']
+    assert ordered(alone.talk) == ['starting the cluster with the connected storages']
 
 
 def test_a_start_can_not_be_forced() -> None:

@@ -79,7 +79,7 @@ def test_a_table_is_in_force_before_anything_is_removed():
         assert not admin.hears(Truncate.Answer) and talk.node.phase != RUNNING
         assert storage.reply(RemoveAbove, tids[0]) == RemoveAbove(written.cuts[0].history, *tids)
     assert talk.node.phase == RUNNING
-    assert 'is removed' in admin.take(Truncate.Answer)[0].message
+    assert 'were removed' in admin.take(Truncate.Answer)[0].message
     again = talk.client(cluster_id=talk.node.cluster.id, history=history)
     assert again.welcome.history == written.cuts[0].history
     assert again.welcome.last_tid == tids[0]    # not what was told in the former history
@@ -117,7 +117,7 @@ def test_what_was_found_in_the_former_history_is_not_packed():
     assert talk.node.serving.transactions.last_told > tids[1]
     talk.step(events.Speaks(client.connection, NEO_2_0))
     client.say(OrderPack(tids[0], tids[1]))
-    assert 'was brought back' in client.take(Error)[0].message
+    assert 'has been truncated' in client.take(Error)[0].message
 
 
 def test_a_cut_beside_the_former_release_is_the_same_on_each_disk():
@@ -253,7 +253,7 @@ def test_one_of_an_unknown_history_that_came_first_is_not_served():
     talk = Conversation()
     talk.known(1, ('S1',), history=b'?' * 16)
     assert talk.node.phase == RECOVERING
-    assert 'the present one has another history' in talk.node.reason
+    assert 'the current one is on another timeline' in talk.node.reason
 
 
 # -- what is refused ----------------------------------------------------------------------------
@@ -311,7 +311,7 @@ def test_an_order_that_was_sent_is_done_unless_others_have_led_since(overtaken):
     else:
         for storage in again:
             storage.reply(RemoveAbove, tids[0])
-        assert 'is removed' in admin.take(Truncate.Answer)[0].message
+        assert 'were removed' in admin.take(Truncate.Answer)[0].message
     assert talk.node.phase == RUNNING
     assert talk.node.serving.transactions.last_told == tids[overtaken]
 
@@ -472,7 +472,7 @@ def test_the_operator_is_told_what_is_left_if_still_connected(everything, stays)
     assert talk.node.phase == RUNNING and admin.hears(Truncate.Answer) == stays
     if stays:
         assert admin.take(Truncate.Answer)[0].message.startswith(
-            'everything is removed' if everything else 'all after ')
+            'all transactions were removed' if everything else 'all transactions after ')
 
 
 def test_a_truncation_that_would_remove_nothing_says_why():

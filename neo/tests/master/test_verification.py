@@ -44,8 +44,8 @@ def test_a_cell_that_lacks_what_was_told_is_out_of_date_before_anything_else():
     assert cells(outdated, 'S2') == [OUT, UP]
     assert good.hears(Settle) and old.hears(Settle)
     assert [line for line in talk.logged if 'out of date' in line] == [
-        'S2 (storage_02, 10.0.0.2:1234) lacks committed transactions; its copies are out of date'
-        ' (1 rows: 0)']
+        'S2 (storage_02, 10.0.0.2:1234) lacks committed transactions; its copies are out of date (1'
+        ' partitions: 0)']
 
 
 def test_without_readable_cells_a_storage_is_not_needed():
@@ -107,8 +107,8 @@ def test_what_is_in_no_copy_is_waited_for():
     other = talk.known(2, table=newest, told=[(0, 1000), (1, 1000)])
     assert talk.node.phase == RECOVERING
     assert not old.hears(WriteTable) and not other.hears(WriteTable)
-    for text in ('%#018x' % 1000, 'in row 0', 'known by S2 (storage_02, 10.0.0.2:1234)',
-                 'S1 (storage_01, 10.0.0.1:1234) has the row up to %#018x' % 700):
+    for text in ('%#018x' % 1000, 'in partition 0', 'known by S2 (storage_02, 10.0.0.2:1234)',
+                 'S1 (storage_01, 10.0.0.1:1234) has the partition up to %#018x' % 700):
         assert text in talk.node.reason
     old.leave()
     good = talk.known(1, table=Table(3, 5, 0, only, (), (), 0, NO_PACK), told=[(0, 1000), (1, 700)])
@@ -167,7 +167,8 @@ def test_many_missing_rows_are_named_in_a_line():
     talk, packed = Conversation(), Table(3, 5, 0, every, (), (), 0, NO_PACK)
     talk.known(1, table=packed, told=[(row, 7) for row in range(1000)])
     talk.known(2, table=packed, told=[(row, 1000) for row in range(1000)])
-    assert 'and likewise in 497 more rows' in talk.node.reason and len(talk.node.reason) < 2000
+    assert 'and likewise in 497 more partitions' in talk.node.reason
+    assert len(talk.node.reason) < 2000
 
 
 def test_who_has_the_last_one_locked_is_not_behind():
@@ -275,7 +276,7 @@ def test_two_tids_of_one_transaction_are_waited_for():
 @pytest.mark.parametrize('wrong', [{'told': [(2, 1000)]}, {'unfinished': [locked(50, 1000, 2)]}])
 def test_rows_that_are_none_are_waited_for(wrong):
     talk, (first, second) = states({}, wrong)
-    assert 'rows that the partition table does not have' in talk.node.reason
+    assert 'partitions that the partition table does not have' in talk.node.reason
     assert not first.hears(WriteTable)
 
 

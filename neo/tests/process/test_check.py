@@ -65,7 +65,7 @@ def test_check(kind):
         cluster.wait_running()
         said, status = cluster.ctl('check', ':')
         assert status == 0 and said.startswith('partitions 0-11: copies are compared')
-        cluster.wait_log(cluster.master, 'the check of 12 rows has ended')
+        cluster.wait_log(cluster.master, 'the check of 12 partitions has finished')
         assert 'copies are wrong or in doubt' in cluster.master.log()
         wait_for(lambda: equal(cluster), 'all is repaired')
         # Copies may be equal before the last row is known to be.
@@ -80,7 +80,7 @@ def test_what_is_refused():
     with Cluster(storages=1, admin=True) as cluster:
         cluster.wait_running()
         assert cluster.ctl('check', '12:') == (
-            'neoctl: there is no row 12: the table has rows 0 to 11', 1)
+            'neoctl: there is no partition 12: the cluster has partitions 0 to 11', 1)
         assert cluster.ctl('check', ':S2')[1] == 1
         cluster.kill(cluster.storages[0])
         wait_for(lambda: 'the cluster must be RUNNING' in cluster.ctl('check', ':')[0], 'it does')

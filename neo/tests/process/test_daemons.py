@@ -231,7 +231,7 @@ def test_neoctl(cluster, ctl):
     assert {node[4] for node in nodes[2:]} == {'storage1', 'storage2'}
     assert re.search('cluster_id = [0-9a-f]{32}\n', ctl('print', 'ids'))
     assert 'state      RUNNING\n' in ctl('print', 'summary')
-    assert 'running already' in ctl('start')
+    assert 'already running' in ctl('start')
     assert ctl('set', 'cluster', 'VERIFYING').startswith('neoctl: the state of the cluster')
     assert ctl('stop') == 'the cluster has stopped\n'
     # The master and the admin leave when the others have.

@@ -111,7 +111,7 @@ def test_what_is_removed_can_be_restored(tmp_path, kind):
         copy, = [line for line in said.splitlines() if line.startswith('  neomigrate ')]
         shell(copy)
         status, said = on_a_terminal(cluster, b'yes\n', *truncate)
-        assert status == 0 and 'is removed' in said
+        assert status == 0 and 'were removed' in said
         assert tids() == before[:3]
         shell(join(['neomigrate', '-s', 'before-truncate.fs', '-b', 'before-truncate.blobs', '-d',
                     cluster.masters, '-c', cluster.name, *options]))
@@ -135,7 +135,7 @@ def test_a_cluster_is_brought_back(cluster, db):
         status, said = neoctl(cluster, 'truncate', 'tid:%d' % tid)
         assert status and reason in said and said.count('\n') == 1
     status, said = neoctl(cluster, 'truncate', 'tid:%#x' % kept)
-    assert status == 0 and 'is removed' in said and '%#018x' % kept in said
+    assert status == 0 and 'were removed' in said and '%#018x' % kept in said
     assert poll(lambda: reads(db, a=1, b=None), 30, .05)
     assert ' = %#018x' % kept in neoctl(cluster, 'print', 'ids')[1]
     transaction.begin()
@@ -165,7 +165,7 @@ def test_what_would_go_is_shown_and_asked_for(cluster, db):
         assert tid_text(kept) in said and tid_text(removed[1]) in said and 'neomigrate -s' in said
     assert reads(db, a=3)
     status, said = on_a_terminal(cluster, b'yes\n', 'truncate', hex(removed[0]))
-    assert status == 0 and 'is removed' in said
+    assert status == 0 and 'were removed' in said
     status, said = on_a_terminal(cluster, b'', 'truncate', '--yes', hex(kept))
     assert status == 0 and '(yes/no)' not in said
     assert poll(lambda: reads(db, a=1), 30, .05)

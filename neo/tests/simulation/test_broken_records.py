@@ -89,7 +89,7 @@ def test_a_start_that_is_forced_says_which_records_are_lost() -> None:
     sim.restart('M1')
     sim.run_for(10)
     assert not sim.running()
-    assert '1 record is broken in every connected copy: object 0x2 of ' in sim.neoctl.ask(
+    assert '1 record is corrupt in every connected copy: object 0x2 of ' in sim.neoctl.ask(
         ForceStart()).message
     sim.wait(sim.commit('C1', o1=99))
 

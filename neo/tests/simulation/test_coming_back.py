@@ -24,7 +24,7 @@ def bring_back(sim: Simulation, tid: int) -> None:
     order = Order(sim, tid)
     assert sim.run_for(20, lambda: order.ctl is not None and sim.running())
     assert order.ctl is not None and order.ctl.result is not None
-    assert 'is removed' in order.ctl.result.message
+    assert 'were removed' in order.ctl.result.message
     del sim.world.machines['O1']
 
 

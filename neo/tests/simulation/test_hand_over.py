@@ -87,7 +87,7 @@ def test_an_operator_chooses_the_primary_and_no_commit_fails() -> None:
     for id in 'M3', 'M1':
         sim.run_for(1)
         former = primary(sim)
-        assert neoctl.ask(SetPrimary(former, True)).message == former + ' is the primary already'
+        assert neoctl.ask(SetPrimary(former, True)).message == former + ' is already the primary'
         assert neoctl.ask(SetPrimary(id, True)).message == id + ' takes over as primary'
         assert sim.run_for(.5, sim.running) and primary(sim) == id
         get_on(sim, tids)

@@ -72,8 +72,8 @@ def test_a_copy_that_catches_up_stays_until_others_are_mended(order: Any) -> Non
 def test_the_only_whole_copy_is_not_dropped() -> None:
     """Only if the operator says that it is lost."""
     sim = only_whole()
-    assert 'S2 may have records that are broken on S1 (partition 0)' in sim.neoctl.refused(
-        DropStorage('S2'))
+    assert 'S2 may have intact copies of records that are corrupt on S1 (partition 0)' in (
+        sim.neoctl.refused(DropStorage('S2')))
     sim.kill('S2')
     sim.run_for(1)
     assert 'neoctl drop --now S2' in sim.neoctl.refused(Retire(('S2',), False))

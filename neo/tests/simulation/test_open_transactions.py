@@ -145,7 +145,7 @@ def test_rows_are_copied_during_an_upload_which_is_never_ended(replicas: int) ->
     assert sim.primary().tables.in_force.readers() == ('S1', 'S2', 'S3')
     sim.run_for(2 * LOCK_PATIENCE)
     assert not is_settled(sim)                      # what was written there only is needed
-    assert 'idle for 0 s, holds up rows that have moved' in trouble(sim)
+    assert 'idle for 0 s, holds up moved partitions' in trouble(sim)
     going.clear()
     sim.wait(outcome)
     assert outcome.tid
@@ -237,7 +237,7 @@ def test_an_upload_goes_on_where_the_row_was_if_its_client_can_not_reach_the_new
 def test_who_hangs_after_a_store_is_named_and_ended() -> None:
     sim, outcome, going = moving(0, pause=3600)
     sim.run_for(3 * LOOK)
-    assert 'holds up rows that have moved' in trouble(sim)
+    assert 'holds up moved partitions' in trouble(sim)
     assert sim.run_for(LOCK_PATIENCE, lambda: is_settled(sim))
     sim.run_for(2 * LOOK)
     assert not trouble(sim) and not outcome.done

@@ -77,7 +77,7 @@ def test_all_above_is_removed_everywhere():
     sim, tids = committed(1)
     order = Order(sim, tids[0])
     assert sim.run_for(10, lambda: order.ctl is not None and sim.running())
-    assert 'is removed' in order.ctl.result.message
+    assert 'were removed' in order.ctl.result.message
     assert ends_well(sim, tids[0], order)
     for engine in sim.engines().values():
         assert not engine.needs_cleaning and not engine.find(tids[0] + 1, tids[-1])

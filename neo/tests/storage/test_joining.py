@@ -129,7 +129,7 @@ def test_not_ready_is_not():
     script = Script()
     for attempt in range(5):
         master = script.master()
-        master.say(Error(ErrorCode.NOT_READY, 'S1 is connected already'), 1)
+        master.say(Error(ErrorCode.NOT_READY, 'S1 is already connected'), 1)
         assert script.exit is None and not master.open
         script.wait(limits.RECONNECT_DELAY_MAX)
         assert len(script.connecting) == attempt + 2

@@ -114,9 +114,9 @@ def lose_record(life: Life) -> None:
     life.damaged = False
 
     primary = site.primary()
-    ended = primary.log().count('has ended')
+    ended = primary.log().count('has finished')
     site.must('check', ':' + site.node_id(cluster.storages[1 - place]))
-    cluster.wait_log(primary, 'has ended', ended + 1)
+    cluster.wait_log(primary, 'has finished', ended + 1)
     wait_for(lambda: all(len(copies) == 2 for copies in PartitionTable.unpack(
         cluster.describe().table).readable), 'the copy is repaired', DEADLINE, .02)
     site.wait()
