@@ -20,7 +20,8 @@ PAGES = [README, *sorted(DOCS.rglob('*.md'))]
 def links(page: Path) -> list[str]:
     """Those that lead to other files, or to headings of this one."""
     text = re.sub(r'^```.*?^```|``.*?``', '', page.read_text(), flags=re.S | re.M)
-    found = re.findall(r' <(\S+)>`__' if page == README else r'\]\(([^)\s]+)\)', text)
+    found = re.findall(r'(?: <(?=\S+>`__)|image:: )([^>\s]+)' if page == README
+                       else r'\]\(([^)\s]+)\)', text)
     return [link for link in found if '://' not in link]
 
 
