@@ -141,7 +141,7 @@ class Admin(Node):
                 self.ask(primary, DescribeActivity(), ActivityLook())
             self.set_timer(ACTIVITY, self.now + INTERVAL)
         elif name == 'leave':
-            self.exit(0, 'the cluster has stopped, its master ends last')
+            self.exit(0, 'the cluster has stopped; its master exits last')
 
     def stop(self):
         """A clean end of this process: nothing here is durable."""

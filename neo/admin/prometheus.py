@@ -53,49 +53,49 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
     found = summary.summary(description)
     level, _ = health.check(description)
     lose = found['may_lose'] or {'storages': -1, 'machines': -1}
-    yield 'neo_status', '0: all is well, 1: it needs attention, 2: the cluster does not serve', [
+    yield 'neo_status', '0: healthy, 1: needs attention, 2: not serving', [
         ({}, level)]
     yield 'neo_running', '1 while the cluster is RUNNING', [
         ({}, int(description.state == ClusterState.RUNNING))]
-    yield 'neo_may_lose', 'Storages or machines that can be lost; -1: it does not serve', [
+    yield 'neo_may_lose', 'Storages or machines that can fail safely; -1: not serving', [
         ({'what': what}, count) for what, count in lose.items()]
-    yield 'neo_clients', 'Applications that are connected', [({}, found['clients'])]
-    yield 'neo_node_up', '1 if a master or storage runs', [
+    yield 'neo_clients', 'Connected clients', [({}, found['clients'])]
+    yield 'neo_node_up', '1 if the master or storage is running', [
         ({'node': info.id, 'kind': NodeKind(info.kind).name.lower(), 'name': info.name},
          int(info.state == NodeState.RUNNING))
         for info in description.nodes if info.kind in (NodeKind.MASTER, NodeKind.STORAGE)]
-    yield 'neo_node_trouble', '1 if something is wrong with a node', [
+    yield 'neo_node_trouble', '1 if the node reports a problem', [
         ({'node': id}, 1) for id in found['trouble']]
-    yield 'neo_rows_out_of_date', 'Rows that a storage lacks or copies', [
+    yield 'neo_rows_out_of_date', 'Partitions that are out of date on the storage', [
         ({'node': it['id']}, it['rows']) for it in found['filling']]
     if description.backup and description.backup.last:
-        yield 'neo_last_backup_timestamp_seconds', 'The moment that the last backup has', [
+        yield 'neo_last_backup_timestamp_seconds', 'Point in time of the last backup', [
             ({}, '%.3f' % description.backup.last.time)]
     following = found['following']
     if following:
         for what in 'seconds', 'transactions':
-            yield 'neo_upstream_lag_' + what, 'How far it is behind the cluster that it follows', [
+            yield 'neo_upstream_lag_' + what, 'Replication lag of this standby cluster', [
                 ({}, following[what])] * (following[what] is not None)
     if description.last_tid:
-        yield 'neo_last_transaction_timestamp_seconds', 'When the last one was committed', [
+        yield 'neo_last_transaction_timestamp_seconds', 'Time of the last commit', [
             ({}, '%.3f' % time_of(description.last_tid))]
 
 
 def counters(activity: DescribeActivity.Answer) -> Iterator[tuple[str, str, Samples]]:
-    yield 'neo_conflicts_total', 'Conflicts that applications have met', [({}, activity.conflicts)]
-    yield 'neo_written_bytes_total', 'Bytes that applications have committed', [
+    yield 'neo_conflicts_total', 'Conflicts, including resolved ones', [({}, activity.conflicts)]
+    yield 'neo_written_bytes_total', 'Bytes committed by clients', [
         ({}, activity.written)]
-    yield 'neo_storage_read_objects_total', 'Objects that a storage gave to applications', [
+    yield 'neo_storage_read_objects_total', 'Objects that clients read from the storage', [
         ({'node': it.storage}, it.objects) for it in activity.storages]
-    yield 'neo_storage_read_bytes_total', 'Their bytes', [
+    yield 'neo_storage_read_bytes_total', 'Bytes that clients read from the storage', [
         ({'node': it.storage}, it.bytes) for it in activity.storages]
 
 
 def histograms(activity: DescribeActivity.Answer) -> Iterator[
         tuple[str, str, list[tuple[dict[str, str], Durations]]]]:
-    yield 'neo_commit_duration_seconds', 'How long applications waited for a commit', [
+    yield 'neo_commit_duration_seconds', 'Commit latency, as seen by clients', [
         ({}, activity.commits)]
-    yield 'neo_read_duration_seconds', 'How long they waited for an object not in their cache', [
+    yield 'neo_read_duration_seconds', 'Read latency on a client cache miss', [
         ({}, activity.reads)]
-    yield 'neo_storage_commit_duration_seconds', 'How long a storage took to make it durable', [
+    yield 'neo_storage_commit_duration_seconds', 'Time for the storage to make a commit durable', [
         ({'node': it.storage}, it.commits) for it in activity.storages]

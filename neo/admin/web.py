@@ -22,7 +22,7 @@ def answer(latest: Callable[[], DescribeCluster.Answer], activity: Activity, pag
         known = status(latest(), activity, query)[0].replace('<', '\\u003c')
         return page.replace(STATUS, known), 'text/html', OK
     if path not in ROUTES:
-        return 'there are /, %s\n' % ', '.join(ROUTES), 'text/plain', NOT_FOUND
+        return 'not found; available: /, %s\n' % ', '.join(ROUTES), 'text/plain', NOT_FOUND
     return ROUTES[path](latest(), activity, query)
 
 

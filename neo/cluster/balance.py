@@ -49,7 +49,7 @@ def tweak(table, homes, leaving=()):
 def check_room(homes, copies):
     """Raises Impossible if so many copies of a row can't be on these storages."""
     if len(homes) < copies:
-        raise Impossible('%s of each row need%s %d storage%s, and %d %s available' % (
+        raise Impossible('%s of each partition need%s %d storage%s, and %d %s available' % (
             '1 copy' if copies == 1 else '%d copies' % copies, 's' * (copies == 1), copies,
             's' * (copies != 1), len(homes), 'is' if len(homes) == 1 else 'are'))
 

@@ -43,7 +43,7 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
     wrong += [('filling', '%s is catching up' % it['id']) for it in found['filling']
               if it['state'] == 'RUNNING' and it['id'] not in unreachable(description)]
     if found['lacking']:
-        wrong.append(('copies', '%s: fewer copies than are wanted' % rows_text(found['lacking'])))
+        wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0:
         wrong.append(('reserve', 'no storage can be lost'))
     if _is_restoring(description):
@@ -52,12 +52,12 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
         wrong.append(('backup', 'the last backup is ' + found['backup']['text']
                       if found['backup']['tid'] else 'no backup is known'))
     if _is_behind(found):
-        wrong.append(('following', 'it follows ' + found['following']['text']))
+        wrong.append(('following', 'standby of ' + found['following']['text']))
     protection, _ = security(description)
     if protection is Security.NONE:
-        wrong.append(('security', 'whoever reaches the cluster can read and change all data'))
+        wrong.append(('security', 'anyone who can reach the cluster can read and change all data'))
     elif protection is Security.CHANGING:
-        wrong.append(('security', 'who has no certificate can still connect'))
+        wrong.append(('security', 'peers without a certificate can still connect'))
     return wrong
 
 
@@ -84,17 +84,17 @@ def _missed(description: DescribeCluster.Answer) -> list[NodeInfo]:
 def advice(description: DescribeCluster.Answer) -> list[str]:
     """What to do next, each in a sentence."""
     if description.primary is None:
-        return ['Start the masters, or see why they can not be reached.']
+        return ['Start the masters, or find out why they are unreachable.']
     if not _serves(description):
-        return ['Start the nodes that are waited for. Only if they are lost for ever, run'
-                ' `neoctl start --force`.']
+        return ['Start the missing nodes. Only if they are permanently lost, run `neoctl start'
+                ' --force`.']
     found = summary(description)
     down = _missed(description)
     result = ['Start %s%s again.' % (node.name or node.id, node.name and ' (%s)' % node.id)
               for node in down]
     if any(node.kind == STORAGE for node in down):
-        result.append('If a storage is lost for ever, run `neoctl drop` for it, then add another'
-                      ' one.')
+        result.append('If a storage is permanently lost, remove it with `neoctl drop`, then add'
+                      ' another one.')
     cut_off = unreachable(description)
     result += ['Make %s reachable at its address%s.' % (
         id, ', or move the primary with `neoctl set primary`' * (id == description.primary))
@@ -102,21 +102,21 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if found['storages_pending']:
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:
-        result.append('%s to make the copies that are missing.' % (
+        result.append('%s to create the missing copies.' % (
             'Run `neoctl tweak`' if has_room(found) else 'Add a storage, and run `neoctl tweak`,'))
     protection, step = security(description)
     if protection is Security.CHANGING:
-        result.append('To go on with TLS: %s.' % step)
+        result.append('To continue the change to TLS: %s.' % step)
     if _is_restoring(description):
         result.append('If `neobackup --restore` is no longer running, repeat it. To abandon the'
                       ' restore, run `neoctl truncate 0x0`.')
     if _lacks_backup(found):
-        result.append('Make a backup, and see why the last one has failed or did not run.')
+        result.append('Make a backup, and find out why the last one failed or did not run.')
     if _is_behind(found):
-        result.append('Check the upstream cluster and the line to it. If it is lost for ever, run'
-                      ' `neoctl set cluster STOPPING_BACKUP`.')
+        result.append('Check the upstream cluster and the network link to it. If it is permanently'
+                      ' lost, run `neoctl set cluster STOPPING_BACKUP`.')
     if not down and found['filling']:
-        result.append('Wait until all rows are copied before you stop another node.')
+        result.append('Wait until all partitions are up to date before you stop another node.')
     return result
 
 
@@ -139,13 +139,13 @@ def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
     if alone:
         return '%s has the only readable copy of %s' % (id, rows_text(alone))
     if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
-        return '%s is the only master that runs' % id
+        return '%s is the only running master' % id
     voters = table.voters()
     # Another primary has to be elected; the same one goes on with half of them.
     quorum = majority(voters) if id == description.primary else half(voters)
     if id in voters and not agree(left, quorum):
         missing = sorted({*voters} - running, key=node_order)
-        return 'without %s, fewer than %d of %d voters run%s' % (
+        return 'without %s, fewer than %d of %d voters would be running%s' % (
             id, quorum[1], len(voters), ': %s is down' % ', '.join(missing) if missing else '')
     return None
 

@@ -41,8 +41,8 @@ def _watch_peer(node: Any, peer: Any) -> None:
         node.drop(peer, 'no answer for %.0f s' % silence)
     elif silence >= limits.SILENCE_TOLD and not peer.silent:
         peer.silent = True
-        node.log('%s has not answered for %.0f s: it is stopped, unreachable, or waits for'
-                 ' its disk', peer, silence, level=logging.WARNING)
+        node.log('%s has not answered for %.0f s: it is stopped, unreachable, or waiting for its'
+                 ' disk', peer, silence, level=logging.WARNING)
         node.silent(peer)
 
 

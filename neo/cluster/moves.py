@@ -40,15 +40,15 @@ def changes_text(id: str, before: PartitionTable, after: PartitionTable,
         elif old.get(id) == CellState.FEEDING:
             kept += 1
     return ', '.join([text for count, text in (
-        (copied, '%s to copy from %s' % (_rows(copied), _names(sources))),
+        (copied, '%s to replicate from %s' % (_rows(copied), _names(sources))),
         (given, '%s to hand over to %s' % (_rows(given), _names(takers))),
         (kept, '%s to keep after all' % _rows(kept)),
-        (wrong, '%s to copy again, as they are wrong' % _rows(wrong)),
+        (wrong, '%s to replicate again because the copy is corrupt' % _rows(wrong)),
         (gone, '%s to remove' % _rows(gone))) if count])
 
 
 def _rows(count: int) -> str:
-    return '%d row%s' % (count, 's' * (count != 1))
+    return '%d partition%s' % (count, 's' * (count != 1))
 
 
 def _names(ids: Collection[str]) -> str:

@@ -295,7 +295,7 @@ class Node:
 
     def unhandled(self, peer, packet, request_id):
         """A valid packet that this node does not expect now."""
-        raise Refused(ErrorCode.NOT_READY, '%s can\'t be served now' % type(packet).__name__)
+        raise Refused(ErrorCode.NOT_READY, '%s cannot be served now' % type(packet).__name__)
 
     # -- effects --------------------------------------------------------------------------
     def send(self, peer, packet, request_id=0):
@@ -335,7 +335,7 @@ class Node:
         """`peer` has said who it is with this Identify, which is answered later."""
         if len(self.waiting) >= limits.MAX_CLIENTS and not places.make_room(
                 self, [waiting for waiting, _, _ in self.waiting.values()], peer):
-            raise Refused(ErrorCode.NOT_READY, '%d clients wait here, and no more can'
+            raise Refused(ErrorCode.NOT_READY, '%d clients are already waiting, which is the limit'
                           % limits.MAX_CLIENTS)
         self.waiting[peer.connection] = peer, packet, request_id
 
@@ -417,7 +417,7 @@ class Node:
         if request_id:
             peer.unanswered += 1
             if peer.unanswered > limits.MAX_UNANSWERED and not peer.outgoing:
-                raise ProtocolError('%d requests wait for an answer' % peer.unanswered)
+                raise ProtocolError('%d requests are waiting for an answer' % peer.unanswered)
         if kind is Ping:
             self.answer(peer, request_id, Ping.Answer())
         elif kind is Identify:
@@ -435,8 +435,7 @@ class Node:
             raise ProtocolError('%s is not for a %s to send to a %s' % (
                 kind.__name__, peer.kind.name.lower(), self.kind.name.lower()))
         elif peer.role is not None and not roles.may_send(peer.role, kind):
-            raise Refused(ErrorCode.READ_ONLY, 'the certificate of this client allows it only to'
-                          ' read')
+            raise Refused(ErrorCode.READ_ONLY, "this client's certificate is read-only")
         else:
             handler = self._handler(packet.code, peer.kind)
             if handler is None:

@@ -20,8 +20,8 @@ def of_first_version(packed):
     return Table.of_version(1, (*others, (*pack, 0)))
 
 
-FORGETS = 'this node runs the former release, and the cluster uses newer features: upgrade it'
-DISPUTED = 'copies differ, or are being compared with one that was named as right'
+FORGETS = 'this node runs an older release, and the cluster uses newer features: upgrade it'
+DISPUTED = 'copies differ, or are being compared with a designated reference copy'
 
 
 def newer_features(table):
@@ -33,7 +33,7 @@ def newer_features(table):
         (NEO_2_1, 'pack-gc is false', not table.collects),
         (NEO_2_1, 'a storage is drained or being dropped', table.leaving),
         (NEO_2_1, 'the cluster was truncated', any(cut.term for cut in table.cuts)),
-        (NEO_2_1, 'the cluster follows another one, or has done so', table.upstream),
+        (NEO_2_1, 'the cluster is or was a standby', table.upstream),
         (NEO_2_1, DISPUTED, table.disputes),
         (NEO_2_2, 'a restore has not finished', table.restoring),
     ) if is_used}
@@ -49,7 +49,7 @@ def would_forget(peer, table):
 
 def read_only_text(table):
     """Why nothing can be changed in the cluster of this PartitionTable, which follows."""
-    return ('this cluster follows cluster %s, and is read-only. To make it serve: neoctl set'
+    return ('this cluster is a standby of cluster %s, and is read-only. To promote it: neoctl set'
             ' cluster STOPPING_BACKUP' % table.upstream.cluster)
 
 

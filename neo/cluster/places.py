@@ -13,5 +13,5 @@ def make_room(node: Any, peers: Iterable[Any], newcomer: Any) -> bool:
     if count <= counts[newcomer.host] + 1:
         return False
     last = next(peer for peer in reversed(there) if peer.host == host)
-    node.drop(last, 'all places are taken, %d of them by its host' % count)
+    node.drop(last, 'the connection limit is reached, and its host has %d connections' % count)
     return True

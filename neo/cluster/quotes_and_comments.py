@@ -39,15 +39,15 @@ def question(text: str, is_path: bool) -> str | None:
     elif is_path:
         variable = _VARIABLE.search(text)
         if variable is not None:
-            return '%s is not replaced by anything: write the full path' % variable[0]
+            return '%s is not expanded: write the full path' % variable[0]
         hidden = next((character for character in text if not character.isprintable()), None)
         if hidden == '\n':
-            return 'the next line belongs to it, being indented: begin that at the margin'
+            return 'the next line is indented, so it continues this value: remove the indentation'
         if hidden is not None:
             return 'remove the invisible character %a' % hidden
     if meant == text.strip():
         return None
     if text.startswith(meant):
-        return ('is the part from %s on a comment? Then put it on a line of its own'
+        return ('is the part from %s onward a comment? If so, put it on its own line'
                 % text[len(meant):].strip()[0])
-    return 'are the quotes not part of it? Then remove them'
+    return 'are the quotes part of the value? If not, remove them'

@@ -24,7 +24,7 @@ class Nothing(Exception):
 
 class Security(Enum):
     """How the cluster is protected.  The values are the text of the summary."""
-    NONE = 'none: whoever reaches the cluster can read and change all data'
+    NONE = 'none: anyone who can reach the cluster can read and change all data'
     CHANGING = 'changing to TLS'
     SECRET = 'a shared secret'
     TLS = 'TLS'
@@ -93,7 +93,7 @@ def pt(description: DescribeCluster.Answer, first: int = 0, last: int | None = N
     table = PartitionTable.unpack(table_of(description))
     last = table.partitions - 1 if last is None else last
     if not first <= last < table.partitions:
-        raise Nothing('there are no rows %d to %d: the table has rows 0 to %d'
+        raise Nothing('there are no partitions %d to %d: the table has partitions 0 to %d'
                       % (first, last, table.partitions - 1))
     states = {info.id: NodeState(info.state) for info in description.nodes
               if info.kind == NodeKind.STORAGE}
@@ -228,11 +228,11 @@ def following(description: DescribeCluster.Answer) -> Data | None:
             'at least ' * more, transactions, 's' * (transactions != 1)))
     text = 'cluster ' + upstream.cluster + (', %s behind' % ' and '.join(behind)) * bool(behind)
     if upstream.whole is not None:
-        text += '; what is copied is shown once it is past the last pack there'
+        text += "; replicated data becomes visible once it is past the upstream's last pack"
     return {'cluster': upstream.cluster, 'cluster_id': upstream.cluster_id.hex(),
             'seconds': None if milliseconds is None else milliseconds / 1000,
             'transactions': transactions, 'trouble': trouble or None,
-            'text': text + (trouble and '; it can not go on: ' + trouble)}
+            'text': text + (trouble and '; replication is stalled: ' + trouble)}
 
 
 def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]:

@@ -6,8 +6,8 @@ knows of it is of some history, and so is what he knows.
 """
 from ..protocol.types import MAX_TID
 
-LEFT_OUT = ('the start of the cluster was forced without it, and its database is of the history'
-            ' before. To use it again, start it with an empty database')
+LEFT_OUT = ('the cluster was force-started without it, and its database belongs to the previous'
+            ' timeline. To use it again, start it with an empty database')
 
 PACKED = 'the state at %s no longer exists: the history was packed up to %s'
 

@@ -28,7 +28,7 @@ def decompress(data: bytes) -> bytes:
         reader = _new.ZstdDecompressor()
         result = reader.decompress(data, MAX_OBJECT)
         if not reader.eof:
-            raise ValueError('they are incomplete, or above %d bytes' % MAX_OBJECT)
+            raise ValueError('the data is incomplete, or exceeds %d bytes' % MAX_OBJECT)
         return result
     return _old.ZstdDecompressor().decompress(data, max_output_size=MAX_OBJECT)
 

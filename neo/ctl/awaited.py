@@ -42,7 +42,7 @@ class Dropped(Awaited):
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
-        self.done = '%s does not belong to the cluster any more' % id
+        self.done = '%s is no longer part of the cluster' % id
         self.goes_on = ('%s is still being dropped, in the background. Check the progress with'
                         ' `neoctl print summary`. To keep it, run `neoctl drop --cancel %s`' % (
                             id, id))
@@ -64,10 +64,11 @@ class Drained(Awaited):
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
-        self.done = ('%s has no rows any more, and can be stopped. To remove it: neoctl drop %s. To'
+        self.done = ('%s holds no partitions, and can be stopped. To remove it: neoctl drop %s. To'
                      ' use it again: neoctl drain --cancel %s' % (id, id, id))
         self.goes_on = ('%s is still being drained, in the background. Check the progress with'
-                        ' `neoctl print summary`. To keep its rows, run `neoctl drain --cancel %s`'
+                        ' `neoctl print summary`. To keep its partitions, run `neoctl drain'
+                        ' --cancel %s`'
                         % (id, id))
 
     def is_due(self, answer: Any) -> bool:
@@ -75,7 +76,8 @@ class Drained(Awaited):
 
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         if self.id not in table.drained:
-            raise Stays('%s is not drained: that was cancelled, or it was dropped' % self.id)
+            raise Stays('%s is not drained: the drain was cancelled, or the storage was'
+                        ' dropped' % self.id)
         return 'draining ' + copied(self.id, table, description) if table.rows_of(self.id) else None
 
 
@@ -85,7 +87,7 @@ class FreeToStop(Awaited):
     def __init__(self, id: str) -> None:
         super().__init__(id)
         self.done = '%s can be stopped' % id
-        self.goes_on = '%s can\'t be stopped yet: see `neoctl may-stop %s`' % (id, id)
+        self.goes_on = '%s cannot be stopped yet: see `neoctl may-stop %s`' % (id, id)
 
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         if description.primary == self.id:
@@ -101,7 +103,7 @@ class Primary(Awaited):
     def __init__(self, id: str) -> None:
         super().__init__(id)
         self.done = '%s is the primary' % id
-        self.goes_on = 'check with `neoctl print primary` which master leads'
+        self.goes_on = 'check the result with `neoctl print primary`'
 
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         return None if description.primary == self.id else 'waiting for %s to take over' % self.id
@@ -109,5 +111,5 @@ class Primary(Awaited):
 
 def copied(id: str, table: PartitionTable, description: DescribeCluster.Answer) -> str:
     progress = '; '.join([show.filling_text(found) for found in summary.filling(description)])
-    return '%s (%s)%s' % (id, show.count(len(table.rows_of(id)), 'row'),
+    return '%s (%s)%s' % (id, show.count(len(table.rows_of(id)), 'partition'),
                           progress and ': ' + progress)

@@ -101,8 +101,8 @@ def reference(text):
     """`[ROW]:[NODE]`"""
     partition, colon, storage = text.partition(':')
     if not colon:
-        raise argparse.ArgumentTypeError('%r is not [ROW]:[NODE]: `:` means all rows, and `:S1` all'
-                                         ' that S1 has' % text)
+        raise argparse.ArgumentTypeError('%r is not [PARTITION]:[NODE]: `:` means all partitions,'
+                                         ' and `:S1` all those on S1' % text)
     return number(partition) if partition else None, node(storage) if storage else None
 
 
@@ -116,7 +116,7 @@ def cluster_state(text):
     try:
         return ClusterState[text.upper()]
     except KeyError:
-        raise argparse.ArgumentTypeError('%r is none of %s' % (text, STATES.replace('|', ', ')))
+        raise argparse.ArgumentTypeError('%r is not one of %s' % (text, STATES.replace('|', ', ')))
 
 
 # -- what is done ---------------------------------------------------------------------------
@@ -240,7 +240,8 @@ def _drain(options):
         raise summary.Nothing('%s is neither a master nor a storage: it can be stopped at any time'
                               % id)
     if options.cancel:
-        raise Misused('drain: --cancel is for storages: a master can lead as long as it runs')
+        raise Misused('drain: --cancel is for storages: a running master can always become the'
+                      ' primary')
     return message(SetPrimary(id, False), awaited.FreeToStop(id))
 
 
@@ -263,8 +264,8 @@ def _check(options):
     rows = tuple([it for it in options.arguments if isinstance(it, tuple)])
     tids = [it for it in options.arguments if not isinstance(it, tuple)]
     if not rows or len(tids) > 2 or options.arguments != [*rows, *tids]:
-        raise Misused('check: give [ROW]:[NODE]… [MIN_TID [MAX_TID]], in this order; `:` means'
-                      ' all rows')
+        raise Misused('check: give [PARTITION]:[NODE]… [MIN_TID [MAX_TID]], in this order; `:`'
+                      ' means all partitions')
     first, last = (tids + [0, MAX_TID][len(tids):])
     return message(Check(rows, first, last))
 
@@ -300,15 +301,15 @@ def add_commands(parser, parent):
         sub = commands.add_parser(name, help=help, description=help, allow_abbrev=False)
         return sub.add_subparsers(metavar='WHAT', dest='what', required=True)
 
-    sub = add(commands, 'start', _start, 'create a new cluster of the storages that are connected')
-    sub.add_argument('--force', action='store_true', help='start an existing cluster without'
-                     ' the nodes that it waits for. Data that only they have are lost. They can'
-                     ' join again with empty databases only. The command says first what is lost,'
-                     ' and asks on a terminal')
+    sub = add(commands, 'start', _start, 'create a new cluster from the connected storages')
+    sub.add_argument('--force', action='store_true', help='start an existing cluster without the'
+                     ' nodes that it is waiting for. Data that only they hold is lost, and they can'
+                     ' rejoin only with empty databases. The command first shows what will be lost,'
+                     ' and asks for confirmation on a terminal')
     _add_care(sub, 'only show what would be lost by --force')
     prints = group('print', 'show the state of the cluster')
     _add_print(prints, add)
-    add(commands, 'watch', None, 'show the summary and the nodes, as they are now, until Ctrl-C')
+    add(commands, 'watch', None, 'show a live view of the summary and the nodes until Ctrl-C')
     _add_top(commands, add)
     sets = group('set', 'change the cluster')
     _add_set(sets, add)
@@ -316,11 +317,11 @@ def add_commands(parser, parent):
                         **{name: 'print ' + name for name in prints.choices}}
     _add_changes(commands, add)
     _add_pack(commands, add)
-    _add_cert(group('cert', 'make certificates for TLS, and show them. Needs no cluster'))
+    _add_cert(group('cert', 'create, revoke and list TLS certificates. Needs no cluster'))
     _add_unavailable(commands, add)
     add(commands, 'stop', _stop, 'finish running commits, then stop all nodes')
-    sub = add(commands, 'may-stop', _may_stop, 'exit with 0 if this node can be stopped now without'
-              ' harm, else with 1 and the reason')
+    sub = add(commands, 'may-stop', _may_stop, 'exit with 0 if this node can safely be stopped now,'
+              ' otherwise with 1 and the reason')
     sub.add_argument('node', type=node, metavar='NODE')
 
 
@@ -328,7 +329,7 @@ def _add_care(sub, shows):
     """For what can't be undone."""
     either = sub.add_mutually_exclusive_group()
     either.add_argument('-n', '--dry-run', action='store_true', help=shows)
-    either.add_argument('-y', '--yes', action='store_true', help='do not ask')
+    either.add_argument('-y', '--yes', action='store_true', help='do not ask for confirmation')
 
 
 def _add_print(what, add):
@@ -340,22 +341,23 @@ def _add_print(what, add):
                      help=' or '.join(KINDS))
     sub = add(what, 'pt', _print_pt, 'the partition table, one line per storage: U up to date, O'
               ' out of date, F feeding, C corrupted')
-    sub.add_argument('min', nargs='?', type=number, metavar='MIN', default=0, help='first row')
-    sub.add_argument('max', nargs='?', type=number, metavar='MAX', help='last row')
+    sub.add_argument('min', nargs='?', type=number, metavar='MIN', default=0, help='first'
+                     ' partition')
+    sub.add_argument('max', nargs='?', type=number, metavar='MAX', help='last partition')
     sub.add_argument('node', nargs='?', type=node, metavar='NODE', help='this storage only')
     add(what, 'pack', _print('pack'), 'the time up to which the history was packed, and the'
         ' progress of each storage')
     add(what, 'ids', _print('ids'), 'the last oid and the last tid')
     add(what, 'primary', _print('primary'), 'the id of the primary master')
-    sub = add(what, 'summary', _print_summary, 'the state, what can fail, and what is wrong')
+    sub = add(what, 'summary', _print_summary, 'the cluster state, fault tolerance and problems')
     sub.add_argument('--check', action='store_true', help='print one line for monitoring, and exit'
-                     ' with 0 if all is well, 1 if something needs attention, 2 if the cluster does'
-                     ' not serve, 3 if no admin node answers or the command line is wrong')
+                     ' with 0 if the cluster is healthy, 1 if it needs attention, 2 if it is not'
+                     ' serving, 3 if no admin node responds or the command line is wrong')
 
 
 def _add_top(commands, add):
-    sub = add(commands, 'top', None, 'show which classes and transactions fill the database, and'
-              ' which objects conflict most. All records are read, in the background')
+    sub = add(commands, 'top', None, 'show which classes and transactions use the most space, and'
+              ' which objects conflict most. Reads all records at background priority')
     sub.add_argument('topic', nargs='?', choices=('classes', 'transactions', 'conflicts'),
                      help='show only these (default: all three). `conflicts` reads no records')
     either = sub.add_mutually_exclusive_group()
@@ -364,18 +366,18 @@ def _add_top(commands, add):
                         ' (UTC), a UNIX timestamp or a tid')
     either.add_argument('--days', type=days, metavar='N', help='the same for the last N days')
     sub.add_argument('--limit', type=limit, metavar='N', default=10,
-                     help='rows of each table (default: 10)')
+                     help='lines in each table (default: 10)')
 
 
 def _add_set(what, add):
-    sub = add(what, 'cluster', _set_cluster, 'start (RUNNING) or stop (STOPPING) the cluster; have'
-              ' it follow another one (STARTING_BACKUP), or serve again (STOPPING_BACKUP)')
+    sub = add(what, 'cluster', _set_cluster, 'start (RUNNING) or stop (STOPPING) the cluster; make'
+              ' it a standby of another one (STARTING_BACKUP), or promote it (STOPPING_BACKUP)')
     sub.add_argument('state', type=cluster_state, metavar=STATES)
     _add_care(sub, 'only show what STARTING_BACKUP would remove')
-    sub = add(what, 'primary', _set_primary, 'have this master lead. No commit fails')
+    sub = add(what, 'primary', _set_primary, 'make this master the primary. No commit fails')
     sub.add_argument('node', type=node, metavar='NODE')
-    sub = add(what, 'replicas', _set_replicas, 'how many extra copies each row is to have; run'
-              ' `tweak` afterwards to make or remove copies')
+    sub = add(what, 'replicas', _set_replicas, 'the number of extra copies of each partition; run'
+              ' `tweak` afterwards to create or remove copies')
     sub.add_argument('replicas', type=number, metavar='N')
     sub = add(what, 'pack-gc', _set_pack_gc, 'whether packs remove unreferenced objects. Set'
               ' `false` if other databases refer to objects of this one')
@@ -384,48 +386,49 @@ def _add_set(what, add):
 
 def _add_changes(commands, add):
     sub = add(commands, 'add', _add, 'add PENDING storages to the cluster. They are empty until'
-              ' `tweak` gives them rows')
+              ' `tweak` assigns them partitions')
     sub.add_argument('nodes', nargs='+', type=node, metavar='NODE',
                      help='id or name of a storage, or: all')
-    sub = add(commands, 'tweak', _tweak, 'spread the rows evenly over the running storages, and'
-              ' make missing copies. Storages that are down keep their rows')
+    sub = add(commands, 'tweak', _tweak, 'rebalance the partitions over the running storages, and'
+              ' create missing copies. Storages that are down keep their partitions')
     sub.add_argument('-n', action='store_true', dest='dry_run', help='only show what would change')
     # As scripts of the former release empty a storage: the next tweak may give it rows again.
     sub.add_argument('nodes', nargs='*', type=node, metavar='NODE', help=argparse.SUPPRESS)
-    sub = add(commands, 'drain', _drain, 'make a node free to be stopped, and wait for that. The'
-              ' rows of a storage are copied to others, and it stays in the cluster without rows. A'
-              ' master hands over if it is the primary')
+    sub = add(commands, 'drain', _drain, 'prepare a node for stopping, and wait until it is ready.'
+              ' A storage moves its partitions to other storages and stays in the cluster. A'
+              ' primary master hands over to another master')
     sub.add_argument('node', type=node, metavar='NODE')
-    sub.add_argument('--cancel', action='store_true', help='let this storage have rows again')
-    sub = add(commands, 'drop', _drop, 'remove a storage from the cluster: drain it, then end it.'
-              ' The command waits for that; after Ctrl-C it goes on in the background')
+    sub.add_argument('--cancel', action='store_true', help='allow this storage to hold partitions'
+                     ' again')
+    sub = add(commands, 'drop', _drop, 'remove a storage from the cluster: drain it, then stop it.'
+              ' The command waits; after Ctrl-C the drop continues in the background')
     sub.add_argument('node', type=node, metavar='NODE')
     either = sub.add_mutually_exclusive_group()
-    either.add_argument('--now', action='store_true', help='copy nothing first. Rows lack copies'
-                        ' until you run `tweak`')
+    either.add_argument('--now', action='store_true', help='do not replicate first. Partitions lack'
+                        ' copies until you run `tweak`')
     either.add_argument('--cancel', action='store_true', help='stop dropping this storage, and'
                         ' keep it')
-    sub = add(commands, 'check', _check, 'compare the copies of rows in the background, and repair'
-              ' those that differ from the copy on NODE, or else from the majority. All'
+    sub = add(commands, 'check', _check, 'compare the copies of partitions in the background, and'
+              ' repair those that differ from the copy on NODE, or else from the majority. All'
               ' transactions are compared, or those from MIN_TID to MAX_TID')
-    sub.add_argument('arguments', nargs='+', type=_check_argument, metavar='ROWS',
-                     help='[ROW]:[NODE]… [MIN_TID [MAX_TID]]; `:` means all rows')
-    sub = add(commands, 'truncate', _truncate, 'go back to a tid: all later transactions are'
-              ' removed for good. On a terminal, the command asks first')
+    sub.add_argument('arguments', nargs='+', type=_check_argument, metavar='PARTITIONS',
+                     help='[PARTITION]:[NODE]… [MIN_TID [MAX_TID]]; `:` means all partitions')
+    sub = add(commands, 'truncate', _truncate, 'roll the cluster back to a tid, permanently'
+              ' removing all later transactions. Asks for confirmation on a terminal')
     _add_care(sub, 'only show how many transactions would be removed')
     sub.add_argument('tid', nargs='+', metavar='TID', help='0x…, tid:N, a UNIX timestamp or a date:'
                      ' "2026-12-31 14:30" (UTC), "2026-12-31 14:30 +01:00"; 0x0 removes everything')
     add(commands, 'shrink', _shrink, 'return unused space of the databases to the file systems,'
         ' in the background. Useful after a pack')
-    sub = add(commands, 'kill', _kill, 'end the process of a storage or of an admin node, or'
-              ' disconnect a client, so that its locks are free')
+    sub = add(commands, 'kill', _kill, 'stop a storage or an admin node, or disconnect a client to'
+              ' release its locks')
     sub.add_argument('node', type=node, metavar='NODE')
 
 
 def _add_pack(commands, add):
-    sub = add(commands, 'pack', None, 'remove old revisions and unreferenced objects, while'
-              ' applications go on. If an application compresses or encrypts its objects itself,'
-              ' pack from there, or use --no-gc')
+    sub = add(commands, 'pack', None, 'remove old revisions and unreferenced objects while'
+              ' applications keep running. If an application compresses or encrypts its objects'
+              ' itself, pack from that application, or use --no-gc')
     sub.add_argument('--days', type=days, metavar='N', default=0,
                      help='keep changes of the last N days: they can still be undone (default: 0,'
                      ' which removes the whole history)')
@@ -441,9 +444,9 @@ def _add_cert(what):
     def add(name, help):
         sub = what.add_parser(name, help=help, description=help, allow_abbrev=False)
         sub.add_argument('--json', action='store_true', default=argparse.SUPPRESS,
-                         help='print JSON, for programs')
-        sub.add_argument('--dir', dest='folder', metavar='FOLDER', default=CERTIFICATES,
-                         help='where the files are (default: ./%s)' % CERTIFICATES)
+                         help='print JSON')
+        sub.add_argument('--dir', dest='folder', metavar='DIR', default=CERTIFICATES,
+                         help='certificate directory (default: ./%s)' % CERTIFICATES)
         return sub
 
     def add_maker(name, days, renewed, help):
@@ -453,26 +456,26 @@ def _add_cert(what):
         sub.add_argument('--renew', action='store_true', help=renewed)
         return sub
 
-    add_maker('init', AUTHORITY_LIFETIME, 'prolong the authority. Its certificates remain valid',
-              'make the authority that signs all certificates of a cluster')
+    add_maker('init', AUTHORITY_LIFETIME, "extend the CA's validity. Certificates that it signed"
+              ' remain valid',
+              'create the certificate authority (CA) that signs all certificates of a cluster')
     again = 'replace the certificate and its key'
-    sub = add_maker('node', LIFETIME, again + '. The hosts remain the same without --host',
-                    'make the certificate of a master, storage or admin node')
+    sub = add_maker('node', LIFETIME, again + '. Without --host, the hosts are kept',
+                    'create a certificate for a master, storage or admin node')
     sub.add_argument('name', metavar='NAME')
     sub.add_argument('--host', dest='hosts', action='append', metavar='HOST', default=[],
                      help='name or IP address by which others connect to it; can be repeated'
                      ' (default: localhost)')
     sub.add_argument('--role', choices=NODES[1:], help='the only kind of node that may use it'
                      ' (default: all three)')
-    sub = add_maker('operator', LIFETIME, again, 'make the certificate for neoctl')
+    sub = add_maker('operator', LIFETIME, again, 'create a certificate for a neoctl user')
     sub.add_argument('name', metavar='NAME')
-    sub = add_maker('client', LIFETIME, again, 'make the certificate of a client')
+    sub = add_maker('client', LIFETIME, again, 'create a certificate for a client')
     sub.add_argument('name', metavar='NAME')
-    sub.add_argument('--read-only', action='store_true', help='for a client that may not write')
-    sub = add('revoke', 'have nodes refuse a certificate whose key was lost or stolen')
+    sub.add_argument('--read-only', action='store_true', help='do not allow this client to write')
+    sub = add('revoke', 'revoke a certificate whose key was lost or stolen')
     sub.add_argument('name', metavar='NAME')
-    add('list', 'one line per certificate: name | kind | last day | days left | hosts | what is'
-        ' wrong')
+    add('list', 'one line per certificate: name | kind | last day | days left | hosts | problems')
 
 
 def _add_unavailable(commands, add):

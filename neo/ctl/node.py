@@ -52,7 +52,7 @@ class Ctl(Node):
 
     def timer(self, name):
         if self.result is not None:
-            self.fail('%s, but this has not ended within %g s. Check `neoctl print summary`' % (
+            self.fail('%s, but this did not finish within %g s. Check `neoctl print summary`' % (
                 self.result.message, self.timeout))
         else:
             self.fail('no answer from %s within %g s%s' % (

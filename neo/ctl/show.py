@@ -82,30 +82,31 @@ def ids_lines(description):
 
 
 def filling_text(found):
-    text = '%s: %s out of date' % (found['id'], count(found['rows'], 'row'))
+    text = '%s out of date' % count(found['rows'], 'partition')
     if found['state'] != 'RUNNING':
-        return text + ', and it is ' + found['state']
+        return '%s is %s; %s' % (found['id'], found['state'], text)
+    text = '%s: %s' % (found['id'], text)
     if found['bytes'] is not None:
-        text += ', %.1f MiB are copied' % (found['bytes'] / 2 ** 20)
+        text += ', %.1f MiB replicated' % (found['bytes'] / 2 ** 20)
     return text + (', about %s left' % duration(found['seconds'])
                    if found['seconds'] is not None else '')
 
 
 def leaving_text(found):
-    return '%s: waiting for other storages to copy %s before it is dropped' % (
+    return '%s: waiting for other storages to replicate %s before it is dropped' % (
         found['id'], rows_text(found['rows']))
 
 
 def drained_text(found):
     if found['rows']:
-        return '%s: waiting for other storages to copy %s' % (
+        return '%s: waiting for other storages to replicate %s' % (
             found['id'], rows_text(found['rows']))
-    return '%s: it has no rows until `neoctl drain --cancel %s`' % (found['id'], found['id'])
+    return '%s: it gets no partitions until `neoctl drain --cancel %s`' % (found['id'], found['id'])
 
 
 def kept_text(found):
-    return ('%s: it keeps %s until damaged records on %s are repaired. If that does not end, see'
-            ' the trouble lines' % (found['id'], rows_text(found['rows']),
+    return ('%s: it keeps %s until corrupt records on %s are repaired. If this persists, see the'
+            ' `trouble` lines' % (found['id'], rows_text(found['rows']),
                                             ', '.join(found['broken'])))
 
 
@@ -126,8 +127,8 @@ def pack_lines(description):
 
 def pack_text(found):
     return 'up to %(tid)s (%(time)s): ' % found + {
-        'ordered': 'waiting for open transactions, and for rows that are being copied',
-        'running': 'it is running', 'done': 'done'}[found['state']]
+        'ordered': 'waiting for open transactions, and for partitions that are being replicated',
+        'running': 'running', 'done': 'done'}[found['state']]
 
 
 def count(number, noun):

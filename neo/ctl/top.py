@@ -18,7 +18,7 @@ CLASS: Column = '<class', lambda row: row['class'] or '(unknown)'
 COUNTED = ('Bytes are as stored: after compression, with blobs, for one copy, without indexes and'
            ' metadata.')
 HISTORY = '`history` is old revisions and deleted objects: a pack removes them.'
-WAITED = ('`failed` conflicts could not be resolved. `waited` is how long commits took to learn of'
+WAITED = ('`failed` conflicts could not be resolved. `waited` is how long commits took to detect'
           ' them.')
 
 

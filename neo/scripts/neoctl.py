@@ -28,12 +28,12 @@ UNKNOWN = 3                     # status of `--check`, as monitoring plug-ins ha
 # -- command line -----------------------------------------------------------------------------
 def parser():
     result = Parser(prog='neoctl', allow_abbrev=False,
-                    description='Show the state of a NEO cluster, and change it.')
+                    description='Inspect and administer a NEO cluster.')
     add_general(result)
     result.set_defaults(address=None, file=None, section=None, timeout=None, ca=None, cert=None,
                         key=None, secret_file=None)
     result.add_argument('--completion', choices=completion.SHELLS,
-                        help='print a script by which this shell completes commands')
+                        help='print the completion script for this shell')
     result.add_argument('--version', action='version', version='%(prog)s ' + __version__)
     behind = argparse.ArgumentParser(add_help=False)
     add_general(behind, hidden=True)
@@ -48,16 +48,16 @@ def add_general(parser, hidden=False):
 
     def shown(text):
         return argparse.SUPPRESS if hidden else text
-    add('--json', action='store_true', help='print JSON, for programs')
+    add('--json', action='store_true', help='print JSON')
     add('-a', '--address', metavar='HOST:PORT[,…]',
-        help=shown('of an admin node, or of several: one that answers is asked'
+        help=shown('address of an admin node; given several, neoctl uses one that responds'
                    ' (default: 127.0.0.1:%d)' % ADMIN_PORT))
     add('-f', '--file', metavar='FILE',
-        help=shown('configuration file; the address is `bind` in its section'))
-    add('-s', '--section', metavar='NAME', help=shown('(default: admin)'))
+        help=shown('configuration file: use the `bind` address of its admin section'))
+    add('-s', '--section', metavar='NAME', help=shown('section of that file (default: admin)'))
     add('-t', '--timeout', metavar='SECONDS', type=typed(seconds),
-        help=shown('how long to wait at most (default: %g for each answer, and no limit for `drain`'
-                   ' and `drop`)' % TIMEOUT))
+        help=shown('total time limit (default: %g for each response, and no limit for `drain` and'
+                   ' `drop`)' % TIMEOUT))
     for option in tls_options('neoctl'):
         add('--' + option.key, metavar=option.metavar, help=shown(option.help))
 
@@ -121,12 +121,12 @@ def forces(options, answers):
     except Unsupported as error:
         if options.dry_run:
             raise
-        losses = PlanForcedStart.Answer('can\'t tell what will be lost: %s' % error)
+        losses = PlanForcedStart.Answer('cannot determine what will be lost: %s' % error)
     if options.dry_run:
         show(options, message(PlanForcedStart()), losses)
         return False
     print('neoctl: ' + printable(losses.message), file=sys.stderr)
-    if not options.yes and is_terminal() and not confirmed('Start without what is missing?'):
+    if not options.yes and is_terminal() and not confirmed('Start without the missing nodes?'):
         raise Nothing('nothing was changed')
     return True
 
@@ -141,7 +141,7 @@ def follows(options, answers):
     except Unsupported as error:
         if options.dry_run:
             raise
-        plan = PlanFollowing.Answer('cannot tell what will be removed: %s' % error, True)
+        plan = PlanFollowing.Answer('cannot determine what will be removed: %s' % error, True)
     if options.dry_run:
         show(options, message(PlanFollowing()), plan)
         return False
@@ -163,7 +163,7 @@ def show(options, command, answer):
 def run(options):
     """Give the exit status."""
     if options.command == 'watch' and getattr(options, 'json', False):
-        raise Misused('watch: --json is for `print summary`')
+        raise Misused('watch: --json is not supported; use `print summary --json`')
     tls = tls_files(options)
     answers = Admins(admin_addresses(options), options.timeout, protection(**tls))
     options.timeout = options.timeout or TIMEOUT

@@ -72,11 +72,11 @@ def run(options: Any) -> tuple[list[str], Any]:
 def checked(name: str) -> str:
     """It is the name of files, and a common name."""
     if name.lower() == CA:
-        raise UsageError('%s is the authority: choose another name' % name)
+        raise UsageError('%s is reserved for the CA: choose another name' % name)
     if (not 0 < len(name) <= MAX_NAME or not name.isprintable() or '/' in name
             or name[0] in '.-' or name != name.strip()):
-        raise UsageError('%r can\'t be the name of a certificate: it needs 1 to %d printable'
-                         ' characters without /, and begins with neither . nor -' % (
+        raise UsageError('%r is not a valid certificate name: use 1 to %d printable characters'
+                         ' without /, not beginning with . or -' % (
                              name, MAX_NAME))
     return name
 
@@ -94,10 +94,11 @@ def host(text: str) -> x509.GeneralName:
             return x509.DNSName(name)
     else:
         if address.is_unspecified:
-            raise UsageError('%s is no address to connect to: give the one that others use' % text)
+            raise UsageError('%s is not an address to connect to: give the one that other nodes'
+                             ' use' % text)
         if '%' not in text:
             return x509.IPAddress(address)
-    raise UsageError('%r is neither the name nor the address of a host' % text)
+    raise UsageError('%r is not a host name or an IP address' % text)
 
 
 def command(what: str, folder: Path) -> str:
@@ -130,7 +131,7 @@ def init(folder: Path, days: int, renew: bool, now: datetime) -> str:
         (usage(key_cert_sign=True, crl_sign=True), True)])
     data = with_list(Authority(made, key), revoked(certificate) if renew else (), now)
     save({certificate: data} if renew else {private: secret(key), certificate: data}, renew)
-    return 'made %s, valid until %s. %s' % (
+    return 'created %s, valid until %s. %s' % (
         certificate, date(made), 'Copy it to all nodes and clients again' if renew else
         'All nodes and clients need it. Keep %s secret: it signs certificates' % private)
 
@@ -150,7 +151,7 @@ def revoke(folder: Path, name: str, now: datetime) -> str:
     except FileNotFoundError as error:
         raise UsageError('there is no %s' % error.filename)
     if not is_signed_by(certificate, signer.certificate):
-        raise UsageError('%s was made by another authority' % name)
+        raise UsageError('%s was signed by another CA' % name)
     serials = {it.serial_number for it in (certificate, *former(folder, now))
                if common_name(it) == common_name(certificate)}
     save({path: with_list(signer, revoked(path) | serials, now)}, True)
@@ -166,7 +167,7 @@ def former(folder: Path, now: datetime) -> list[x509.Certificate]:
     except FileNotFoundError:
         return []
     except ValueError:
-        raise UsageError('%s is damaged: remove it, if none of the certificates that were renewed'
+        raise UsageError('%s is corrupt: remove it, provided that none of the replaced certificates'
                          ' was lost' % (folder / FORMER))
     return [certificate for certificate in found if certificate.not_valid_after_utc > now]
 
@@ -177,21 +178,21 @@ def authority(folder: Path, now: datetime | None = None) -> Authority:
     try:
         certificate = read_certificate(path)
     except (FileNotFoundError, NotADirectoryError):
-        raise UsageError('there is no authority in %s: run %s' % (folder, command('init', folder)))
+        raise UsageError('there is no CA in %s: run %s' % (folder, command('init', folder)))
     if not is_authority(certificate):
-        raise UsageError('%s is not the certificate of an authority' % path)
+        raise UsageError('%s is not a CA certificate' % path)
     try:
         key = load_pem_private_key(private.read_bytes(), None)
     except FileNotFoundError:
-        raise UsageError('%s is missing: it is needed to make certificates' % private)
+        raise UsageError('%s is missing: it is needed to sign certificates' % private)
     except (TypeError, ValueError):
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise UsageError('%s is not a key that `neoctl cert init` has made' % private)
+        raise UsageError('%s was not created by `neoctl cert init`' % private)
     if key.public_key() != certificate.public_key():
-        raise UsageError('%s belongs to another certificate than %s' % (private, path))
+        raise UsageError('%s does not match the certificate %s' % (private, path))
     if now is not None and certificate.not_valid_after_utc <= now:
-        raise UsageError('the authority has expired on %s: run %s' % (
+        raise UsageError('the CA expired on %s: run %s' % (
             date(certificate), command('init --renew', folder)))
     return Authority(certificate, key)
 
@@ -238,7 +239,7 @@ def issue(folder: Path, name: str, role: str, hosts: Iterable[str], days: int, r
     made = signed(signer.certificate.subject, signer.key, subject, key, now, end,
                   extensions(role, names))
     save({private: secret(key), certificate: pem(made), **replaced}, renew)
-    return 'made %s and %s, valid until %s for %s%s' % (
+    return 'created %s and %s, valid until %s for %s%s' % (
         certificate, private, date(made),
         ', '.join(map(text_of, names)) or with_article(role), more)
 
@@ -316,7 +317,7 @@ def entry(folder: Path, name: str, signer: x509.Certificate | None, gone: set[in
         return Entry(name, '', None, None, [], 'not a certificate')
     trouble = ['revoked'] if certificate.serial_number in gone else []
     if signer is not None and not is_signed_by(certificate, signer):
-        trouble.append('made by another authority')
+        trouble.append('signed by another CA')
     if is_of_another(private, certificate):
         trouble.append('%s belongs to another certificate' % private.name)
     return Entry(name, role_of(certificate), date(certificate),
@@ -407,7 +408,7 @@ def read_certificate(path: Path) -> x509.Certificate:
 def refuse_to_replace(*paths: Path) -> None:
     for path in paths:
         if os.path.lexists(path):
-            raise UsageError('%s exists already: add --renew to renew it' % path)
+            raise UsageError('%s already exists: add --renew to renew it' % path)
 
 
 def save(contents: Mapping[Path, tuple[bytes, int]], renew: bool) -> None:
@@ -433,7 +434,7 @@ def save(contents: Mapping[Path, tuple[bytes, int]], renew: bool) -> None:
         for place in made:
             place.unlink(missing_ok=True)
         if isinstance(error, OSError):
-            raise UsageError('can\'t write %s: %s' % (path, error.strerror))
+            raise UsageError('cannot write %s: %s' % (path, error.strerror))
         raise
 
 

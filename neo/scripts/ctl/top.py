@@ -22,9 +22,9 @@ from ...runtime.ask import NoAnswer
 from .packing import DAY
 from .truncation import masters
 
-PACKED = ('The history was packed up to %s: of what was written before, only what the pack has left'
-          ' is counted.')
-PACKING = 'A pack ran meanwhile: the figures may be too low. Run this again when it has ended.'
+PACKED = ('The history was packed up to %s: older data is counted only if the pack kept it.')
+PACKING = ('A pack ran during the scan, so the figures may be too low. Run this again after the'
+           ' pack.')
 
 
 def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, str | None]) -> Data:
@@ -45,7 +45,7 @@ def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, str
             if options.topic:
                 raise
             found['conflicts'] = None
-            found['notes'].append('Conflicts are not known: %s' % error)
+            found['notes'].append('Conflicts are unavailable: %s' % error)
     if options.topic != 'conflicts':
         try:
             with _progress_line() as line, closing(Storage(
@@ -85,7 +85,7 @@ def _scan(found: Data, storage: Storage, description: DescribeCluster.Answer, op
     if has_classes:
         usage.count_current(steps.objects('objects', len(storage)))
     if has_former:
-        usage.count_former(since or 0, steps.objects('objects as they were', len(storage)))
+        usage.count_former(since or 0, steps.objects('earlier objects', len(storage)))
     usage.count_history(0 if has_classes else since or 0, since or 0, options.limit,
                         steps.history(usage.last_tid))
     found['last_tid'] = '0x%016x' % usage.last_tid

@@ -93,14 +93,14 @@ def is_meant(description: DescribeCluster.Answer, tid: int, timeout: float,
     try:
         found = Survey(description, tid, timeout, tls, COUNTED)
     except NoAnswer as error:
-        what = 'The last transaction is %s. Can\'t count the transactions to remove: %s' % (
+        what = 'The last transaction is %s. Cannot count the transactions to remove: %s' % (
             tid_text(description.last_tid), error)
     else:
         if not found.number:
             return True                 # and the answer will say so
-        what = '%s will be removed for good, from %s to %s.' % (
+        what = '%s will be permanently removed, from %s to %s.' % (
             found.amount().capitalize(), tid_text(found.first), tid_text(found.last))
-    print('Cluster %s goes back to %s.' % (
+    print('Cluster %s will be rolled back to %s.' % (
         cluster, tid_text(tid) if tid else 'the beginning: everything is removed'))
     print(what)
     print('To be able to restore them, first make a copy:\n  %s' % join([

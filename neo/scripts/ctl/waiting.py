@@ -61,7 +61,7 @@ def wait(ask: Callable[[DescribeCluster], DescribeCluster.Answer], awaited: Awai
                 return
             left = LAST if until is None else until - time.monotonic()
             if left <= 0:
-                raise NoAnswer('not done in time: %s. %s' % (text, awaited.goes_on))
+                raise NoAnswer('timed out: %s. %s' % (text, awaited.goes_on))
             line.show(text)
             time.sleep(min(pause, left))
             pause = min(LAST, 1.5 * pause)

@@ -90,10 +90,10 @@ def test_values_with_comments_and_quotes(nobody):
 
 @pytest.mark.parametrize('key', ['blob-dir', 'logfile'])
 @pytest.mark.parametrize('value, said', [
-    ('blobs  # of the site', 'is the part from # on a comment'),
-    ('"blobs"', 'are the quotes not part of it'),
-    ('%(here)s', 'is not replaced by anything'),
-    ('~', 'is not replaced by anything')])
+    ('blobs  # of the site', 'is the part from # onward a comment'),
+    ('"blobs"', 'are the quotes part of the value'),
+    ('%(here)s', 'is not expanded'),
+    ('~', 'is not expanded')])
 def test_nothing_is_made_with_an_odd_name(nobody, key, value, said, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     text = 'master_nodes %s\nname test\nwait no\n%s %s' % (nobody, key, value)
@@ -106,8 +106,8 @@ def test_nothing_is_made_with_an_odd_name(nobody, key, value, said, tmp_path, mo
 
 
 @pytest.mark.parametrize('value, said', [
-    ('zope  # the first', 'is the part from # on a comment'),
-    ('"zope"', 'are the quotes not part of it')])
+    ('zope  # the first', 'is the part from # onward a comment'),
+    ('"zope"', 'are the quotes part of the value')])
 def test_no_cache_file_has_an_odd_name(nobody, value, said):
     with pytest.raises(ConfigurationError, match=said):
         configured('master_nodes %s\nname test\nwait no\nclient %s' % (nobody, value))
@@ -122,8 +122,9 @@ def test_a_name_with_marks():
             assert storage.getName().startswith(name + ':')
             storage.close()
             if name == 'test':
-                for other, said in (('"test"', 'are the quotes not part of it? Then remove them'),
-                                    ('test # 1', 'is the part from # on a comment?')):
+                for other, said in (('"test"', 'are the quotes part of the value? If not, remove'
+                                     ' them'),
+                                    ('test # 1', 'is the part from # onward a comment?')):
                     with pytest.raises(ClusterRefused, match='of cluster test, not of %s: %s' % (
                             other, re.escape(said))):
                         configured(section % other)

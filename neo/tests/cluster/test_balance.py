@@ -106,14 +106,14 @@ def test_copies_go_to_different_machines():
 
 
 def test_too_few_storages():
-    with pytest.raises(balance.Impossible, match='2 copies of each row need 2 storages, and 1'
+    with pytest.raises(balance.Impossible, match='2 copies of each partition need 2 storages, and 1'
                                                  ' is available'):
         balance.tweak(table('S1 UU', 'S2 UU', replicas=1), apart('S1'), ['S2'])
 
 
 def test_none_is_left():
-    with pytest.raises(balance.Impossible, match='1 copy of each row needs 1 storage, and 0 are'
-                                                 ' available'):
+    with pytest.raises(balance.Impossible, match='1 copy of each partition needs 1 storage, and 0'
+                                                 ' are available'):
         balance.tweak(table('S1 UU'), {}, ['S1'])
 
 

@@ -41,10 +41,10 @@ def described(rows: str = 'S1 S2,S2 S3,S3 S1', masters: str = 'M1 M2 M3', down: 
     ('S1', 'only readable copy of partition 0', {'down': 'S2'}),
     ('S1', 'only readable copy', {'behind': 'S2'}),
     ('S2', None, {'down': 'S2'}),                       # it does not run
-    ('M1', 'the only master that runs', {'masters': 'M1'}),
-    ('M1', 'the only master that runs', {'down': 'M2 M3'}),
+    ('M1', 'the only running master', {'masters': 'M1'}),
+    ('M1', 'the only running master', {'down': 'M2 M3'}),
     # A primary needs a majority that elects another one, a storage half of them.
-    ('M1', 'fewer than 3 of 4 voters run: S2 is down', {
+    ('M1', 'fewer than 3 of 4 voters would be running: S2 is down', {
         'masters': 'M1 M2', 'rows': 'S1 S2', 'down': 'S2', 'behind': ''}),
     ('M2', None, {'masters': 'M1 M2', 'rows': 'S1 S2'}),
     ('S1', 'the cluster is RECOVERING: waiting for S3', {
@@ -73,7 +73,7 @@ def test_who_was_drained_may_be_down() -> None:
     (health.WARNING, 'M3 is down', {'down': 'M3'}),
     (health.WARNING, 'S3: disk nearly full', {'wrong': {'S3': 'disk nearly full'}}),
     (health.WARNING, 'S2 is catching up', {'behind': 'S2'}),
-    (health.WARNING, 'fewer copies than are wanted', {'replicas': 2}),
+    (health.WARNING, 'fewer copies than configured', {'replicas': 2}),
     (health.CRITICAL, 'RECOVERING: waiting for S3', {
         'state': ClusterState.RECOVERING, 'reason': 'waiting for S3'}),
     (health.CRITICAL, 'RUNNING: no answer from M1', {'reason': 'no answer from M1'}),

@@ -73,7 +73,7 @@ def test_a_cluster_that_does_not_stop():
     step(events.Received(1, SetClusterState.Answer('it stops'), request_id))
     assert step(events.TimerFired('timeout')).status == 1
     assert node.failure == (
-        'it stops, but this has not ended within 5 s. Check `neoctl print summary`')
+        'it stops, but this did not finish within 5 s. Check `neoctl print summary`')
 
 
 def test_another_node_is_no_admin():

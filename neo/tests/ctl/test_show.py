@@ -54,7 +54,7 @@ OPEN, TRUSTED, SECRET, ACCEPTS, CONNECTS, TLS = list(Protection)[1:]
 @pytest.mark.parametrize('master, storage, client, text', [
     (0, 0, 0, None),
     (TRUSTED, TRUSTED, 0, None),
-    (TRUSTED, OPEN, 0, 'none: whoever reaches the cluster can read and change all data'),
+    (TRUSTED, OPEN, 0, 'none: anyone who can reach the cluster can read and change all data'),
     (SECRET, SECRET, SECRET, 'a shared secret'),
     (TLS, TLS, TLS, 'TLS'),
     (ACCEPTS, OPEN, 0, 'changing to TLS. Next: set `tls = accept` on S1 (left)'),
@@ -108,8 +108,8 @@ def test_ids_of_different_length_are_aligned():
 
 
 @pytest.mark.parametrize('arguments, said', [
-    ((3,), 'rows 3 to 2: the table has rows 0 to 2'), ((2, 1), 'no rows 2 to 1'),
-    ((0, 3), 'no rows 0 to 3'), ((0, 2, 'S5'), 'there is no storage S5')])
+    ((3,), 'partitions 3 to 2: the table has partitions 0 to 2'), ((2, 1), 'no partitions 2 to 1'),
+    ((0, 3), 'no partitions 0 to 3'), ((0, 2, 'S5'), 'there is no storage S5')])
 def test_what_is_not_in_the_table(arguments, said):
     with pytest.raises(show.Nothing, match=said):
         show.pt_lines(description(), *arguments)
@@ -222,16 +222,17 @@ def test_copies_that_stay_for_what_is_broken_elsewhere():
     broken = STORAGES[0]._replace(broken=(0, 1))
     found = description(table=table, nodes=(broken, STORAGES[1]))
     assert show.summary(found)['kept'] == [{'id': 'S2', 'rows': [0], 'broken': ['S1']}]
-    assert any(line.startswith('kept       S2: it keeps partition 0 until damaged records on S1 are'
+    assert any(line.startswith('kept       S2: it keeps partition 0 until corrupt records on S1 are'
                                ' repaired') for line in show.summary_lines(found))
     assert not show.summary(description(table=table, nodes=STORAGES))['kept']
 
 
 @pytest.mark.parametrize('filling, seconds, said', [
-    ((), None, 'filling    S3: 1 row out of date'),
-    ((('S3', 3 << 20, None),), None, 'filling    S3: 1 row out of date, 3.0 MiB are copied'),
-    ((('S3', 0, 59),), 59, 'filling    S3: 1 row out of date, 0.0 MiB are copied, about 59 s left'),
-    ((('S3', 0, 3600),), 3600, 'filling    S3: 1 row out of date, 0.0 MiB are copied, about'
+    ((), None, 'filling    S3: 1 partition out of date'),
+    ((('S3', 3 << 20, None),), None, 'filling    S3: 1 partition out of date, 3.0 MiB replicated'),
+    ((('S3', 0, 59),), 59, 'filling    S3: 1 partition out of date, 0.0 MiB replicated, about 59 s'
+     ' left'),
+    ((('S3', 0, 3600),), 3600, 'filling    S3: 1 partition out of date, 0.0 MiB replicated, about'
      ' 1 h 0 min left')])
 def test_what_is_filled(filling, seconds, said):
     table = Table.of_version(1, (
@@ -244,7 +245,7 @@ def test_what_is_filled(filling, seconds, said):
 
 def test_who_can_not_fill_since_it_is_not_there():
     assert show.summary_lines(description())[-1] == (
-        'filling    S2: 1 row out of date, and it is DOWN')
+        'filling    S2 is DOWN; 1 partition out of date')
 
 
 def test_what_is_wrong_with_a_node():
@@ -268,8 +269,9 @@ def test_data_are_json(name):
 
 
 @pytest.mark.parametrize('last, done, state, lines', [
-    (0, (), 'ordered', ['waiting for open transactions, and for rows that are being copied']),
-    (1e9, (300, 1000), 'running', ['it is running', 'S1  | 30 %  | 1 revision removed',
+    (0, (), 'ordered', ['waiting for open transactions, and for partitions that are being'
+                        ' replicated']),
+    (1e9, (300, 1000), 'running', ['running', 'S1  | 30 %  | 1 revision removed',
                                    'S10 | 100 % | 7 revisions removed']),
     (1e9, (1000, 1000), 'done', ['done', 'S1  | 100 % | 1 revision removed',
                                  'S10 | 100 % | 7 revisions removed'])])

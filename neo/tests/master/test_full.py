@@ -61,7 +61,7 @@ def test_who_was_full_and_has_caught_up_can_be_given_rows() -> None:
     second = desk.storages[1]
     second.say(DiskFull())
     write_all(*desk.storages)
-    assert desk.refusal(Tweak((), False)).startswith('2 copies of each row need 2 storages')
+    assert desk.refusal(Tweak((), False)).startswith('2 copies of each partition need 2 storages')
     order = second.take(Fill)[0]
     second.say(Filled(order.rows, order.upto))
     write_all(*desk.storages)

@@ -91,7 +91,7 @@ def test_tweak_moves_rows_to_who_was_added():
     assert desk.order(Tweak((), False)).message == 'there is nothing to change'
     desk.order(AddStorages(()))
     planned = desk.order(Tweak((), True))
-    assert planned.message == 'S1: 2 rows to hand over to S2; S2: 2 rows to copy from S1'
+    assert planned.message == 'S1: 2 partitions to hand over to S2; S2: 2 partitions to replicate from S1'
     assert desk.letters() == ['S1 UUUU']
     done = desk.order(Tweak((), False))
     assert done.message == planned.message
@@ -125,7 +125,7 @@ def test_who_is_away_does_not_count():
 def test_tweak_that_can_not_keep_the_copies():
     desk = Desk(2, replicas=1)
     assert desk.refusal(Tweak(('S2',), False)) == (
-        '2 copies of each row need 2 storages, and 1 is available')
+        '2 copies of each partition need 2 storages, and 1 is available')
     assert desk.refusal(Tweak(('S3',), False)) == 'there is no storage S3 in the cluster'
     desk.newcomer()
     assert desk.refusal(Tweak(('S3',), True)) == (
@@ -294,7 +294,7 @@ def test_feeding_cells_are_as_good_as_others():
     assert desk.table.rows[0]['S1'] == CellState.FEEDING
     assert 'partitions 0-3' in desk.refusal(DropStorage('S1'))
     assert desk.order(Tweak(('S2',), False)).message == (
-        'S1: 2 rows to keep after all; S2: 2 rows to remove')
+        'S1: 2 partitions to keep after all; S2: 2 partitions to remove')
     assert desk.letters() == ['S1 UUUU']
 
 

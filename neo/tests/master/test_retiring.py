@@ -177,7 +177,7 @@ def test_copies_are_made_by_who_is_left() -> None:
 def test_no_room() -> None:
     desk = Desk(2, replicas=1)
     why = desk.refusal(DROP)
-    assert '2 copies of each row need 2 storages' in why
+    assert '2 copies of each partition need 2 storages' in why
     assert proposed(why) == [SetReplicas(0), DropStorage('S1')]
     desk.order(SetReplicas(0))
     assert desk.order(DROP).message.startswith('S1 leaves the cluster once')

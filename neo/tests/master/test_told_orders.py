@@ -29,7 +29,7 @@ def test_a_storage_is_added_gets_rows_and_is_dropped() -> None:
     desk.order(DropStorage('S2'))
     assert ordered(desk.talk) == [
         'S2 is added',
-        'tweak: S1: 2 rows to hand over to S2; S2: 2 rows to copy from S1',
+        'tweak: S1: 2 partitions to hand over to S2; S2: 2 partitions to replicate from S1',
         'S2 does not belong to the cluster any more']
 
 
@@ -38,8 +38,8 @@ def test_one_leaves_when_others_have_its_rows_or_stays() -> None:
     desk.order(Retire(('S1',), False))
     desk.order(Retire(('S1',), True))
     assert ordered(desk.talk)[1:] == [
-        'S1 leaves the cluster once other storages have copies of its partitions 0-3. S1: 4 rows'
-        ' to hand over to S3; S3: 4 rows to copy from S1 and S2',
+        'S1 leaves the cluster once other storages have copies of its partitions 0-3. S1: 4'
+        ' partitions to hand over to S3; S3: 4 partitions to replicate from S1 and S2',
         'S1 stays in the cluster']
 
 

@@ -78,7 +78,7 @@ class ForcedStress:
         late = self._random.choice(lost)
         late.start()
         assert late.wait() != 0, late.log()
-        assert 'was forced without it' in late.log(), late.log()
+        assert 'was force-started without it' in late.log(), late.log()
 
     def _replace(self, lost: Process) -> None:
         """By a new machine, with an empty database."""

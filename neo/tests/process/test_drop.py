@@ -77,16 +77,17 @@ def test_drop() -> None:
         # It takes longer than neoctl is to wait.
         name = cluster.storages[0].name
         said, status = cluster.ctl('-t', '.5', 'drain', name)
-        assert status == 1 and 'not done in time: draining S1 (12 rows): S3: 12 rows out' in said
+        assert status == 1 and 'timed out: draining S1 (12 partitions): S3: 12 partitions out' in said
         assert 'drained    S1: waiting' in cluster.ctl('print', 'summary')[0]
 
         # Who is interrupted does not stop it.
         status, said = interrupted(cluster, name)
         assert status == 130
-        assert said.startswith('\rdropping S1 (12 rows): S3: 12 rows out of date')
+        assert said.startswith('\rdropping S1 (12 partitions): S3: 12 partitions out of date')
         assert '\r\nneoctl: S1 is still being dropped' in said
         assert 'neoctl drop --cancel S1' in said
-        assert 'S1: waiting for other storages to copy row' in cluster.ctl('print', 'summary')[0]
+        assert 'S1: waiting for other storages to replicate partition' in cluster.ctl(
+            'print', 'summary')[0]
         assert copies(cluster) == {2}
         assert cluster.ctl('drop', '--cancel', name)[1] == 0
         assert 'leaving' not in cluster.ctl('print', 'summary')[0]
@@ -102,6 +103,6 @@ def test_drop() -> None:
         third.wait()
         third.start()
         assert ctl.wait() == 0
-        assert ctl.log().endswith('S1 does not belong to the cluster any more\n')
+        assert ctl.log().endswith('S1 is no longer part of the cluster\n')
         assert cluster.storages[0].wait() == 0
         assert copies(cluster) == {2}

@@ -135,4 +135,4 @@ def test_a_start_that_is_forced():
             connection.root()['more'] = True
         second.start()
         assert second.wait() != 0
-        cluster.wait_log(second, 'was forced without it')
+        cluster.wait_log(second, 'was force-started without it')

@@ -65,16 +65,17 @@ def browser(pages: Pages, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 def test_what_a_browser_shows_while_a_storage_dies(pages: Pages, browser: Browser) -> None:
     browser.resize(1400)
-    shown = browser.shows('All is well', 'any 1 storage', '3 of 3 run', '% CPU', ' free')
+    shown = browser.shows('The cluster is healthy', 'any 1 storage', '3 of 3 running', '% CPU',
+                          ' free')
     assert re.search(r'RUNNING [\d.:]+ %s \d+ s .*MB memory' % re.escape(__version__), shown)
     victim = pages.cluster.storages[1]
     victim.kill()
-    shown = browser.shows('It serves, and needs attention', 'DOWN', 'Time of a commit',
+    shown = browser.shows('The cluster is serving, but needs attention', 'DOWN', 'Commit latency',
                           'Longest wait commit ≤', 'Downtime 0 ms')
     assert re.search(r'Commits [\d.]+/s', shown) and re.search(r'99 % ≤ (–|[\d.]+ m?s)', shown)
     assert re.search(r'Start \S+ \(S\d\) again', shown)
     victim.start()
-    browser.shows('All is well')
+    browser.shows('The cluster is healthy')
 
 
 def test_names_are_text(browser: Browser) -> None:
@@ -88,7 +89,7 @@ def test_copies_and_packs_say_how_long_they_take(pages: Pages, browser: Browser)
         pack={'state': 'running', 'storages': [
             {'done': 1, 'seconds': None}, {'done': .25, 'seconds': 130}]})
     shown = browser.value('show(%s), document.body.innerText' % json.dumps(found))
-    assert '3 rows to go, about 1 h 6 min left' in shown and '25 % done, about 2 min left' in shown
+    assert '3 partitions to go, about 1 h 6 min left' in shown and '25 % done, about 2 min left' in shown
 
 
 @pytest.mark.parametrize('width', [320, 800, 1400])
@@ -117,12 +118,12 @@ def test_all_text_can_be_read(browser: Browser, scheme: str) -> None:
 
 
 def test_the_keyboard_reaches_the_slider_and_the_rows(browser: Browser) -> None:
-    browser.shows('Time of a commit')
+    browser.shows('Commit latency')
     reached = []
     for _ in range(2):
         browser.press('Tab')
         reached.append(browser.value('document.activeElement.ariaLabel'))
-    assert reached == ['Show another moment', 'Copies of the rows']
+    assert reached == ['Show another point in time', 'Partition table']
 
 
 def test_the_page_works_below_the_path_of_a_proxy(pages: Pages, browser: Browser) -> None:
@@ -142,7 +143,7 @@ def test_the_page_works_below_the_path_of_a_proxy(pages: Pages, browser: Browser
                 browser.open('http://127.0.0.1:%d%s' % (proxy.server_port, path))
                 wait_for(lambda path=path: browser.value(
                     'location.pathname == %r && document.readyState == "complete"' % path), path)
-                browser.shows('Cluster test', 'Time of a commit')       # from /activity
+                browser.shows('Cluster test', 'Commit latency')       # from /activity
                 assert browser.value('look().then(() => $("state").className)')     # from /status
         finally:
             proxy.shutdown()

@@ -128,7 +128,7 @@ def test_there_and_back(tmp_path: Path) -> None:
         wait_for(lambda: content(second).get('later') == b'later', 'applications hear of commits')
         assert second.storage.isReadOnly()
         for refused in lambda: put(second, no=b''), second.pack:
-            with pytest.raises(ReadOnlyError, match='follows cluster paris'):
+            with pytest.raises(ReadOnlyError, match='standby of cluster paris'):
                 refused()
         first.pack()
         wait_for(lambda: lyon.stored() == paris.stored(), 'it takes the pack', 10)

@@ -110,10 +110,10 @@ def test_who_may_only_read(cluster: Any, folder: Path) -> None:
     with closing(ZODB.DB(Storage(cluster.masters, 'test', **files(folder, 'report')))) as db:
         with db.transaction() as connection:
             assert connection.root()['for all'] == 1
-        with pytest.raises(ReadOnlyError, match='allows it only to read'):
+        with pytest.raises(ReadOnlyError, match='certificate is read-only'):
             with db.transaction() as connection:
                 connection.root()['for all'] = 2
-        with pytest.raises(ReadOnlyError, match='allows it only to read'):
+        with pytest.raises(ReadOnlyError, match='certificate is read-only'):
             db.pack()
         db.storage.report_backup(db.lastTransaction())
         assert cluster.describe().backup.last.tid == int.from_bytes(db.lastTransaction(), 'big')

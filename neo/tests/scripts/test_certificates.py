@@ -238,9 +238,9 @@ def test_nothing_is_replaced_by_accident(capsys: pytest.CaptureFixture[str]) -> 
     cert('client zope')
     before = contents()
     for typed in 'init', 'client zope', 'node zope':
-        assert 'exists already: add --renew' in refused(typed, capsys)
+        assert 'already exists: add --renew' in refused(typed, capsys)
     (FOLDER / 'zope.crt').unlink()
-    assert refused('client zope', capsys).startswith('certificates/zope.key exists already')
+    assert refused('client zope', capsys).startswith('certificates/zope.key already exists')
     assert contents().items() < before.items()
 
 
@@ -318,15 +318,15 @@ def test_a_renewal_that_fails_changes_nothing() -> None:
 
 # -- mistakes ---------------------------------------------------------------------------------
 @pytest.mark.parametrize('typed, said', [
-    ('client a/b', "'a/b' can't be the name of a certificate"),
-    ('client .hidden', "'.hidden' can't be the name of a certificate"),
+    ('client a/b', "'a/b' is not a valid certificate name"),
+    ('client .hidden', "'.hidden' is not a valid certificate name"),
     ('client ' + 65 * 'x', 'can\'t be the name of a certificate'),
-    ('client ca', 'ca is the authority: choose another name'),
+    ('client ca', 'ca is reserved for the CA: choose another name'),
     ('client zope --renew', 'there is no certificates/zope.crt to renew'),
-    *[('node x --host ' + host, "'%s' is neither the name nor the address of a host" % host)
+    *[('node x --host ' + host, "'%s' is not a host name or an IP address" % host)
       for host in ('10.0.0.5:10000', '10.0.0.256', 'a..b', 'db1.', 'x-', 'a/b',
                    'fe80::1%eth0', '[::1]', 'x' * 64)],
-    ('node x --host 0.0.0.0', '0.0.0.0 is no address to connect to')])
+    ('node x --host 0.0.0.0', '0.0.0.0 is not an address to connect to')])
 def test_what_makes_no_sense(typed: str, said: str, capsys: pytest.CaptureFixture[str]) -> None:
     cert('init')
     assert said in refused(typed, capsys)
@@ -335,7 +335,7 @@ def test_what_makes_no_sense(typed: str, said: str, capsys: pytest.CaptureFixtur
 
 def test_no_authority_yet(capsys: pytest.CaptureFixture[str]) -> None:
     assert refused('node master', capsys) == (
-        'there is no authority in certificates: run `neoctl cert init`')
+        'there is no CA in certificates: run `neoctl cert init`')
     assert refused('list --dir my/folder', capsys) == (
         'there are no certificates in my/folder: run `neoctl cert init --dir my/folder`')
     assert not FOLDER.exists()
@@ -344,7 +344,7 @@ def test_no_authority_yet(capsys: pytest.CaptureFixture[str]) -> None:
 def test_an_authority_that_has_expired(capsys: pytest.CaptureFixture[str]) -> None:
     init(FOLDER, 10, False, NOW - timedelta(20))
     issue(FOLDER, 'master', NODE, [], 30, False, NOW - timedelta(19))
-    assert refused('client zope', capsys) == 'the authority has expired on %s: run %s' % (
+    assert refused('client zope', capsys) == 'the CA expired on %s: run %s' % (
         (NOW - timedelta(10)).strftime('%Y-%m-%d'), '`neoctl cert init --renew`')
     cert('list')
     assert capsys.readouterr().out.count('| expired') == 2
@@ -362,10 +362,10 @@ def test_files_that_do_not_belong_together(capsys: pytest.CaptureFixture[str]) -
     (FOLDER / 'four.crt').write_text('nothing')
     assert {entry.name: entry.trouble for entry in listed(FOLDER, NOW)} == {
         'ca': '', 'one': 'one.key belongs to another certificate', 'two': '',
-        'three': 'made by another authority', 'four': 'not a certificate'}
+        'three': 'signed by another CA', 'four': 'not a certificate'}
     (FOLDER / 'ca.key').write_bytes(Path('other/ca.key').read_bytes())
     assert refused('client zope', capsys) == (
-        'certificates/ca.key belongs to another certificate than certificates/ca.crt')
+        'certificates/ca.key does not match the certificate certificates/ca.crt')
     (FOLDER / 'ca.key').write_text('nothing')
     assert 'certificates/ca.key is not a key' in refused('client zope', capsys)
     (FOLDER / 'ca.key').unlink()

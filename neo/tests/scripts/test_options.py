@@ -269,21 +269,21 @@ def test_values_with_marks(conf, daemon, line, key, value):
 
 
 @pytest.mark.parametrize('line, said', [
-    ('database = x.sqlite  # first', 'is the part from # on a comment? Then put it on a line of its'
-     ' own; else give the value with --database'),
-    ('database = ./x.sqlite ; joe@example.org', 'is the part from ; on a comment?'),
-    ('database = neo:secret@db  # first', 'is the part from # on a comment?'),
-    ('database = "x.sqlite"', 'are the quotes not part of it? Then remove them; else give'),
-    ('database = “x.sqlite”', 'are the quotes not part of it?'),
-    ('database = x.sqlite\n  name = s', 'the next line belongs to it, being indented'),
+    ('database = x.sqlite  # first', 'is the part from # onward a comment? If so, put it on its own'
+     ' line; else give the value with --database'),
+    ('database = ./x.sqlite ; joe@example.org', 'is the part from ; onward a comment?'),
+    ('database = neo:secret@db  # first', 'is the part from # onward a comment?'),
+    ('database = "x.sqlite"', 'are the quotes part of the value? If not, remove them; else give'),
+    ('database = “x.sqlite”', 'are the quotes part of the value?'),
+    ('database = x.sqlite\n  name = s', 'the next line is indented, so it continues this value'),
     ('database = x.sqlite\u200b', "remove the invisible character '\\u200b'"),
-    ('database = %(cluster)s.sqlite', '%(cluster)s is not replaced by anything'),
-    ('database = $NAME.sqlite', '$NAME is not replaced by anything'),
-    ('database = ~/neo.sqlite', '~ is not replaced by anything'),
-    ('logfile = "neo.log"', 'are the quotes not part of it?'),
-    ('cluster = test # 1', 'is the part from # on a comment?'),
-    ("name = 'left'", 'are the quotes not part of it?'),
-    ('topology = rack # left', 'is the part from # on a comment?')])
+    ('database = %(cluster)s.sqlite', '%(cluster)s is not expanded'),
+    ('database = $NAME.sqlite', '$NAME is not expanded'),
+    ('database = ~/neo.sqlite', '~ is not expanded'),
+    ('logfile = "neo.log"', 'are the quotes part of the value?'),
+    ('cluster = test # 1', 'is the part from # onward a comment?'),
+    ("name = 'left'", 'are the quotes part of the value?'),
+    ('topology = rack # left', 'is the part from # onward a comment?')])
 def test_two_readings_are_asked_about(conf, line, said, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     key, _, value = line.partition(' = ')
@@ -314,7 +314,7 @@ def test_what_a_given_database_or_state_file_has_was_meant(conf, tmp_path, monke
             MASTER, neomaster.check, 'state'):
         found = parsed(daemon, '-f', conf('[DEFAULT]\ncluster = %s\n[%s]\n%s = here.%s\n' % (
             name, daemon[3:], key, key)))
-        with pytest.raises(UsageError, match='is the part from ; on a comment'):
+        with pytest.raises(UsageError, match='is the part from ; onward a comment'):
             check(found)
         if daemon == STORAGE:
             database = engine.open_engine('SQLite', 'here.database')

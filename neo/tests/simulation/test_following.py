@@ -74,7 +74,7 @@ def test_it_shows_and_serves_its_last_whole_state() -> None:
         whole = fall_behind_a_pack(sites)
         stop_half_way(sites)
         assert sites.b.client.heard == described(sites.b).last_tid == whole
-        assert 'once it is past the last pack' in following(sites.b)['text']
+        assert 'once it is past the upstream' in following(sites.b)['text']
         assert '%#018x' % whole in sites.b.order(STOP)
         write(sites.b)
         assert sites.b.tids and not sites.b.world.violations
@@ -108,7 +108,7 @@ def test_what_operators_see(sites: TwoSites) -> None:
     sites.run_for(45)
     assert following(sites.b)['seconds'] >= 45
     level, why = health.check(described(sites.b))
-    assert level == health.WARNING and 'it can not go on' in why
+    assert level == health.WARNING and 'replication is stalled' in why
     for host in sites.b.hosts:
         host.kill()
     sites.run_for(10)

@@ -21,7 +21,7 @@ def test_it_is_added_and_gets_rows():
     assert said(script, lambda: script.write_table(master, cells(1, 2, '....'))) == [
         'S1 is added to the cluster']
     assert said(script, lambda: script.write_table(master, cells(1, 3, 'OO..'))) == [
-        'the partition table has changed: 2 rows to copy from S2']
+        'the partition table has changed: 2 partitions to replicate from S2']
     assert not said(script, lambda: script.write_table(master, cells(1, 4, 'UO..')))
     assert said(script, lambda: script.write_table(master, cells(1, 5, 'UU..'))) == [
         'all rows are up to date']
