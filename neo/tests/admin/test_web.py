@@ -41,7 +41,7 @@ def test_the_page_and_what_it_asks_for() -> None:
     ('/may-stop', {'node': 'S3'}, {'down': 'S2'}, 503, 'only readable copy'),
     ('/may-stop', {'node': 'S9'}, {}, 503, 'there is no node S9'),
     ('/may-stop', {}, {}, 404, 'name a node'),
-    ('/favicon.ico', {}, {}, 404, 'there are /'),
+    ('/favicon.ico', {}, {}, 404, 'available: /'),
 ])
 def test_monitoring(path: str, query: dict[str, str], options: dict[str, Any], status: int,
                     text: str) -> None:

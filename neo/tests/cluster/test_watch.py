@@ -87,8 +87,8 @@ def test_silence_is_asked_about_then_told_then_the_end(identified):
     effects = host.pass_time(limits.SILENCE_TOLD)
     assert len(pings(effects)) == 1 and not closed(effects)
     log, = of(events.Log, effects)
-    assert log.message == ('C1 has not answered for 5 s: it is stopped, unreachable, or waits for '
-                           'its disk')
+    assert log.message == ('C1 has not answered for 5 s: it is stopped, unreachable, or waiting'
+                           ' for its disk')
     assert host.told == [('silent', 'C1', limits.SILENCE_TOLD)]
     assert not closed(host.pass_time(limits.PEER_TIMEOUT - limits.SILENCE_TOLD))
     assert closed(host.pass_time(limits.WATCH_INTERVAL)) == [1]

@@ -291,7 +291,8 @@ def test_who_was_left_out_does_not_come_back():
     late = alone.talk.storage(identity=b'\2' * 16, id='S2', cluster_id=b'c' * 16, history=HISTORY,
                               address=('10.0.0.2', 1234))
     error = late.take(Error)[0]
-    assert error.error == ErrorCode.ANOTHER_CLUSTER and 'was force-started without it' in error.message
+    assert error.error == ErrorCode.ANOTHER_CLUSTER
+    assert 'was force-started without it' in error.message
     empty = alone.talk.storage(identity=b'\5' * 16)
     assert empty.id == 'S3'
     # It has no database, whatever history it names.

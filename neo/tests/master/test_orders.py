@@ -91,7 +91,8 @@ def test_tweak_moves_rows_to_who_was_added():
     assert desk.order(Tweak((), False)).message == 'there is nothing to change'
     desk.order(AddStorages(()))
     planned = desk.order(Tweak((), True))
-    assert planned.message == 'S1: 2 partitions to hand over to S2; S2: 2 partitions to replicate from S1'
+    assert planned.message == (
+        'S1: 2 partitions to hand over to S2; S2: 2 partitions to replicate from S1')
     assert desk.letters() == ['S1 UUUU']
     done = desk.order(Tweak((), False))
     assert done.message == planned.message

@@ -89,7 +89,8 @@ def test_copies_and_packs_say_how_long_they_take(pages: Pages, browser: Browser)
         pack={'state': 'running', 'storages': [
             {'done': 1, 'seconds': None}, {'done': .25, 'seconds': 130}]})
     shown = browser.value('show(%s), document.body.innerText' % json.dumps(found))
-    assert '3 partitions to go, about 1 h 6 min left' in shown and '25 % done, about 2 min left' in shown
+    assert '3 partitions to go, about 1 h 6 min left' in shown
+    assert '25 % done, about 2 min left' in shown
 
 
 @pytest.mark.parametrize('width', [320, 800, 1400])

@@ -312,7 +312,7 @@ def test_a_renewal_that_fails_changes_nothing() -> None:
          ' sys.exit(main("cert client zope --renew".split()))' % (size, size)],
         capture_output=True, text=True)
     assert done.returncode == 1
-    assert done.stderr == 'neoctl: can\'t write certificates/zope.crt: File too large\n'
+    assert done.stderr == 'neoctl: cannot write certificates/zope.crt: File too large\n'
     assert contents() == before
 
 
@@ -320,7 +320,7 @@ def test_a_renewal_that_fails_changes_nothing() -> None:
 @pytest.mark.parametrize('typed, said', [
     ('client a/b', "'a/b' is not a valid certificate name"),
     ('client .hidden', "'.hidden' is not a valid certificate name"),
-    ('client ' + 65 * 'x', 'can\'t be the name of a certificate'),
+    ('client ' + 65 * 'x', 'is not a valid certificate name'),
     ('client ca', 'ca is reserved for the CA: choose another name'),
     ('client zope --renew', 'there is no certificates/zope.crt to renew'),
     *[('node x --host ' + host, "'%s' is not a host name or an IP address" % host)
@@ -367,11 +367,11 @@ def test_files_that_do_not_belong_together(capsys: pytest.CaptureFixture[str]) -
     assert refused('client zope', capsys) == (
         'certificates/ca.key does not match the certificate certificates/ca.crt')
     (FOLDER / 'ca.key').write_text('nothing')
-    assert 'certificates/ca.key is not a key' in refused('client zope', capsys)
+    assert 'certificates/ca.key was not created by' in refused('client zope', capsys)
     (FOLDER / 'ca.key').unlink()
     assert 'certificates/ca.key is missing' in refused('client zope', capsys)
     (FOLDER / 'ca.crt').write_bytes((FOLDER / 'two.crt').read_bytes())
-    assert 'is not the certificate of an authority' in refused('client zope', capsys)
+    assert 'is not a CA certificate' in refused('client zope', capsys)
 
 
 def test_a_folder_that_takes_no_files(capsys: pytest.CaptureFixture[str]) -> None:

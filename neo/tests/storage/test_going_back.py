@@ -19,7 +19,7 @@ NEWER: list[tuple[dict[str, Any], str]] = [
     ({'leaving': ('S1',)}, 'a storage is drained or being dropped'),
     ({'leaving': ('S1',), 'drained': ('S1',)}, 'a storage is drained or being dropped'),
     ({'disputes': (Dispute(0, None, 0, 9),)}, 'copies differ'),
-    ({'upstream': Upstream('paris', b'p' * 16, b'h' * 16, None, None)}, 'the cluster follows'),
+    ({'upstream': Upstream('paris', b'p' * 16, b'h' * 16, None, None)}, 'the cluster is or was'),
     ({'cuts': (CUT._replace(term=1, packed=3),)}, 'the cluster was truncated')]
 CAN = 'the former release can open this database'
 CAN_NOT = "the former release can open this database; NEO 2.0 cannot: "

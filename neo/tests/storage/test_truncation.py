@@ -132,7 +132,8 @@ def test_only_a_table_with_which_it_was_kept_is_taken():
     forced = CUT._replace(kept=(b'k' * 16,))
     refused = master.ask(WriteTable(
         CLUSTER_ID, HISTORY, PARTITIONS, table(2, 9)._replace(cuts=(forced,)), []))
-    assert refused.error == ErrorCode.ANOTHER_CLUSTER and 'force-started without it' in refused.message
+    assert refused.error == ErrorCode.ANOTHER_CLUSTER
+    assert 'force-started without it' in refused.message
 
 
 def test_only_a_table_that_knows_its_history_is_taken():
