@@ -1,16 +1,14 @@
-"""The cache on disk, so that an application that was restarted does not begin with an empty one
-(docs/design/client.md, "The cache on disk").
+"""The persistent cache, which spares a restarted application a cold start (docs/design/client.md,
+"The cache on disk").
 
-Each process has a file of its own, which it finds again: the first one that no other process has
-locked.  A file is written anew as a whole, by a thread, and replaces the former one.  It is not
-synced: what a crash has left is known by its checksums.
-"""
+Each process uses the first file that no other process has locked.  A thread writes a complete new
+file, which replaces the previous one.  There is no fsync: checksums detect damage from a crash."""
 import fcntl
 import logging
 import os
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from struct import Struct
 from typing import Any, BinaryIO
@@ -22,38 +20,40 @@ from msgpack import packb, unpackb
 from ..protocol.limits import MiB
 from ..runtime.forks import is_master
 from ..runtime.locks import Once
+from .access import Access, Session
 from .core.client import Client
+from .core.operation import Operation
 from .core.reads.cache_refresh import AsOf
 from .exception import NEOStorageError, StorageClosed
 
-MAGIC = b'NEO client cache 1\n'         # with the version of the format
-HEAD = Struct('>II')                    # of a block: its length and checksum
-BLOCK = MiB, 1000                       # bytes and revisions: others wait that long for Python
-PAUSE = 0.002                           # seconds for them after each block
-SLOTS = 100                             # files of one name in one folder
-OPENING = 0.5                           # seconds that an application waits for its cache, at most
-CLOSING = 10.0                          # … and until it is written
-LEAVING = 0.5                           # … and until others can have the file
-LOOK = 60.0                             # seconds between two looks at how much has changed
-SHARE = 0.25                            # of the cache that has changed is enough to write it …
-LATEST = 3600.0                         # … and so is anything after so many seconds
-COST = 0.01                             # at most this share of the time is spent with writing
+MAGIC = b'NEO client cache 1\n'         # includes the format version
+HEAD = Struct('>II')                    # block header: length and checksum
+BLOCK = MiB, 1000                       # bytes and revisions; bounds how long the GIL is held
+PAUSE = 0.002                           # seconds left to other threads after each block
+SLOTS = 100                             # files with one name in one directory
+OPENING = 0.5                           # longest wait, in seconds, for the cache to be loaded
+CLOSING = 10.0                          # … to be written
+LEAVING = 0.5                           # … and for its file to be released
+LOOK = 60.0                             # seconds between checks of how much has changed
+SHARE = 0.25                            # save when this fraction of the cache has changed …
+LATEST = 3600.0                         # … or after so many seconds, if anything has
+COST = 0.01                             # largest fraction of the time spent on saving
 
-_taken: dict[tuple[int, str], object] = {}      # (process, path) -> who has locked it there
+_taken: dict[tuple[int, str], object] = {}      # (process, path) -> the CacheFile that holds it
 
 
 class Unusable(Exception):
-    """Why a file, or the rest of it, is not used."""
+    """A file, or the rest of it, cannot be used; the message says why."""
 
 
 def reason(error: Exception) -> str:
-    """… without the number, and the path, which is told anyway."""
+    """Describe an error without its number and path; the log line names the path anyway."""
     return getattr(error, 'strerror', None) or str(error)
 
 
 # -- the format ---------------------------------------------------------------------------------
 def write(file: BinaryIO, blocks: Iterable[Any]) -> None:
-    """Each checksum depends on all blocks before; an empty block is the last one."""
+    """Write `blocks`, which end with an empty one.  Each checksum covers all earlier blocks too."""
     file.write(MAGIC)
     sum = 0
     for block in blocks:
@@ -64,7 +64,7 @@ def write(file: BinaryIO, blocks: Iterable[Any]) -> None:
 
 
 def read(file: BinaryIO) -> Iterator[Any]:
-    """The blocks, without the last one; Unusable."""
+    """Yield the blocks up to the empty one; raise Unusable."""
     if file.read(len(MAGIC)) != MAGIC:
         raise Unusable('it was not written by this version')
     sum, most = 0, file.seek(0, os.SEEK_END)
@@ -72,7 +72,7 @@ def read(file: BinaryIO) -> Iterator[Any]:
     while True:
         head = file.read(HEAD.size)
         size, expected = HEAD.unpack(head) if len(head) == HEAD.size else (0, None)
-        body = file.read(min(size, most))       # memory is taken for so much before it is read
+        body = file.read(min(size, most))       # `read` allocates the whole size first
         sum = crc32(body, sum)
         if sum != expected or not size or len(body) != size:
             raise Unusable('it is damaged')
@@ -84,68 +84,69 @@ def read(file: BinaryIO) -> Iterator[Any]:
 
 # -- the file of this process -------------------------------------------------------------------
 class CacheFile:
-    """Keeps the cache of `access`, that of an application named `client`, in a file in `folder`,
-    from `begin_anew` on.  Who calls that closes it, also if it was interrupted."""
+    """Saves the cache of `access` in `directory`, in a file named after `client`.  The caller of
+    `begin_anew` must call `close`, even if it was interrupted."""
 
-    def __init__(self, access: Any, folder: str, client: str, cluster: str, log: Any) -> None:
+    def __init__(self, access: Access, directory: str, client: str, cluster: str,
+                 log: Callable[..., None]) -> None:
         if not isinstance(client, str) or not client or '/' in client or '\0' in client:
             raise ValueError('client must be a part of a file name, not %r' % client)
         self._access = access
         self._log = log
-        with suppress(OSError):         # the current folder was removed
-            folder = os.path.realpath(folder)           # one name for each: see `_taken`
-        self._folder = folder
+        with suppress(OSError):         # the current directory was removed
+            directory = os.path.realpath(directory)           # `_taken` needs canonical paths
+        self._directory = directory
         self._name = '%s-%s' % (client, quote(cluster, safe=''))
         self._closed, self._loaded, self._ended = Once(), Once(), Once()
         self._ended.set()
         self._thread = threading.Thread()       # never started
-        self._asked: Any = None         # the operation that tells what was changed
+        self._revalidation: Operation | None = None
 
     def begin_anew(self) -> None:
-        """Also in a child process, which gets another file, unless this was closed before."""
+        """Start the thread, unless this is closed.  A child process calls this for its own file."""
         self._loaded, self._ended = Once(), Once()
         if self._closed.is_set():
             self._ended.set()
             return
-        self._written = 0, 0            # what `_state` was then …
-        self._when = time.monotonic()   # … and when
-        self._said: str | None = None   # why it can't be written
+        self._written = 0, 0            # `_state` at the last save …
+        self._when = time.monotonic()   # … and its time
+        self._logged: str | None = None   # the last logged reason why saving fails
         self._thread = threading.Thread(target=self._serve, name='neo cache', daemon=True,
                                         args=(self._closed, self._loaded, self._ended))
         try:
-            if not is_master():         # of uWSGI: workers must not be forked while threads run
+            if not is_master():         # uWSGI must not fork workers while threads run
                 self._thread.start()
                 return
-        except RuntimeError:            # the process ends, or has too many
+        except RuntimeError:            # the process is exiting, or has too many threads
             pass
         self._ended.set()
 
     def wait(self) -> None:
-        """… until the cache is there, but not for long."""
+        """Wait briefly for the cache to be loaded."""
         if not self._ended.is_set():
             self._loaded.wait(OPENING)
 
     def close(self) -> None:
-        """Write the cache, or load no more of it.  To be called before `access` is closed."""
+        """Save the cache, or stop loading it.  Call this before `access` is closed."""
         self._closed.set()
         if self._ended.is_set() or not self._is_elsewhere():
             return
         try:
-            self._access.call(self._ask_no_more)
+            self._access.call(self._cancel_revalidation)
         except NEOStorageError:
-            return      # a finalizer, or a signal handler: what it came between holds up the thread
+            return      # a finalizer or signal handler interrupted a call that blocks the thread
         if self._ended.wait(CLOSING):
             self.leave()
 
     def leave(self) -> None:
-        """The next storage gets the same file, also if this one was not loaded yet.  To be called
-        when `access` is closed."""
+        """Wait for the file to be released, even if it was not loaded yet, so that the next storage
+        gets the same one.  Call this after `access` is closed."""
         self._closed.set()              # `close` may have been interrupted
         if self._is_elsewhere():
             self._thread.join(LEAVING)
 
     def _is_elsewhere(self) -> bool:
-        """Is there another thread to wait for?"""
+        """Return whether there is another thread to wait for."""
         return self._thread is not threading.current_thread() and self._thread.is_alive()
 
     def _serve(self, closed: Once, loaded: Once, ended: Once) -> None:
@@ -162,7 +163,7 @@ class CacheFile:
         except OSError as error:
             loaded.set()
             self._log(logging.WARNING, 'the cache is not saved in %s: %s' % (
-                self._folder, error.strerror))
+                self._directory, error.strerror))
             return
         try:
             self._load(path)
@@ -172,7 +173,7 @@ class CacheFile:
             while not closed.wait(pause) and os.getpid() == process:
                 if self._is_due():
                     pause = max(LOOK, self._save(path) / COST)
-            # A greenlet goes on in a child, where the file is still that of the parent.
+            # A greenlet continues in a child process, but the file is still the parent's.
             if os.getpid() == process and self._state() != self._written:
                 self._save(path)
         except StorageClosed:
@@ -184,12 +185,12 @@ class CacheFile:
             del _taken[process, path]
 
     def _lock(self) -> tuple[str, int]:
-        """The path of the first file that is free, and what keeps it locked; OSError.  A child does
-        not inherit such a lock, and it counts for other processes only."""
-        os.makedirs(self._folder, exist_ok=True)
+        """Lock the first free file; return its path and the lock's descriptor, or raise OSError.  A
+        child does not inherit this kind of lock, which excludes only other processes."""
+        os.makedirs(self._directory, exist_ok=True)
         reason = OSError(0, 'too many processes have a file there')
         for number in range(1, SLOTS + 1):
-            path = os.path.join(self._folder, '%s-%d.cache' % (self._name, number))
+            path = os.path.join(self._directory, '%s-%d.cache' % (self._name, number))
             key = os.getpid(), path
             if _taken.setdefault(key, self) is not self:
                 continue
@@ -201,7 +202,7 @@ class CacheFile:
                 except BlockingIOError:
                     os.close(lock)
             except PermissionError as error:
-                reason = error          # another user's, or all are
+                reason = error          # this file is another user's, or all are
             except BaseException:
                 del _taken[key]
                 raise
@@ -213,8 +214,8 @@ class CacheFile:
         try:
             with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), 'rb') as file:
                 if os.fstat(file.fileno()).st_uid != os.geteuid():
-                    raise Unusable('it belongs to another user')    # and has pickles
-                self._access.repeat(self._take, file)
+                    raise Unusable('it belongs to another user')    # pickles are unsafe
+                self._access.repeat(self._add_saved, file)
         except FileNotFoundError:
             return
         except StorageClosed:
@@ -226,7 +227,7 @@ class CacheFile:
             self._log(logging.INFO, 'starting with %d cached objects, from %s' % (
                 len(self._access.core.cache), path))
 
-    def _take(self, session: Any, file: BinaryIO) -> None:
+    def _add_saved(self, session: Session, file: BinaryIO) -> None:
         file.seek(0)
         blocks = read(file)
         changed = session.run(self._revalidate, AsOf(*next(blocks)))
@@ -237,19 +238,19 @@ class CacheFile:
                 raise Unusable('too much has changed meanwhile')
 
     def _revalidate(self, core: Client, as_of: AsOf) -> Any:
-        self._asked = core.revalidate(as_of)
+        self._revalidation = core.revalidate(as_of)
         if self._closed.is_set():
-            self._ask_no_more(core)
-        return self._asked
+            self._cancel_revalidation(core)
+        return self._revalidation
 
-    def _ask_no_more(self, core: Client) -> None:
-        """The cluster may never answer, and an interpreter can't end before its threads."""
-        if self._asked is not None:
-            self._asked.fail(core, StorageClosed('the storage is closed'))
+    def _cancel_revalidation(self, core: Client) -> None:
+        """Cancel revalidation: the cluster may never answer, and Python waits for its threads."""
+        if self._revalidation is not None:
+            self._revalidation.fail(core, StorageClosed('the storage is closed'))
 
     # -- writing ----------------------------------------------------------------------------
     def _state(self) -> tuple[int, int]:
-        """Changes with the cache, and with what it is true of."""
+        """Return a value that changes with the cache and with the tid at which it is valid."""
         core = self._access.core
         return core.cache.added, core.heard
 
@@ -260,7 +261,7 @@ class CacheFile:
             or time.monotonic() - self._when > LATEST)
 
     def _save(self, path: str) -> float:
-        """Gives the seconds that it took."""
+        """Save the cache, and return the seconds that it took."""
         began, state = time.monotonic(), self._state()
         found = self._access.call(Client.cache_to_save)
         if found is not None:
@@ -271,14 +272,14 @@ class CacheFile:
                 with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), 'wb') as file:
                     write(file, self._blocks(*found))
                 os.replace(new, path)
-                self._said = None
+                self._logged = None
             except OSError as error:
                 with suppress(OSError):
                     os.unlink(new)
-                if self._said != reason(error):
-                    self._said = reason(error)
+                if self._logged != reason(error):
+                    self._logged = reason(error)
                     self._log(logging.WARNING, 'the cache could not be saved in %s: %s' % (
-                        path, self._said))
+                        path, self._logged))
             self._written, self._when = state, time.monotonic()
         return time.monotonic() - began
 

@@ -5,13 +5,11 @@ merged here.  While the application looks at one chunk, the next one is on its w
 only asked for where somebody iterates over a transaction.
 """
 from collections import deque
-from collections.abc import Callable
 from contextlib import suppress
 from heapq import merge
 from itertools import count, islice, repeat
 from operator import itemgetter
 from struct import Struct
-from typing import Any
 
 from ZODB.BaseStorage import DataRecord, TransactionRecord
 
@@ -51,26 +49,24 @@ class Asked:
     """A chunk that is requested ahead of its use, by the operation `fetch(core, rows, position)`.
     If that fails before anyone waits for it, `answer` requests the chunk again."""
 
-    def __init__(self, access: Any, fetch: Callable[..., Any], rows: tuple[int, ...],
-                 position: Any) -> None:
+    def __init__(self, access, fetch, rows, position):
         self.rows, self.position = rows, position
         self._access, self._fetch = access, fetch
-        self._session: Any = None
-        self._operation: Any = None
+        self._session = self._operation = None
         with suppress(NEOStorageError):
             self._session, self._operation = access.repeat(self._ask)
 
-    def _ask(self, session: Any) -> tuple[Any, Any]:
+    def _ask(self, session):
         return session, session.call(self._fetch, self.rows, self.position)
 
-    def answer(self) -> Any:
+    def answer(self):
         """Wait for `(items, next position or None)`, or for a Regroup."""
         if self._session is not None:
             with suppress(ClientReplaced):
                 return self._session.run(self._awaited)
         return self._access.run(self._fetch, self.rows, self.position)
 
-    def _awaited(self, core: Any) -> Any:
+    def _awaited(self, core):
         operation = self._operation
         if operation.error is not None:
             return self._fetch(core, self.rows, self.position)

@@ -1,4 +1,4 @@
-"""Metrics of all storages that this process has open, for prometheus_client:
+"""Metrics of all storages that are open in this process, for prometheus_client:
 
     REGISTRY.register(neo.client.prometheus.Collector())
 """
@@ -16,24 +16,24 @@ from .Storage import all_statistics
 
 ADDRESS = '127.0.0.1:9997'
 LABELS = 'cluster', 'storage'
-# Name, help, and the value in what `Storage.statistics` gives.
+# Name, help text, and how to get the value from `Storage.statistics()`.
 Values = list[tuple[str, str, Callable[[dict[str, Any]], float]]]
 GAUGES: Values = [
-    ('connected', '1 while there is a primary master', lambda it: it['connected']),
-    ('cache_bytes', 'Memory that the cache takes', lambda it: it['cache']['bytes']),
-    ('cache_max_bytes', 'Memory that it may take', lambda it: it['cache']['max_bytes']),
+    ('connected', '1 while connected to a primary master', lambda it: it['connected']),
+    ('cache_bytes', 'Memory used by the cache', lambda it: it['cache']['bytes']),
+    ('cache_max_bytes', 'Memory limit of the cache', lambda it: it['cache']['max_bytes']),
 ]
 COUNTERS: Values = [
-    ('reconnections', 'Lost connections that were replaced', lambda it: it['reconnections']),
+    ('reconnections', 'Reconnections to a primary master', lambda it: it['reconnections']),
     ('conflicts', 'Conflicts, resolved ones included', lambda it: it['conflicts']),
-    ('retries', 'Transactions that went on under another primary', lambda it: it['retries']),
-    ('written_bytes', 'Bytes that were committed', lambda it: it['bytes_written']),
-    ('cache_hits', 'Objects that were in the cache', lambda it: it['cache']['hits']),
-    ('cache_misses', 'Objects that were not', lambda it: it['cache']['misses']),
+    ('retries', 'Transactions retried transparently after a failure', lambda it: it['retries']),
+    ('written_bytes', 'Bytes committed', lambda it: it['bytes_written']),
+    ('cache_hits', 'Loads served from the cache', lambda it: it['cache']['hits']),
+    ('cache_misses', 'Loads that missed the cache', lambda it: it['cache']['misses']),
 ]
 HISTOGRAMS = [
-    ('commit_duration_seconds', 'How long threads waited for the cluster in a commit', 'commits'),
-    ('read_duration_seconds', 'How long they waited for an object not in the cache', 'reads'),
+    ('commit_duration_seconds', 'Time spent waiting for the cluster in a commit', 'commits'),
+    ('read_duration_seconds', 'Time spent waiting for an uncached object', 'reads'),
 ]
 
 
@@ -58,11 +58,11 @@ class Collector:
 
 
 def serve(event: object) -> None:
-    """A subscriber for Zope: have all metrics of its process at $NEO_METRICS."""
+    """Serve the metrics of this process at $NEO_METRICS; this is a subscriber for Zope."""
     address = os.environ.get('NEO_METRICS', ADDRESS)
     REGISTRY.register(Collector())
     try:
         host, port = parse(address)
         start_http_server(port, host)
-    except (OSError, ValueError) as error:      # no reason to be without Zope
+    except (OSError, ValueError) as error:      # Zope must start anyway
         logging.getLogger(__name__).error('there are no metrics at %s: %s', address, error)

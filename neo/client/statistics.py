@@ -1,13 +1,13 @@
-"""What `Storage.statistics` gives.  Nothing is locked for it: numbers may be of two moments."""
+"""The result of `Storage.statistics`.  No lock is taken, so figures may be slightly out of step."""
 from itertools import accumulate
 from typing import Any
 
 from ..cluster.activity import Histogram, quantile
 from ..protocol.types import BOUNDS
+from .access import Session
 
 
-def statistics(session: Any) -> dict[str, Any]:
-    """… of this Session."""
+def statistics(session: Session) -> dict[str, Any]:
     core = session.core
     done, primary = core.activity, core.primary if session.threads.end is None else None
     return {

@@ -1,8 +1,7 @@
-"""What fills the database: bytes by class, and the largest transactions.
+"""Space usage: bytes by class, and the largest transactions.
 
-Records come in chunks, for which storages give their background share, and are only counted.  No
-pickle is loaded.  docs/design/operators.md says why it is done here.
-"""
+Records are read in pages, within the storages' background share, and only counted; no pickle is
+loaded. docs/design/operators.md explains why the client does this."""
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -11,24 +10,27 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from ..cluster.partition_table import PartitionTable
 from ..cluster.references import class_name
 from ..protocol.limits import TOP_CLASSES
 from ..protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord, as_label
+from .access import Access
 from .blobs import record as blob_record
 from .core.client import Client
+from .history import History
 from .iteration import Asked, merged
 
 OTHERS = '(others)'             # the name of all classes beyond TOP_CLASSES
 SHOWN_EVERY = 500               # records
 BLOB = Encoding.BLOB
 
-# Called with the number of records that were read, and the last one.
+# Called with the number of records read so far, and the last record.
 Watcher = Callable[[int, StoredRecord], None]
 
 
 @dataclass(slots=True)
 class ClassUsage:
-    """Bytes are as they are stored, those of blobs included."""
+    """Sizes are in bytes as stored, including blobs."""
     objects: int = 0                # that exist now …
     current: int = 0                # … and their bytes
     former_objects: int = 0         # the same at the time `since`
@@ -39,18 +41,18 @@ class ClassUsage:
 
 
 class Written(NamedTuple):
-    """What is stored of a transaction."""
+    """The stored size of a transaction."""
     bytes: int
     tid: int
     objects: int
-    main_class: str                 # that has most of the bytes
+    main_class: str                 # the class with the most bytes
 
 
 class Usage:
-    """As of the last transaction when it is made.  Each `count_…` is a scan that fills in its part
-    of `classes`; the name of a class that can't be told is empty.  They raise NEOStorageError."""
+    """Usage as of the last transaction at its creation.  Each `count_…` scans the cluster, sets its
+    fields in `classes`, and may raise NEOStorageError.  An unknown class has an empty name."""
 
-    def __init__(self, access: Any, history: Any) -> None:
+    def __init__(self, access: Access, history: History) -> None:
         self._access, self._history = access, history
         self.last_tid: int = history.last_tid()
         self.classes: dict[str, ClassUsage] = {}
@@ -62,14 +64,15 @@ class Usage:
             usage.current += size
 
     def count_former(self, since: int, watch: Watcher) -> None:
-        """What there was before this tid; of no use if a pack has removed some of that."""
+        """Count the objects as they were before tid `since`; meaningless if a pack has passed
+        it."""
         for usage, size in self._objects(min(since, self.last_tid + 1), watch):
             usage.former_objects += 1
             usage.former += size
 
     def count_history(self, start: int, since: int, keep: int, watch: Watcher) -> None:
-        """Revisions from tid `start` on.  From tid `since` on they are growth, and the `keep`
-        largest transactions are kept."""
+        """Count the revisions from tid `start` on.  Those from `since` on count as growth, and the
+        `keep` largest of their transactions are kept."""
         records = self._scan(_Revisions(self.last_tid + 1), (start, None), watch)
         for tid, written in groupby(records, attrgetter('tid')):
             objects, sizes = 0, dict[str, int]()
@@ -90,20 +93,19 @@ class Usage:
                     sum(sizes.values()), tid, objects, max(sizes, key=sizes.__getitem__)))
 
     def largest(self) -> Iterator[tuple[Written, str, str]]:
-        """The transactions that were kept, the largest first, with the beginnings of their user and
-        their description."""
+        """Yield the kept transactions, largest first, with their shortened user and description."""
         for written in sorted(self._largest, reverse=True):
             info = self._access.run(Client.transaction_info, written.tid)
             yield (written, '', '') if info is None else (
                 written, as_label(info.user), as_label(info.description))
 
-    def table(self) -> Any:
-        """The partition table in force, which tells of packs."""
+    def table(self) -> PartitionTable:
+        """Return the committed partition table, which records the packs."""
         return self._history.table()
 
     def _objects(self, before: int, watch: Watcher) -> Iterator[tuple[ClassUsage, int]]:
         for record in self._scan(_Objects(before), 0, watch):
-            if record.oid >= CHUNKS:        # they come last, and have counted with their blobs
+            if record.oid >= CHUNKS:        # they come last, and were counted with their blobs
                 return
             if record.data is not None:
                 yield self._measure(record)[1:]
@@ -116,7 +118,7 @@ class Usage:
             yield record
 
     def _measure(self, record: Any) -> tuple[str, ClassUsage, int]:
-        """The name of its class, what is known of that, and its bytes."""
+        """Return the record's class name, the usage of that class, and the record's size."""
         encoding, data = record.encoding, record.data
         name = class_name(encoding, data)
         if name not in self.classes:
@@ -127,7 +129,7 @@ class Usage:
 
 
 class _Objects:
-    """How to fetch each object as it was before a tid; a position is an oid."""
+    """Fetches each object as it was before a tid; a position is an oid."""
 
     stop = MAX_ID
     order = attrgetter('oid')
@@ -135,18 +137,18 @@ class _Objects:
     def __init__(self, before: int) -> None:
         self._before = before
 
-    def __call__(self, core: Client, rows: tuple[int, ...], position: int) -> Any:
-        return core.list_objects(rows, position, self._before, background=True)
+    def __call__(self, core: Client, partitions: tuple[int, ...], position: int) -> Any:
+        return core.list_objects(partitions, position, self._before, background=True)
 
 
 class _Revisions:
-    """How to fetch all revisions; a position is (tid, oid or None)."""
+    """Fetches all revisions; a position is (tid, oid or None)."""
 
     order = attrgetter('tid')
 
     def __init__(self, stop: int) -> None:
         self.stop = stop
 
-    def __call__(self, core: Client, rows: tuple[int, ...], position: Any) -> Any:
+    def __call__(self, core: Client, partitions: tuple[int, ...], position: Any) -> Any:
         tid, after_oid = position
-        return core.list_records(rows, tid, after_oid, self.stop, background=True)
+        return core.list_records(partitions, tid, after_oid, self.stop, background=True)

@@ -62,6 +62,7 @@ class Work(application.Work):
         """… with all that was written."""
         self.attempt.state = history.OPEN
         former, done = self.transaction, False
+        assert former is not None
         while not done:
             beginning = self.client.attempt(BeginAgain(former))
             self.client.abort(self.transaction)

@@ -20,7 +20,7 @@ from ZODB.blob import rename_or_copy_blob, set_not_writable
 from ...protocol.limits import MiB
 from ...runtime.locks import Once
 from ..exception import NEOStorageError
-from .temporary_directory import OwnFolder, remove_abandoned
+from .temporary_directory import ProcessDirectory, remove_abandoned
 
 MARK = '.layout'                # a file that ZODB looks for too, with what the folder is for
 LAYOUT = 'neo'
@@ -54,7 +54,7 @@ class BlobDir:
         self._wanted = False            # the limit is to be looked at, by that thread
         self._closed = Once()
         self._given = None              # a path
-        self._temporary = {}            # process -> its OwnFolder
+        self._temporary = {}            # process -> its ProcessDirectory
         if path is not None:
             self._given = os.path.abspath(path)
             _prepare(self._given)
@@ -85,11 +85,11 @@ class BlobDir:
         process = os.getpid()
         if process not in self._temporary:
             if self._given is None:
-                own = OwnFolder()
+                own = ProcessDirectory()
                 _prepare(own.path)
             else:
                 _prepare(self._given)
-                own = OwnFolder([os.path.join(self._given, PROCESSES)], 0o777)
+                own = ProcessDirectory([os.path.join(self._given, PROCESSES)], 0o777)
             self._temporary.setdefault(process, own)    # another thread may be faster
         return self._temporary[process]
 
@@ -102,7 +102,7 @@ class BlobDir:
             if not os.path.isdir(path):     # somebody has tidied up
                 _prepare(self.path)
                 os.makedirs(path, exist_ok=True)
-                own.made_again()
+                own.relock()
         except OSError as error:
             raise NEOStorageError('the blob-dir %s can not be written to: %s' % (
                 self._given or 'of this process', error.strerror))

@@ -1,13 +1,11 @@
-"""A temporary folder of one process, which is removed with it.
+"""A temporary directory that belongs to one process, and is removed when the process exits.
 
-A process that is killed removes nothing, and neither does a child of `multiprocessing`.  So each
-one locks its folder as long as it lives, and removes those that nobody has locked.  Locks on
-directories are not seen by other machines that mount the same file system, so the name says which
-machine has made it, and the others leave it alone.
+A killed process cannot clean up, and a child of `multiprocessing` does not.  So each process locks
+its directory while it lives, and removes the unlocked ones.  Other machines that mount the same
+file system do not see locks on directories, so the name identifies the machine that created it.
 
-Blobs are large, and `/tmp` is often in memory.  So the folder is in `/var/tmp`, as the temporary
-files of SQLite are, unless TMPDIR names another place.
-"""
+Blobs are large, and `/tmp` is often in memory.  Like SQLite's temporary files, the directory is
+therefore in `/var/tmp`, unless TMPDIR is set."""
 import os
 import shutil
 import socket
@@ -26,49 +24,48 @@ NEW = 'new-'
 LARGE = '/var/tmp'
 # File systems that only one running kernel mounts.
 UNSHARED = frozenset('btrfs ext2 ext3 ext4 f2fs overlay tmpfs xfs zfs'.split())
-UNNAMED = 3600                  # seconds after which one that has got no name is nobody's
+UNNAMED = 3600                  # seconds until a directory still named NEW counts as abandoned
 
 
 def places(environment: Mapping[str, str], standard: str) -> list[str]:
-    """Where to try to make it, best first; `standard` is what Python takes for temporary files."""
-    told = [environment.get(name) for name in ('TMPDIR', 'TEMP', 'TMP')]
-    return [standard] if standard != '/tmp' or standard in told else [LARGE, standard]
+    """Return the parent directories to try, best first; `standard` is Python's default."""
+    configured = [environment.get(name) for name in ('TMPDIR', 'TEMP', 'TMP')]
+    return [standard] if standard != '/tmp' or standard in configured else [LARGE, standard]
 
 
-class OwnFolder:
-    """In the first of `folders` where that is possible.  It goes with this object, or when the
-    process that has made it ends."""
+class ProcessDirectory:
+    """Created in the first usable one of `parents`; removed with this object or its process."""
 
-    def __init__(self, folders: Iterable[str] | None = None, mode: int = 0o700) -> None:
+    def __init__(self, parents: Iterable[str] | None = None, mode: int = 0o700) -> None:
         self._mode = mode
-        folders = list(folders or places(os.environ, tempfile.gettempdir()))
-        for folder in {*folders, tempfile.gettempdir()}:
-            remove_abandoned(folder)
+        parents = list(parents or places(os.environ, tempfile.gettempdir()))
+        for parent in {*parents, tempfile.gettempdir()}:
+            remove_abandoned(parent)
         while True:
             try:
-                self._make(folders.pop(0))
+                self._make(parents.pop(0))
                 return
             except OSError:
-                if not folders:
+                if not parents:
                     raise
 
-    def _make(self, folder: str) -> None:
+    def _make(self, parent: str) -> None:
         name = PREFIX + '-'.join([*_machine(), uuid4().hex])
-        self.path, new = os.path.join(folder, name), os.path.join(folder, NEW + name)
+        self.path, new = os.path.join(parent, name), os.path.join(parent, NEW + name)
         self._locks: list[int] = []     # descriptors
         self._arguments = self.path, self._locks, os.getpid()
         weakref.finalize(self, _remove, *self._arguments)
         try:
             os.mkdir(new, self._mode)
-            # It gets its name once it is locked: others look at it from then on.
+            # Lock it before renaming it: other processes examine it under its final name.
             self._locks.append(_lock(new, LOCK_SH))
             os.replace(new, self.path)
         except BaseException:
             shutil.rmtree(new, ignore_errors=True)
             raise
 
-    def made_again(self) -> None:
-        """Somebody had removed it: it is another folder now."""
+    def relock(self) -> None:
+        """Lock the directory again after it was removed and recreated."""
         self._locks.append(_lock(self.path, LOCK_SH))
 
     def remove(self) -> None:
@@ -76,7 +73,7 @@ class OwnFolder:
 
 
 def _lock(path: str, kind: int) -> int:
-    """The descriptor that keeps the lock; OSError if somebody else has one."""
+    """Return a descriptor that holds the lock; raise OSError if the lock is taken."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
         flock(descriptor, kind | LOCK_NB)
@@ -94,8 +91,7 @@ def _remove(path: str, locks: list[int], owner: int) -> None:
 
 
 def _machine() -> tuple[str, str]:
-    """Return a name for the running kernel, which containers share, and one that outlives a boot.
-    """
+    """Return an id of the running kernel, which containers share, and one that survives reboots."""
     texts = []
     for path in '/proc/sys/kernel/random/boot_id', '/etc/machine-id':
         try:
@@ -123,27 +119,26 @@ def _file_system(path: str) -> str:
     return ''
 
 
-def _is_local(name: str, folder: str) -> bool:
-    """Tell whether this machine has made the directory; NEO 2.1 did not name the machine.
+def _is_local(name: str, parent: str) -> bool:
+    """Return whether this machine created the directory; NEO 2.1 did not name the machine.
 
     Cloned machines and containers can have the same host name and machine id.  On a shared file
-    system, what looks like an earlier boot may be such a clone, whose locks are not seen here.
-    """
+    system, what looks like an earlier boot may be such a clone, whose locks are not seen here."""
     made_by = name.removeprefix(PREFIX).split('-')[:-1]
     kernel, host = _machine()
     return (not made_by or made_by[0] == kernel != host
-            or made_by[1:] == [host] and _file_system(folder) in UNSHARED)
+            or made_by[1:] == [host] and _file_system(parent) in UNSHARED)
 
 
-def remove_abandoned(folder: str) -> None:
-    """Remove the directories in `folder` whose processes have exited."""
+def remove_abandoned(parent: str) -> None:
+    """Remove the directories in `parent` whose processes have exited."""
     with suppress(OSError):
-        for entry in os.scandir(folder):
-            with suppress(OSError):     # it is in use, or somebody else's
-                if entry.name.startswith(PREFIX) and _is_local(entry.name, folder):
+        for entry in os.scandir(parent):
+            with suppress(OSError):     # it is in use, or another user's
+                if entry.name.startswith(PREFIX) and _is_local(entry.name, parent):
                     lock = _lock(entry.path, LOCK_EX)
                     shutil.rmtree(entry.path, ignore_errors=True)
                     os.close(lock)
                 elif (entry.name.startswith(NEW + PREFIX)
                       and entry.stat().st_mtime < time.time() - UNNAMED):
-                    os.rmdir(entry.path)        # who made it was killed before it had its name
+                    os.rmdir(entry.path)        # its creator was killed before renaming it

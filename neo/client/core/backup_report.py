@@ -1,14 +1,15 @@
-"""Telling the primary that a backup is complete."""
-from typing import Any
+"""Reporting a completed backup to the primary."""
+from typing import TYPE_CHECKING
 
 from ...protocol.packets import ReportBackup
-from ...protocol.types import ClusterState
-from ..exception import RequestRefused
-from .pack_requests import Order
+from .pack_requests import PrimaryRequest
+
+if TYPE_CHECKING:
+    from .client import Client
 
 
-class BackupReport(Order):
-    """The backup has all up to `tid`, which was the last transaction at the time `at`."""
+class BackupReport(PrimaryRequest):
+    """The backup is complete up to `tid`, which was the last transaction at the time `at`."""
 
     __slots__ = 'tid', 'at'
 
@@ -16,15 +17,5 @@ class BackupReport(Order):
         super().__init__()
         self.tid, self.at = tid, at
 
-    def resume(self, client: Any) -> None:
-        if client.phase != ClusterState.RUNNING:
-            client.operations.stall(self)
-        elif client.primary.knows(ReportBackup):
-            client.ask(client.primary,
-                       ReportBackup(self.tid, max(0, int(client.now - self.at))), self)
-        else:
-            self.fail(client, RequestRefused(
-                '%s runs an older release: upgrade it' % client.primary))
-
-    def answered(self, client: Any, peer: Any, answer: Any) -> None:
-        self.succeed(client)
+    def send(self, client: 'Client') -> None:
+        self.ask_if_known(client, ReportBackup(self.tid, max(0, int(client.now - self.at))))

@@ -22,7 +22,7 @@ from .commit.states import FINISHING, VOTED
 from .commit.transaction_waits import Begin
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
-from .pack_requests import PackOrder
+from .pack_requests import PackRequest
 from .reads import cache_refresh, loads, measurement, scans, undo_reads
 
 
@@ -168,7 +168,7 @@ class Client(ClientNode):
             return failed(RequestRefused(
                 'can not pack up to %s: that is in the future, the last transaction is %s' % (
                     tid_text(tid), tid_text(self.heard))))
-        return self.attempt(PackOrder(tid, collected, past, garbage))
+        return self.attempt(PackRequest(tid, collected, past, garbage))
 
     def report_backup(self, tid, age):
         """A backup has all up to `tid`, the last one `age` seconds ago.  Errors: RequestRefused."""

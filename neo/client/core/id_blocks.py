@@ -1,29 +1,36 @@
-"""Ids taken ahead from the primary, so that `begin` and `new_oid` need no round trip."""
+"""Ids allocated in advance by the primary, so that `begin` and `new_oid` need no round trip."""
 from collections import deque
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
 
 from ...cluster.context import Context
 from ...cluster.ids import term_of
+from ...cluster.node import Peer
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
-from ...protocol.packets import TakeOids, TakeTtids
+from ...protocol.packets import Error, TakeOids, TakeTtids
 from ...protocol.types import MAX_OID, ClusterState
 from .operation import Operation
 
+if TYPE_CHECKING:
+    from .client import Client
+
 
 class Pool(Context):
-    """Blocks of ids; another one is asked for when less than half of `amount` is left."""
+    """Blocks of ids.  The next block is requested when less than half of `amount` is left."""
 
-    def __init__(self, request, amount, maximum, is_right):
+    def __init__(self, request: Callable[[int], object], amount: int, maximum: int,
+                 is_valid: Callable[['Client', int, int], bool]) -> None:
         self.request = request          # the packet that asks for a block
-        self.amount = amount            # grows when ids are used faster than they come
+        self.amount = amount            # grows when ids are used faster than they arrive
         self.maximum = maximum
-        self.is_right = is_right        # function(client, first, end): may such a block be given?
+        self.is_valid = is_valid        # checks the first id and the end of a block
         self.left = 0
         self.asked = False
-        self._blocks = deque()          # [next id, end]
+        self._blocks: deque[list[int]] = deque()        # [next id, end]
 
-    def take(self, client):
-        """The next id, of those that are left."""
+    def take(self, client: 'Client') -> int:
+        """Return the next id; one must be left."""
         block = self._blocks[0]
         id = block[0]
         block[0] += 1
@@ -34,14 +41,13 @@ class Pool(Context):
             self.refill(client)
         return id
 
-    def put(self, first, count):
+    def put(self, first: int, count: int) -> None:
         if count:
             self._blocks.append([first, first + count])
             self.left += count
 
-    def skip(self, ids):
-        """Somebody has used `ids`, maybe by an import: those that are here are not given, nor are
-        those below them."""
+    def skip(self, ids: Iterable[int]) -> None:
+        """Skip `ids`, which were used (perhaps by an import), and the lower ids of their blocks."""
         for id in ids:
             for block in self._blocks:
                 if block[0] <= id < block[1]:
@@ -51,25 +57,26 @@ class Pool(Context):
                         self._blocks.remove(block)
                     break
 
-    def clear(self):
+    def clear(self) -> None:
         self._blocks.clear()
         self.left = 0
 
-    def refill(self, client):
+    def refill(self, client: 'Client') -> None:
         if self.left * 2 < self.amount and not self.asked and (
                 client.phase == ClusterState.RUNNING):
             self.asked = True
             client.ask(client.primary, self.request(self.amount), self)
 
-    def missed(self):
-        """Somebody has to wait: take more at a time from now on."""
+    def missed(self) -> None:
+        """Request larger blocks from now on, because a caller had to wait."""
         self.amount = min(self.amount * 2, self.maximum)
 
     # -- as the context of a request ------------------------------------------------------
-    def answered(self, client, peer, answer):
+    def answered(self, client: 'Client', peer: Peer,
+                 answer: TakeOids.Answer | TakeTtids.Answer) -> None:
         self.asked = False
         end = answer.first + answer.count
-        if not (answer.count <= self.amount and self.is_right(client, answer.first, end)):
+        if not (answer.count <= self.amount and self.is_valid(client, answer.first, end)):
             client.operations.retry_soon(client)
             raise ProtocolError('the ids from %#x to %#x are not for this client'
                                 % (answer.first, end))
@@ -77,27 +84,27 @@ class Pool(Context):
         client.operations.resume_stalled(client)
         self.refill(client)
 
-    def refused(self, client, peer, error):
+    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
         self.asked = False
         client.operations.retry_soon(client)
 
-    def lost(self, client, peer):
+    def lost(self, client: 'Client', peer: Peer) -> None:
         self.asked = False
 
 
-def ttids(amount):
+def ttids(amount: int) -> Pool:
     return Pool(TakeTtids, amount, limits.MAX_TTIDS_AHEAD, _of_this_term)
 
 
-def oids(amount):
+def oids(amount: int) -> Pool:
     return Pool(TakeOids, amount, limits.MAX_OIDS_AHEAD, _above_root)
 
 
-def _of_this_term(client, first, end):
+def _of_this_term(client: 'Client', first: int, end: int) -> bool:
     return term_of(first) == client.term == term_of(end - 1)
 
 
-def _above_root(client, first, end):
+def _above_root(client: 'Client', first: int, end: int) -> bool:
     return 0 < first and end <= MAX_OID + 1
 
 
@@ -106,11 +113,11 @@ class Take(Operation):
 
     __slots__ = 'pool',
 
-    def __init__(self, pool):
+    def __init__(self, pool: Pool) -> None:
         super().__init__()
         self.pool = pool
 
-    def resume(self, client):
+    def resume(self, client: 'Client') -> None:
         pool = self.pool
         if pool.left:
             self.succeed(client, pool.take(client))

@@ -2,16 +2,20 @@
 from collections import deque
 from collections.abc import Sequence
 from math import inf
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ...cluster.activity import Histogram, all_since, since
 from ...cluster.conflicts import ConflictTable
-from ...cluster.node import handles
+from ...cluster.node import Peer, handles
 from ...cluster.references import class_name
 from ...protocol.limits import CONFLICTS_KEPT, CONFLICTS_TOLD, MAX_NAME, SLOW_OF_CLIENT
 from ...protocol.packets import ConflictsMet, TellActivity
 from ...protocol.types import MAX_ID, Conflicts, NodeKind, SlowOperation, Spent, as_label
+from .commit.transactions import Transaction
 from .reads.loads import LoadObject
+
+if TYPE_CHECKING:
+    from .client import Client
 
 TIMER = 'conflicts'
 PAUSE = 1.0                     # seconds between two log lines about slow operations
@@ -48,7 +52,7 @@ class Activity:
 
 
 @handles(TellActivity, sender=NodeKind.MASTER)
-def report_activity(client: Any, peer: Any, packet: TellActivity, request_id: int) -> None:
+def report_activity(client: 'Client', peer: Peer, packet: TellActivity, request_id: int) -> None:
     client.answer(peer, request_id, client.activity.report(client.slow.drain()))
 
 
@@ -58,7 +62,8 @@ class ConflictReports:
     def __init__(self) -> None:
         self._unsent: ConflictTable | None = None       # while there is one, the timer is set
 
-    def met(self, client: Any, transaction: Any, conflicts: Sequence[tuple[Any, ...]]) -> None:
+    def met(self, client: 'Client', transaction: Transaction,
+            conflicts: Sequence[tuple[Any, ...]]) -> None:
         """Count the conflicts that `Client.vote` returns.  The time that the transaction has waited
         since its previous conflicts is divided among them."""
         client.activity.conflicts += len(conflicts)
@@ -68,20 +73,20 @@ class ConflictReports:
             self._add(client, Conflicts(oid, _class_of(client, transaction, oid), 1, 0,
                                         int(waited * 1e6 / len(conflicts)) & MAX_ID))
 
-    def not_resolved(self, client: Any, transaction: Any, oid: int) -> None:
+    def not_resolved(self, client: 'Client', transaction: Transaction, oid: int) -> None:
         """Record that the transaction fails because of a conflict that it has `met`."""
         self._add(client, Conflicts(oid, _class_of(client, transaction, oid), 0, 1, 0))
 
-    def _add(self, client: Any, conflicts: Conflicts) -> None:
+    def _add(self, client: 'Client', conflicts: Conflicts) -> None:
         if self._unsent is None:
             self._unsent = ConflictTable(CONFLICTS_KEPT)
             self._send_soon(client)
         self._unsent.add((conflicts, conflicts._replace(oid=None)))
 
-    def _send_soon(self, client: Any) -> None:
+    def _send_soon(self, client: 'Client') -> None:
         client.set_timer(TIMER, client.now + CONFLICTS_TOLD, self._send)
 
-    def _send(self, client: Any) -> None:
+    def _send(self, client: 'Client') -> None:
         if client.primary is None:
             self._send_soon(client)
         elif self._unsent is not None:
@@ -89,7 +94,7 @@ class ConflictReports:
             self._unsent = None
 
 
-def _class_of(client: Any, transaction: Any, oid: int) -> str:
+def _class_of(client: 'Client', transaction: Transaction, oid: int) -> str:
     """Return the class name from the stored record, or from the cache for a check or an undo."""
     record = transaction.records.get(oid)
     if record is not None and record.data is not None:
@@ -114,7 +119,7 @@ class Slow:
         self._latest.clear()
         return latest
 
-    def commit(self, client: Any, transaction: Any, finish: float | None = None,
+    def commit(self, client: 'Client', transaction: Transaction, finish: float | None = None,
                slowest: str | None = None, lock: float = 0.0, spent: Spent | None = None,
                failure: str = '') -> None:
         """Record a slow commit.  `finish` is the time since *finish* was sent, or None if it never
@@ -145,7 +150,7 @@ class Slow:
             client.now, '', int((before + (finish or 0)) * 1e6), None, '', as_label(user),
             as_label(description), where[:MAX_NAME]))
 
-    def read(self, client: Any, load: LoadObject, seconds: float) -> None:
+    def read(self, client: 'Client', load: LoadObject, seconds: float) -> None:
         """Record a slow read."""
         _, _, encoding, _, data, _ = load.result
         where = 'with others' if load.peer is None else 'from %s' % load.peer.id
@@ -158,7 +163,7 @@ class Slow:
                   SlowOperation(client.now, '', int(seconds * 1e6), load.id, name, '', '',
                                 where[:MAX_NAME]))
 
-    def _add(self, client: Any, what: str, slow: SlowOperation) -> None:
+    def _add(self, client: 'Client', what: str, slow: SlowOperation) -> None:
         self._latest.append(slow)
         if client.now - self._logged < PAUSE:
             self._unlogged += 1

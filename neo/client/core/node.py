@@ -16,10 +16,11 @@ Each part keeps its own state, and receives the client with each call:
 client.py is what applications call.
 """
 from ...cluster import discovery
-from ...cluster.node import Node, handler_table
+from ...cluster.node import Node, Peer, handler_table
+from ...cluster.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
-from ...protocol.types import ClusterState, NodeKind
+from ...protocol.types import ClusterState, NodeKind, TableKey
 from . import id_blocks, links, metrics, pack_requests, primary
 from .commit import finish, idle, outages, promises, retry, transactions
 from .commit.batching import Batching
@@ -58,14 +59,15 @@ class ClientNode(Node):
         self.seek = discovery.Seek(masters)
         self.wait_timeout, self.amounts = wait_timeout, amounts
         # what the primary has said
-        self.id = self.cluster_id = self.history = None
+        self.id = self.history = None
+        self.cluster_id: bytes = None
         self.term = 0
-        self.primary = None             # the Peer
+        self.primary: Peer = None       # None while disconnected
         self.reason = None              # why it does not accept this client yet
         self.awaits_start = False       # that reason is a missing `neoctl start`
-        self.table = None
-        self.routing = None             # of transactions that begin now
-        self.taken = None               # the key of the newest table by which all are routed
+        self.table: PartitionTable = None       # None until the first one arrives
+        self.routing: Routing = None    # of transactions that begin now
+        self.taken: TableKey = None     # of the newest table by which all are routed
         # revisions
         self.cache = Cache(cache_size)
         self.heard = 0                  # the highest tid heard of; the cache is as of it
@@ -76,7 +78,7 @@ class ClientNode(Node):
         self.told = Invalidations()
         self.invalidations = self.told.queue
         # transactions
-        self.transactions = {}          # ttid -> Transaction, until aborted or finished
+        self.transactions: dict[int, Transaction] = {}  # by ttid, until aborted or finished
         self.completed = []             # Operations
         self.ttids = id_blocks.ttids(amounts.ttids_ahead)
         self.oids = id_blocks.oids(amounts.oids_ahead)
@@ -171,7 +173,7 @@ class ClientNode(Node):
 
     def timer(self, name):
         if name == LATE:
-            self.operations.look(self)
+            self.operations.check(self)
         elif name == RETRY:
             self.operations.retry(self)
             self.running()
@@ -184,10 +186,10 @@ class ClientNode(Node):
                 self.catching_up.give_up(
                     self, 'catching up with the cluster took more than %.0f s'
                     % limits.CATCH_UP_TIME)
-        elif name.startswith(outages.PATIENCE):
-            transaction = self.transactions.get(int(name.removeprefix(outages.PATIENCE)))
+        elif name.startswith(outages.DEADLINE):
+            transaction = self.transactions.get(int(name.removeprefix(outages.DEADLINE)))
             if transaction is not None:
-                outages.patience_ends(self, transaction)
+                outages.deadline_passed(self, transaction)
         else:
             self.links.connect(self, name.removeprefix(links.TIMER))
 
@@ -284,7 +286,7 @@ class ClientNode(Node):
         if oldest > self.taken:
             self.taken = oldest
             self.send(self.primary, TableTaken(oldest))
-        idle.tell_undos(self, table)
+        idle.report_undos(self, table)
 
     # -- transactions -------------------------------------------------------------------------
     def can_begin(self):

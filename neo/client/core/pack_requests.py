@@ -1,55 +1,75 @@
-"""Orders to the primary about packs: to pack, and to keep garbage."""
+"""Requests to the primary about packs: to pack, and to disable garbage collection."""
 import logging
+from typing import TYPE_CHECKING, Any
 
 from ...cluster.ids import tid_text
-from ...cluster.node import handles
-from ...protocol.packets import OrderPack, PackAdvanced, SetPackGc
+from ...cluster.node import Peer, handles
+from ...protocol.packets import Error, OrderPack, PackAdvanced, SetPackGc
 from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ..exception import RequestRefused, exception_for
 from .operation import Operation
 
+if TYPE_CHECKING:
+    from .client import Client
 
 KEEP = 'keep garbage'           # timer
-AGAIN = 60.0                    # seconds until a cluster is told again that has refused to keep it
+AGAIN = 60.0                    # seconds until a refused KeepGarbage is repeated
 
 
-class Order(Operation):
-    """Said to one primary after another, until one has answered."""
+class PrimaryRequest(Operation):
+    """A request that is sent to one primary after another, until one answers."""
 
     __slots__ = ()
 
-    # -- as the context of its request ------------------------------------------------------
-    def refused(self, client, peer, error):
+    def resume(self, client: 'Client') -> None:
+        if client.phase == ClusterState.RUNNING:
+            self.send(client)
+        else:
+            client.operations.stall(self)
+
+    def send(self, client: 'Client') -> None:
+        raise NotImplementedError
+
+    def ask_if_known(self, client: 'Client', packet: Any) -> None:
+        if client.primary.knows(packet):
+            client.ask(client.primary, packet, self)
+        else:
+            self.fail(client, RequestRefused(
+                '%s runs an older release: upgrade it' % client.primary))
+
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+        self.succeed(client)
+
+    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
         if error.error == ErrorCode.NOT_READY:
             client.operations.stall(self)
             client.operations.retry_soon(client)
         else:
             self.fail(client, exception_for(error, peer))
 
-    def lost(self, client, peer):
+    def lost(self, client: 'Client', peer: Peer) -> None:
         client.operations.stall(self)
 
 
-class PackOrder(Order):
-    """Result: how many revisions were removed, each copy counted.  It takes as long as it takes,
-    and goes on with another primary.  Its reasons were found in the `past` of a client (None: that
-    of now): they count in no other one.  With `garbage` it counts only as long as packs collect
-    that; else the result is None."""
+class PackRequest(PrimaryRequest):
+    """Result: the number of revisions removed, over all copies.  There is no time limit.
+
+    The request is valid only in the client's `past` (None: the current one) in which it was
+    prepared.  With `garbage` it is valid only while the cluster collects garbage; otherwise the
+    result is None."""
 
     __slots__ = 'packet', 'past', 'garbage', 'part', 'removed'
 
-    def __init__(self, tid, collected, past=None, garbage=False):
+    def __init__(self, tid: int, collected: int, past: object = None,
+                 garbage: bool = False) -> None:
         super().__init__()
         self.packet = OrderPack(tid, collected)
         self.past = past
         self.garbage = garbage
-        self.part = 0.0                 # how much of it is done, from 0 to 1
-        self.removed = 0                # revisions by now
+        self.part = 0.0                 # progress, from 0 to 1
+        self.removed = 0                # revisions so far
 
-    def resume(self, client):
-        if client.phase != ClusterState.RUNNING:
-            client.operations.stall(self)
-            return
+    def send(self, client: 'Client') -> None:
         self.past = self.past or client.past
         if self.garbage and not client.table.collects:
             self.succeed(client)
@@ -60,66 +80,59 @@ class PackOrder(Order):
                 'the pack has stopped: the cluster was brought back to an earlier state. Run it'
                 ' again'))
 
-    def waits_for(self, client):
+    def waits_for(self, client: 'Client') -> str:
         return client.missing() or 'storages are packing up to %s (%d %%, %d revisions removed)' % (
             tid_text(self.packet.tid), 100 * self.part, self.removed)
 
-    def lacks(self, client):
+    def lacks(self, client: 'Client') -> str | None:
         return client.missing()
 
-    def counts(self, client):
+    def counts(self, client: 'Client') -> bool:
         return client.phase != ClusterState.RUNNING
 
-    # -- as the context of its request ------------------------------------------------------
-    def answered(self, client, peer, answer):
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
         self.part, self.removed = 1.0, answer.removed
         self.succeed(client, answer.removed)
 
 
-class KeepGarbage(Order):
-    """From now on packs keep what nothing refers to, whoever orders them.  It takes as long as it
-    takes, unless it is `urgent`.  A cluster that is being upgraded refuses that, and is told again:
-    `said` is why it did last."""
+class KeepGarbage(PrimaryRequest):
+    """Disable garbage collection for all later packs, by any client.  There is no time limit unless
+    it is `urgent`.  A cluster refuses this during an upgrade, so it is repeated; `logged` is the
+    last refusal that was logged."""
 
-    __slots__ = 'urgent', 'said'
+    __slots__ = 'urgent', 'logged'
 
-    def __init__(self, urgent, said=None):
+    def __init__(self, urgent: bool, logged: str | None = None) -> None:
         super().__init__()
         self.urgent = urgent
-        self.said = said
+        self.logged = logged
 
-    def resume(self, client):
-        client.keeping = self           # who takes the place of this client goes on with it
-        if client.phase != ClusterState.RUNNING:
-            client.operations.stall(self)
-        elif not client.table.collects:
-            self.succeed(client)
-        elif client.primary.knows(SetPackGc):
-            client.ask(client.primary, SetPackGc(False), self)
+    def resume(self, client: 'Client') -> None:
+        client.keeping = self           # a client that replaces this one continues the request
+        super().resume(client)
+
+    def send(self, client: 'Client') -> None:
+        if client.table.collects:
+            self.ask_if_known(client, SetPackGc(False))
         else:
-            self.fail(client, RequestRefused(
-                '%s runs an older release: upgrade it' % client.primary))
+            self.succeed(client)
 
-    def counts(self, client):
+    def counts(self, client: 'Client') -> bool:
         return self.urgent
 
-    def finished(self, client):
+    def finished(self, client: 'Client') -> None:
         if self.error is not None:
-            said = str(self.error)
-            if said != self.said:
+            logged = str(self.error)
+            if logged != self.logged:
                 client.log('pack-gc false is not in force: packs of other clients may remove'
                            ' unreferenced objects: %s',
-                           said, level=logging.WARNING)
+                           logged, level=logging.WARNING)
             client.set_timer(KEEP, client.now + AGAIN,
-                             lambda client: client.attempt(KeepGarbage(False, said)))
-
-    # -- as the context of its request ------------------------------------------------------
-    def answered(self, client, peer, answer):
-        self.succeed(client)
+                             lambda client: client.attempt(KeepGarbage(False, logged)))
 
 
 @handles(PackAdvanced, sender=NodeKind.MASTER)
-def advanced(client, peer, packet, request_id):
+def advanced(client: 'Client', peer: Peer, packet: PackAdvanced, request_id: int) -> None:
     for operation in client.operations.unfinished:
-        if isinstance(operation, PackOrder):
+        if isinstance(operation, PackRequest):
             operation.part, operation.removed = packet.done / 1000, packet.removed

@@ -1,10 +1,14 @@
-"""Waiting for the cluster: until it can be used, or until all of its commits were heard of."""
-from typing import Any
+"""Waiting for the cluster: until it is usable, or until the client has received all commits."""
+from typing import TYPE_CHECKING
 
+from ...cluster.node import Peer
 from ...protocol.errors import ProtocolError
-from ...protocol.packets import Sync
+from ...protocol.packets import Error, Sync
 from ...protocol.types import ClusterState
 from .operation import Operation
+
+if TYPE_CHECKING:
+    from .client import Client
 
 
 class WhenReady(Operation):
@@ -12,7 +16,7 @@ class WhenReady(Operation):
 
     __slots__ = ()
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: 'Client') -> None:
         if client.phase == ClusterState.RUNNING:
             self.succeed(client)
         else:
@@ -20,29 +24,29 @@ class WhenReady(Operation):
 
 
 class Synchronization(Operation):
-    """Result: the last tid anybody has heard of; all up to it has been heard here."""
+    """Result: the last acknowledged tid; the client has received all invalidations up to it."""
 
     __slots__ = ()
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: 'Client') -> None:
         if client.phase == ClusterState.RUNNING:
             client.ask(client.primary, Sync(), self)
         else:
             client.operations.stall(self)
 
-    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+    def answered(self, client: 'Client', peer: Peer, answer: Sync.Answer) -> None:
         if answer.last_tid > client.heard:
             client.operations.stall(self)
             raise ProtocolError('the last transaction is %#x by a sync, and %#x by invalidations'
                                 % (answer.last_tid, client.heard))
         if client.told.are_held:
-            client.operations.stall(self)       # else they would not be told by then
+            client.operations.stall(self)       # ZODB would not have them yet
         else:
             self.succeed(client, answer.last_tid)
 
-    def refused(self, client: Any, peer: Any, error: Any) -> None:
+    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
         client.operations.stall(self)
         client.operations.retry_soon(client)
 
-    def lost(self, client: Any, peer: Any) -> None:
+    def lost(self, client: 'Client', peer: Peer) -> None:
         client.operations.stall(self)

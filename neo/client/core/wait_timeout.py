@@ -1,72 +1,74 @@
-"""What has not ended yet: for how long it may wait, and what the log says meanwhile."""
+"""Unfinished operations: their timeouts, and what is logged while they wait."""
 import logging
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ...protocol import limits
 from .operation import LOOK, Operation
+
+if TYPE_CHECKING:
+    from .client import Client
 
 LATE, RETRY = 'late', 'retry'   # timers
 
 
 class Operations:
-    """Those of a client that have not ended."""
+    """The unfinished operations of a client."""
 
     def __init__(self) -> None:
-        # As ordered sets: all, and those to be resumed when something has changed.
+        # Ordered sets: all operations, and those to resume when something changes.
         self.unfinished: dict[Operation, None] = {}
         self.stalled: dict[Operation, None] = {}
-        self._looking = self._retrying = False      # timers
-        self._said: float | None = None         # when it was last told for whom they wait
+        self._checking = self._retrying = False      # timers
+        self._logged: float | None = None         # when waiting was last logged
 
-    def attempt(self, client: Any, operation: Operation) -> Operation:
-        """Begin a new one."""
+    def attempt(self, client: 'Client', operation: Operation) -> Operation:
+        """Start a new operation."""
         operation.resume(client)
         if not operation.done:
             self.wait_for(client, operation)
         return operation
 
-    def wait_for(self, client: Any, operation: Operation) -> None:
+    def wait_for(self, client: 'Client', operation: Operation) -> None:
         operation.since = operation.looked = client.now
         self.unfinished[operation] = None
-        if not self._looking:
-            self._look_soon(client)
+        if not self._checking:
+            self._check_soon(client)
 
-    def ended(self, client: Any, operation: Operation) -> None:
+    def ended(self, client: 'Client', operation: Operation) -> None:
         self.stalled.pop(operation, None)
         if self.unfinished.pop(operation, self) is None and not operation.internal:
             client.completed.append(operation)
         operation.finished(client)
 
     def stall(self, operation: Operation) -> None:
-        """Resume it when something has changed."""
+        """Resume the operation when something changes."""
         if not operation.done:
             self.stalled[operation] = None
 
-    def resume_stalled(self, client: Any) -> None:
+    def resume_stalled(self, client: 'Client') -> None:
         stalled, self.stalled = self.stalled, {}
         for operation in stalled:
             if not operation.done:
                 operation.resume(client)
 
-    def retry_soon(self, client: Any) -> None:
-        """Resume stalled ones a little later, even if nothing changes."""
+    def retry_soon(self, client: 'Client') -> None:
+        """Resume the stalled operations shortly, even if nothing changes."""
         if not self._retrying:
             self._retrying = True
             client.set_timer(RETRY, client.now + limits.RECONNECT_DELAY)
 
-    def retry(self, client: Any) -> None:
-        """The timer has come."""
+    def retry(self, client: 'Client') -> None:
+        """Handle the RETRY timer."""
         self._retrying = False
         self.resume_stalled(client)
 
-    # -- what waits ---------------------------------------------------------------------------
-    def _look_soon(self, client: Any) -> None:
-        self._looking = True
+    def _check_soon(self, client: 'Client') -> None:
+        self._checking = True
         client.set_timer(LATE, client.now + LOOK)
 
-    def look(self, client: Any) -> None:
-        """The timer has come: end what has waited for too long, and say what waits."""
-        self._looking = False
+    def check(self, client: 'Client') -> None:
+        """Handle the LATE timer: expire overdue operations, and log those that still wait."""
+        self._checking = False
         waiting: dict[Operation, float | None] = {}     # seconds left
         for operation in list(self.unfinished):
             if not operation.done:
@@ -78,16 +80,16 @@ class Operations:
                 elif (client.now - operation.since >= limits.WAITING_SAID
                       or left is not None and operation.lacks(client)):
                     waiting[operation] = left
-        self._say(client, waiting)
+        self._log_waiting(client, waiting)
         if self.unfinished:
-            self._look_soon(client)
+            self._check_soon(client)
 
-    def _say(self, client: Any, waiting: dict[Operation, float | None]) -> None:
-        """One line now and then, about who waits longest."""
+    def _log_waiting(self, client: 'Client', waiting: dict[Operation, float | None]) -> None:
+        """Log the operation that has waited longest, at a limited rate."""
         if not waiting:
-            self._said = None
-        elif self._said is None or client.now - self._said >= limits.WAITING_SAID:
-            self._said = client.now
+            self._logged = None
+        elif self._logged is None or client.now - self._logged >= limits.WAITING_SAID:
+            self._logged = client.now
             longest = min(waiting, key=lambda operation: operation.since)
             left = waiting[longest]
             client.log('%s; %s%s%s', longest.waits_for(client),

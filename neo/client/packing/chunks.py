@@ -1,18 +1,23 @@
-"""Chunks from all storages at once: each has the next one ready while the last is looked at."""
+"""Unordered scans of all storages at once: each prepares a page while the last is processed."""
 from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
+from ..access import Access
+from ..core.operation import Operation
 from ..core.reads.scans import Regroup
 from ..iteration import Asked
 
 
-def chunks(access, fetch, groups, position):
-    """All chunks of these groups of rows, from a position on: in order within each row only."""
-    asked = deque([Asked(access, fetch, rows, position) for rows in groups])
+def chunks(access: Access, fetch: Callable[..., Operation], groups: Iterable[tuple[int, ...]],
+           position: object) -> Iterator[Any]:
+    """Yield all pages of these groups of partitions from `position`; only each group is ordered."""
+    asked = deque([Asked(access, fetch, partitions, position) for partitions in groups])
     while asked:
         one = asked.popleft()
         found = one.answer()
         if type(found) is Regroup:
-            asked.extend([Asked(access, fetch, rows, one.position) for rows in found.groups])
+            asked.extend([Asked(access, fetch, group, one.position) for group in found.groups])
             continue
         items, position = found
         if position is not None:

@@ -1,83 +1,85 @@
-"""Deletions of a pack, and what takes them back: ordinary transactions, which conflict with those
-of others, and are tried again."""
+"""A pack's deletions and their reversal: ordinary transactions, which can conflict and are
+retried."""
 from contextlib import suppress
 
 from ...protocol.checksum import NO_DATA, checksum
-from ...protocol.types import Encoding, Record
+from ...protocol.types import Encoding, Record, StoredMetadata
+from ..access import Access, Session
 from ..core.client import Client
+from ..core.commit.transactions import Transaction
+from ..core.operation import Operation
 from ..exception import NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..history import wait_for
 
-ATTEMPTS = 10           # of a transaction that meets storages and primaries which are lost
-# What ZODB calls a transaction that a pack has made: nobody is offered to undo it.
+ATTEMPTS = 10           # per transaction, if storages or primaries are lost
+# ZODB's status for a packed transaction: it is not offered for undo.
 METADATA = 'p', b'', b'pack', b''
 
 
-def is_of_pack(metadata):
-    """Has a pack written the transaction with these StoredMetadata?"""
+def is_of_pack(metadata: StoredMetadata) -> bool:
+    """Return whether a pack wrote this transaction."""
     return (metadata.status, metadata.description) == (METADATA[0], METADATA[2])
 
 
-def deletion(oid, base):
-    """Nothing refers to this object, which was written last by `base`."""
+def deletion(oid: int, base: int) -> Record:
+    """Return the record that deletes an unreferenced object, last written by `base`."""
     return Record(oid, base, None, Encoding.COLLECTED, NO_DATA, None, None)
 
 
-def return_of(oid, base, encoding, data):
-    """It was deleted by `base`, and gets its data back, as they were stored.  It does not point to
-    them, as an undo does: somebody else who packs may remove them just now."""
+def return_of(oid: int, base: int, encoding: int, data: bytes) -> Record:
+    """Return the record that restores an object deleted by `base`, with its stored data.  Unlike an
+    undo it uses no back-pointer, since a concurrent pack may be removing that revision."""
     return Record(oid, base, None, encoding, checksum(data), data, None)
 
 
-def check(session, past):
-    """NEOStorageError if the cluster has another past now: what was found in it may not be so."""
+def check(session: Session, past: object) -> None:
+    """Raise NEOStorageError if the timeline has changed, which invalidates what the pack found."""
     if session.core.past != past:
         raise NEOStorageError('the pack has stopped: the cluster was brought back to an earlier'
                               ' state. Run it again')
 
 
 class Change:
-    """One transaction on its way, until `end` or `abort`: what it locks is locked for all others.
-    What these have written meanwhile is left as it is.  `past` is that of the core in which there
-    was a reason for it."""
+    """One open transaction, which holds its locks until `end` or `abort`.  It skips objects that
+    others have written meanwhile.  `past` is the client's past in which the records were chosen."""
 
-    def __init__(self, access, past, records):
+    def __init__(self, access: Access, past: object, records: list[Record]) -> None:
         self._access = access
         self._past = past
         self._records = records
         self._begin()
 
-    def _begin(self):
+    def _begin(self) -> None:
         session = self._session = self._access.current()
         self._beginning = session.call(Client.begin)
         try:
             self._transaction = session.run(wait_for, self._beginning)
-            check(session, self._past)       # that of the transaction, or it fails
+            check(session, self._past)       # the transaction is in this past, or it fails
             self._vote = session.call(_store, self._transaction, self._records)
         except BaseException:
             self.abort()
             raise
 
-    def abort(self):
-        """Does nothing if it has ended."""
-        with suppress(NEOStorageError):         # lost: storages forget it by themselves
+    def abort(self) -> None:
+        """Abort the transaction, unless it has ended."""
+        with suppress(NEOStorageError):         # disconnected: storages forget it by themselves
             self._session.call(Client.abort_begun, self._beginning)
 
-    def end(self):
-        """`(tid, oids)` that were changed; tid None if there are none left."""
+    def end(self) -> tuple[int | None, list[int]]:
+        """Commit, and return `(tid, changed oids)`; the tid is None if no record was left."""
         for attempt in range(ATTEMPTS):
             try:
                 if attempt:
                     self._begin()
                 return self._finish()
             except (OutcomeUnknown, TransactionFailed) as error:
-                # What was committed nevertheless conflicts, and is left out next time.
+                # If it was committed after all, its records conflict, and are skipped.
                 failed = error
             finally:
                 self.abort()
         raise failed
 
-    def _finish(self):
+    def _finish(self) -> tuple[int | None, list[int]]:
         while conflicts := self._session.run(wait_for, self._vote):
             self.abort()
             others = {oid for oid, *_ in conflicts}
@@ -90,8 +92,8 @@ class Change:
         return tid, [record.oid for record in self._records]
 
 
-def _store(core, transaction, records):
-    """Gives the operation of the vote."""
+def _store(core: Client, transaction: Transaction, records: list[Record]) -> Operation:
+    """Store the records, and return the operation of the vote."""
     for record in records:
         core.store(transaction, record)
     return core.vote(transaction, METADATA)

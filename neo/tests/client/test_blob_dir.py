@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from neo.client.blobs.directory import KNOWN, MARK, PROCESSES, TEMPORARY_LIMIT, BlobDir
-from neo.client.blobs.temporary_directory import (NEW, PREFIX, OwnFolder, _is_local, _remove,
+from neo.client.blobs.temporary_directory import (NEW, PREFIX, ProcessDirectory, _is_local, _remove,
                                                   places, remove_abandoned)
 from neo.client.exception import NEOStorageError
 
@@ -281,8 +281,8 @@ def test_var_tmp_is_preferred_unless_a_directory_was_named() -> None:
 def test_the_first_usable_place_is_taken_and_only_its_owner_removes_it(tmp_path: Path) -> None:
     missing = str(tmp_path / 'missing')
     with pytest.raises(FileNotFoundError):
-        OwnFolder([missing])
-    own = OwnFolder([missing, str(tmp_path)])
+        ProcessDirectory([missing])
+    own = ProcessDirectory([missing, str(tmp_path)])
     _remove(own.path, own._locks, os.getppid())         # as in a forked process
     assert list(tmp_path.iterdir()) == [Path(own.path)]
     own.remove()
@@ -290,7 +290,7 @@ def test_the_first_usable_place_is_taken_and_only_its_owner_removes_it(tmp_path:
 
 
 def test_only_abandoned_directories_of_this_machine_are_removed(disk: Path) -> None:
-    own = OwnFolder([str(disk)])
+    own = ProcessDirectory([str(disk)])
     live = os.path.basename(own.path)
     boot, host, _ = live.removeprefix(PREFIX).split('-')
     kept = {live, 'photos', PREFIX + 'other-machine-1', NEW + PREFIX + 'recent'}

@@ -5,7 +5,7 @@ from ...client.exception import TransactionFailed
 from ...cluster.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Abort, CannotReach, Conflict, Error, Ping, Store, TableChanged, Vote
-from ...protocol.types import ErrorCode
+from ...protocol.types import ErrorCode, ObjectSerial
 from .conversation import (BIG, METADATA, OUT, UP, Conversation, begun, finishes, one_is_filled,
                            only_hears, record)
 
@@ -55,7 +55,7 @@ def test_who_is_filled_tells_of_no_conflicts():
     txn = c.begin()
     c.do('store', txn, record(1, 5))
     vote = c.do('vote', txn, METADATA)
-    two.says(Conflict(txn.ttid, 0, ((1, 3),)))
+    two.says(Conflict(txn.ttid, 0, (ObjectSerial(1, 3),)))
     assert not vote.done
     one.votes()
     c.wait(limits.BLIND_GRACE)
@@ -69,7 +69,7 @@ def test_a_conflict_counts_once_who_has_told_it_is_readable():
     c.do('store', txn, record(1, 5))
     vote = c.do('vote', txn, METADATA)
     one.hears(Vote)
-    two.says(Conflict(txn.ttid, 0, ((1, 8),)))
+    two.says(Conflict(txn.ttid, 0, (ObjectSerial(1, 8),)))
     assert not vote.done
     c.table = c.table.filled([(0, 'S2')])
     c.master.says(TableChanged(c.table.pack()))
@@ -245,14 +245,14 @@ def test_a_vote_that_waits_for_what_is_resolved_where_other_rows_are_filled(late
         storage.heard.clear()
     told = [(one, 0), (two, 0)]
     for storage, _ in told[:1] if late else told:
-        storage.says(Conflict(txn.ttid, 0, ((2, 7),)))
+        storage.says(Conflict(txn.ttid, 0, (ObjectSerial(2, 7),)))
     assert vote.result == [(2, 5, 7, False)]
     c.do('store', txn, record(2, 7))
     vote = c.do('vote', txn, METADATA)
     one.hears(Store)
     assert two.hears(Store)[0].records[0].base == 7
     if late:
-        two.says(Conflict(txn.ttid, 0, ((2, 7),)))
+        two.says(Conflict(txn.ttid, 0, (ObjectSerial(2, 7),)))
     assert not vote.done
 
 

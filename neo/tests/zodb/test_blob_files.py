@@ -23,7 +23,8 @@ from ZODB.utils import p64, z64
 from ...client.blobs import directory as blob_dir
 from ...client.blobs.directory import BlobDir
 from ...client.blobs.imports import ForeignBlob, Upload
-from ...client.blobs.temporary_directory import UNSHARED, OwnFolder, _file_system, _is_local, places
+from ...client.blobs.temporary_directory import (UNSHARED, ProcessDirectory, _file_system,
+                                                 _is_local, places)
 from ...client.blobs.transfer import Blobs
 from ...client.exception import NEOStorageError
 from ...client.imports import Imports
@@ -178,13 +179,13 @@ def test_temporary_files_live_as_long_as_their_process(tmp_path):
 
 def test_the_same_host_name_is_not_believed_on_a_file_system_that_may_be_shared(tmp_path):
     """A clone of this machine differs only in its boot id, as an earlier boot does."""
-    own = OwnFolder([str(tmp_path)])
+    own = ProcessDirectory([str(tmp_path)])
     name = os.path.basename(own.path)
     other_boot = name.replace(name.split('-')[3], '0' * 12, 1)
     assert _file_system('/proc') == 'proc'      # like NFS, it is not known to be unshared
     assert _is_local(name, '/proc') and not _is_local(other_boot, '/proc')
     (tmp_path / other_boot).mkdir()
-    OwnFolder([str(tmp_path)]).remove()
+    ProcessDirectory([str(tmp_path)]).remove()
     assert (tmp_path / other_boot).exists() == (_file_system(str(tmp_path)) not in UNSHARED)
     own.remove()
 
@@ -281,11 +282,11 @@ def test_where_temporary_folders_are(tmp_path):
     there, unnamed = tmp_path / 'there', tmp_path / 'there' / 'new-neo-blob-dir-1'
     unnamed.mkdir(parents=True)
     os.utime(unnamed, (0, 0))                   # somebody was killed as he made it
-    own = OwnFolder([str(tmp_path / 'missing'), str(there)])
+    own = ProcessDirectory([str(tmp_path / 'missing'), str(there)])
     assert os.listdir(there) == [os.path.basename(own.path)]
     own.remove()
     with pytest.raises(FileNotFoundError):
-        OwnFolder([str(tmp_path / 'missing')])
+        ProcessDirectory([str(tmp_path / 'missing')])
 
 
 def test_a_new_folder_is_private(tmp_path):

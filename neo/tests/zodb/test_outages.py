@@ -96,7 +96,7 @@ def test_the_outcome_of_finish(cluster, event):
     wal = cluster.directory / 'storage1.sqlite-wal'
     frozen = cluster.storages[1]
     frozen.signal(signal.SIGSTOP)
-    told = []
+    told: list = []
     with ThreadPoolExecutor(1) as pool:
         written = wal.stat().st_mtime_ns
         finishing = pool.submit(storage.tpc_finish, txn, told.append)

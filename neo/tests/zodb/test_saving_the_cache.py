@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from ZODB.utils import p64, z64
@@ -143,7 +143,7 @@ def test_zeros_and_errors_are_explained() -> None:
 @pytest.mark.parametrize('name', ['', 'a\0b'])
 def test_a_name_that_no_file_can_have(name: str) -> None:
     with pytest.raises(ValueError, match='client must be'):
-        CacheFile(None, '', name, 'test', print)
+        CacheFile(cast(Any, None), '', name, 'test', print)
 
 
 def test_the_file_of_another_user_is_not_loaded(one: Application, next_one: Application) -> None:
@@ -171,7 +171,7 @@ def test_loading_stops_half_way(one: Application, next_one: Application, closes:
                 access.core.changes.since = access.core.heard + 2
             return super().read(size)
     with pytest.raises(StorageClosed if closes else Unusable):
-        access.repeat(next_one.file._take, Interrupting(one.path.read_bytes()))
+        access.repeat(next_one.file._add_saved, Interrupting(one.path.read_bytes()))
     assert len(access.core.cache) == 2
 
 

@@ -1,13 +1,12 @@
-"""Which transactions are ended because their application does nothing while others wait for them.
+"""Aborting idle transactions that block others.
 
-The primary asks (neo/master/serving/blocking_clients.py).  What has failed is ended at once: an
-application that hangs would never hear of it.
-"""
+The primary requests this (neo/master/serving/blocking_clients.py).  A transaction that has already
+failed is aborted at once, since an application that hangs would never do so."""
 import logging
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ....cluster.facts import packed_so_far
-from ....cluster.node import handles
+from ....cluster.node import Peer, handles
 from ....cluster.partition_table import PartitionTable
 from ....protocol.limits import MAX_OPEN
 from ....protocol.packets import EndIdle, UndosTaken
@@ -16,9 +15,12 @@ from ...exception import PrimaryLost, StoreAgain, TransactionFailed
 from .states import FINISHING, VOTED
 from .transactions import Transaction
 
+if TYPE_CHECKING:
+    from ..client import Client
+
 
 @handles(EndIdle, sender=NodeKind.MASTER)
-def end_idle(client: Any, peer: Any, packet: EndIdle, request_id: int) -> None:
+def end_idle(client: 'Client', peer: Peer, packet: EndIdle, request_id: int) -> None:
     wanted = [transaction for transaction in client.transactions.values()
               if is_waited_for(transaction, packet)]
     wanted += [promise.holder for promise in client.promises.open
@@ -28,7 +30,7 @@ def end_idle(client: Any, peer: Any, packet: EndIdle, request_id: int) -> None:
     ended = [transaction for transaction in wanted if has_failed(transaction)
              or is_from_before_standby(client, transaction)
              or 0 < timeout_of(transaction, packet) <= transaction.idle(client)]
-    del ended[MAX_OPEN:]                # the others are asked about again
+    del ended[MAX_OPEN:]                # the primary asks again about the others
     for transaction in ended:
         end(client, transaction)
     left = max([transaction for transaction in wanted if transaction not in ended],
@@ -44,26 +46,27 @@ def has_voted(transaction: Transaction) -> bool:
 
 
 def has_failed(transaction: Transaction) -> bool:
-    """A transaction that had voted goes on under the next primary."""
+    """Return whether it has failed for good; after a vote, it resumes under the next primary."""
     return transaction.error is not None and not (
         transaction.promise is not None and isinstance(transaction.error, StoreAgain))
 
 
-def is_from_before_standby(client: Any, transaction: Transaction) -> bool:
-    """A standby never commits it, so replication must not wait for its locks."""
+def is_from_before_standby(client: 'Client', transaction: Transaction) -> bool:
+    """Return whether it predates the standby, which never commits it: its locks must not block
+    replication."""
     return bool(client.table.follows and not transaction.table.follows)
 
 
 def timeout_of(transaction: Transaction, packet: EndIdle) -> int:
-    """Seconds for which it may be idle; 0: no limit.  Once it has voted, another database may have
-    committed its part."""
+    """Return the seconds for which the transaction may be idle; 0: no limit.  The limit differs
+    after the vote, because another database may have committed its part by then."""
     if not has_voted(transaction):
         return packet.timeout
     return packet.timeout and packet.vote_timeout and max(packet.timeout, packet.vote_timeout)
 
 
-def tell_undos(client: Any, table: PartitionTable) -> None:
-    """A pack that is to begin waits for all undos to be routed by this table or a later one."""
+def report_undos(client: 'Client', table: PartitionTable) -> None:
+    """Report the oldest table that still routes an undo: a pending pack waits for this."""
     if table.packed > packed_so_far(table.last_pack):
         key = min([transaction.table.key for transaction in client.transactions.values()
                    if transaction.undoes and transaction.error is None], default=table.key)
@@ -72,7 +75,7 @@ def tell_undos(client: Any, table: PartitionTable) -> None:
 
 
 def is_waited_for(transaction: Transaction, packet: EndIdle) -> bool:
-    """Has it written, and is it one of those that the EndIdle is about?"""
+    """Return whether the transaction has written anything, and the EndIdle applies to it."""
     if not transaction.is_routed or transaction.state >= FINISHING or (
             isinstance(transaction.error, PrimaryLost)):        # storages have forgotten it
         return False
@@ -81,15 +84,16 @@ def is_waited_for(transaction: Transaction, packet: EndIdle) -> bool:
             or transaction.ttid in packet.blocking)
 
 
-def end(client: Any, transaction: Transaction) -> None:
-    error = transaction.error if has_failed(transaction) else TransactionFailed(
+def end(client: 'Client', transaction: Transaction) -> None:
+    error = transaction.error if has_failed(transaction) else None
+    error = error or TransactionFailed(
         'the cluster has become a standby' if is_from_before_standby(client, transaction) else
         'the transaction was idle for %.0f s while others waited for it (see `%s-timeout`)'
         % (transaction.idle(client), 'vote' if has_voted(transaction) else 'idle'))
     client.log('transaction %#x is aborted: %s', transaction.ttid, error, level=logging.WARNING)
     if transaction.importing is not None:
-        transaction.importing.fail(client, error)       # and those that follow it
+        transaction.importing.fail(client, error)       # later imports fail with it
     else:
         transaction.fail(client, error)
-        transaction.error = error       # in place of a StoreAgain: it must not be begun again
+        transaction.error = error       # replaces a StoreAgain: it must not be retried
         client.abort(transaction)

@@ -1,60 +1,67 @@
-"""A batch of transactions that exist already, with their tids, is committed as one."""
+"""Importing a batch of existing transactions, with their tids, in one commit."""
 from collections import deque
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from ....cluster.ids import without_chunks
-from ....protocol.types import MAX_ID, MAX_OID, Imported
+from ....protocol.types import MAX_ID, MAX_OID, Imported, Record
 from ...exception import NEOStorageError, StoreAgain, TransactionFailed
 from ..operation import Operation
 from .states import VOTED
+from .transaction_waits import Waiting
+from .transactions import Transaction
 
+if TYPE_CHECKING:
+    from ..client import Client
+
+Batch = Sequence[tuple[int, str, bytes, bytes, bytes, Sequence[Record]]]
 FOLLOWS_FAILED = 'an import before this one has failed'
 BROUGHT_BACK = ('the cluster was brought back to an earlier state, and may lack what was imported'
                 ' before: begin again after its last transaction')
 
 
 class Giving(Operation):
-    """Ends when a chunk was taken: as soon as storages keep up."""
+    """Ends when the storages have accepted a blob chunk."""
 
     __slots__ = ()
 
-    def waits_for(self, client):
+    def waits_for(self, client: 'Client') -> str:
         return 'waiting for storages to take a part of a blob'
 
-    def counts(self, client):
+    def counts(self, client: 'Client') -> bool:
         return False                    # the import has its own limits
 
 
 class Import(Operation):
-    """Result: the last tid.  Several may be under way: they are finished one after another, in
-    the order in which they were begun; after one has failed, all that follow do.  So what is
-    there can be told by the last tid.
+    """Result: the last tid.  Concurrent imports finish in the order in which they began, and after
+    one fails all later ones do.  So the last tid shows what has been imported.
 
-    The data of `chunks`, the oids that each of these tids is to write beside its records, come
-    later, one after another.  Objects may be among them.
+    `chunks` lists the oids that each tid writes besides its records; they may include objects.
+    Their data arrives later, one record at a time.
 
-    It belongs to a `past` of a client (None: that in which it begins): in another one, what has
-    gone before it may be missing.  After a StoreAgain, whoever has the transactions may import
-    them again."""
+    An import belongs to a client's `past` (None: the one in which it begins), since in another past
+    its predecessors may be missing.  After a StoreAgain, the caller may import the batch again."""
 
     __slots__ = ('batch', 'past', 'future', 'chunks', 'missing', 'giving', 'records',
                  'transaction')
 
-    def __init__(self, batch, past=None, chunks=None, future=False):
+    def __init__(self, batch: Batch, past: object = None,
+                 chunks: dict[int, tuple[int, ...]] | None = None, future: bool = False) -> None:
         super().__init__()
         self.batch, self.past = batch, past
-        self.future = future            # bool: see MayBeAhead
+        self.future = future            # see MayBeAhead
         self.chunks = chunks or {}      # {tid: oids}
-        self.missing = sum(map(len, self.chunks.values()))      # how many have not come
-        self.giving = None              # of the last one that has come
-        # Those that have not been stored.
+        self.missing = sum(map(len, self.chunks.values()))      # chunks still to arrive
+        self.giving: Giving | None = None       # for the last chunk that arrived
+        # The records that are not stored yet.
         self.records = deque([record for *_, records in batch for record in records])
-        self.transaction = None
+        self.transaction: Transaction | None = None
 
     @property
-    def ttid(self):
-        return self.transaction and self.transaction.ttid
+    def ttid(self) -> int | None:
+        return None if self.transaction is None else self.transaction.ttid
 
-    def resume(self, client):
+    def resume(self, client: 'Client') -> None:
         if client.can_begin():
             self.past = self.past or client.past
             if self.past != client.past:
@@ -63,13 +70,13 @@ class Import(Operation):
             transaction = self.transaction = client.new_transaction()
             transaction.waited, transaction.importing = self.waited, self
             self._describe(client, transaction)
-            self.batch = None
-            self._store(client)
+            self.batch = ()
+            self._store(client, transaction)
         else:
             client.operations.stall(self)
             client.ttids.refill(client)
 
-    def _describe(self, client, transaction):
+    def _describe(self, client: 'Client', transaction: Transaction) -> None:
         imports = []
         for tid, status, user, description, extension, records in self.batch:
             oids = tuple(dict.fromkeys([record.oid for record in records]))
@@ -79,10 +86,10 @@ class Import(Operation):
             imports.append(Imported(tid, oids + later))
         transaction.imports = tuple(imports)
 
-    def _store(self, client):
-        """As far as storages keep up, then vote."""
-        transaction, records = self.transaction, self.records
-        if transaction.error is not None:       # it has failed while nothing was waited for
+    def _store(self, client: 'Client', transaction: Transaction) -> None:
+        """Store as fast as the storages accept, then vote."""
+        records = self.records
+        if transaction.error is not None:       # it failed while no operation was waiting
             self.fail(client, transaction.error)
             return
         while records:
@@ -93,20 +100,19 @@ class Import(Operation):
         if not self.missing:
             transaction.vote(client, internal=True)
 
-    def give(self, client, record):
-        """The next chunk has come.  Returns what ends when it was taken."""
+    def give(self, client: 'Client', record: Record) -> Operation:
+        """Add the next chunk.  Return an operation that ends when it has been accepted."""
         self.missing -= 1
         self.records.append(record)
         self.giving = giving = Giving()
         client.operations.wait_for(client, giving)
         if self.transaction is not None and not self.transaction.does_wait():
-            self._store(client)
+            self._store(client, self.transaction)
         return giving
 
-    def vote_ended(self, client, operation):
-        """More can be stored, or all storages have voted and its turn has come; or neither will
-        ever be."""
-        transaction = self.transaction
+    def vote_ended(self, client: 'Client', operation: Waiting) -> None:
+        """Continue after the transaction has room again, has voted and is next, or has failed."""
+        transaction = operation.transaction
         if operation.error is not None:
             self.fail(client, operation.error)
         elif operation.result:
@@ -114,38 +120,38 @@ class Import(Operation):
         elif transaction.state == VOTED:
             client.finish(transaction)
         else:
-            self._store(client)
+            self._store(client, transaction)
 
-    def finish_ended(self, client, operation):
+    def finish_ended(self, client: 'Client', operation: Operation) -> None:
         if operation.error is not None:
             self.fail(client, operation.error)
         else:
             self.succeed(client, operation.result)
 
-    def finished(self, client):
+    def finished(self, client: 'Client') -> None:
         if self.giving is not None and self.error is not None:
             self.giving.fail(client, self.error)
         if self.error is not None and self.transaction is not None:
             client.abort(self.transaction)
         client.imports.ended(client, self)
 
-    def waits_for(self, client):
+    def waits_for(self, client: 'Client') -> str:
         if self.transaction is None:
             return super().waits_for(client)
         return 'waiting for imported transactions to be committed'
 
-    def counts(self, client):
+    def counts(self, client: 'Client') -> bool:
         return self.transaction is None     # its vote and its finish have their own limits
 
 
 class ImportQueue:
-    """Those that have not ended, in their order."""
+    """The unfinished imports, in order."""
 
-    def __init__(self):
-        self.queue = []
+    def __init__(self) -> None:
+        self.queue: list[Import] = []
 
-    def begin(self, client, importing, after=None):
-        """`after` is the import that this one follows, which may have ended meanwhile."""
+    def begin(self, client: 'Client', importing: Import, after: Import | None = None) -> Import:
+        """Start an import; `after` is its predecessor, which may have ended meanwhile."""
         self.queue.append(importing)
         fault = _fault(importing.batch)
         if after is not None and after.error is not None:
@@ -156,12 +162,12 @@ class ImportQueue:
             client.attempt(importing)
         return importing
 
-    def is_next(self, importing):
+    def is_next(self, importing: Import) -> bool:
         return self.queue[0] is importing
 
-    def ended(self, client, importing):
+    def ended(self, client: 'Client', importing: Import) -> None:
         if importing not in self.queue:
-            return                      # it has failed with one before it
+            return                      # it failed together with a predecessor
         i = self.queue.index(importing)
         ended = [importing] if importing.error is None else self.queue[i:]
         del self.queue[i:i + len(ended)]
@@ -172,13 +178,13 @@ class ImportQueue:
         client.restoring.imports_ended(client, ended)
 
 
-def following(error):
-    """Why an import fails that follows one with this error."""
+def following(error: Exception) -> Exception:
+    """Return the error for an import whose predecessor failed with `error`."""
     return error if isinstance(error, StoreAgain) else TransactionFailed(FOLLOWS_FAILED)
 
 
-def _fault(batch):
-    """Why it can't be imported, or None."""
+def _fault(batch: Batch) -> str | None:
+    """Return why the batch cannot be imported, or None."""
     last = 0
     for tid, *_, records in batch:
         if not last < tid < MAX_ID:
@@ -190,3 +196,4 @@ def _fault(batch):
                 return 'the data of object %#x can not be those of %#x, a later transaction' % (
                     oid, data_tid)
         last = tid
+    return None

@@ -1,69 +1,79 @@
-"""What an open transaction does when storages fail, refuse or are late: it waits for those that it
-needs, by the table of now, and goes on without the others."""
-from collections.abc import Iterator
-from typing import Any
+"""How an open transaction handles storages that fail, refuse or are late: it waits for those that
+it needs according to the current table, and continues without the others."""
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
 
+from ....cluster.node import Peer
 from ....cluster.partition_table import PartitionTable
 from ....protocol import limits
+from ....protocol.packets import Error
 from ....protocol.types import ErrorCode
 from ...exception import StoreAgain, TransactionFailed, exception_for
 from .states import VOTED, VOTING
 
-PATIENCE = 'patience '          # a timer: … and a ttid
+if TYPE_CHECKING:
+    from ..client import Client
+    from ..links import Link
+    from .part import Part
+    from .transactions import Transaction
+
+DEADLINE = 'deadline '          # timer name, followed by a ttid
 
 
-def touched(transaction: Any) -> Iterator[int]:
-    """The rows of all that is written or checked, with repetitions."""
-    partitions = len(transaction.routing.cells)
+def touched(transaction: 'Transaction') -> Iterator[int]:
+    """Yield the partition of everything that is written or checked, with repetitions."""
+    count = len(transaction.routing.cells)
     if not transaction.imports:
         imposed = transaction.imposed
-        yield (transaction.ttid if imposed is None else imposed) % partitions
+        yield (transaction.ttid if imposed is None else imposed) % count
     for imported in transaction.imports:
-        yield imported.tid % partitions
+        yield imported.tid % count
         for oid in imported.oids:
-            yield oid % partitions
+            yield oid % count
     for oid in transaction.records:
-        yield oid % partitions
+        yield oid % count
     for oid in transaction.chunks:
-        yield oid % partitions
+        yield oid % count
     for oid in transaction.checks:
-        yield oid % partitions
+        yield oid % count
 
 
-def needs(transaction: Any, storage: str, table: PartitionTable) -> bool:
-    """Has it, by this table, a readable cell of any of that?"""
+def needs(transaction: 'Transaction', storage: str, table: PartitionTable) -> bool:
+    """Return whether the storage has a readable cell of a touched partition in this table."""
     readable = table.readable
-    return any(storage in readable[row] for row in touched(transaction))
+    return any(storage in readable[partition] for partition in touched(transaction))
 
 
-def must_wait_for(client: Any, transaction: Any, part: Any) -> bool:
+def must_wait_for(client: 'Client', transaction: 'Transaction', part: 'Part') -> bool:
     routing = transaction.routing
     if routing is client.routing and part.storage not in routing.blind:
         return True
     return needs(transaction, part.storage, client.table)
 
 
-def can_go_on_without(transaction: Any, storage: str, table: PartitionTable) -> bool:
-    """Could none of these cells be read when the transaction was routed, and is there another one
-    that has all of it?  Then the primary lets it commit: they are out of date once more, and copy
-    it (neo/master/outdating.py).  While more may be stored, that may be in any row."""
+def can_do_without(transaction: 'Transaction', storage: str, table: PartitionTable) -> bool:
+    """Return whether, in each touched partition that the storage serves, its cell was not readable
+    when the transaction was routed, and another readable cell has all of the transaction.
+
+    The primary then allows the commit: these cells become out of date again, and catch up
+    (neo/master/outdating.py).  While more may be stored, every partition counts as touched."""
     readable, routed, without = table.readable, transaction.table.readable, transaction.without
-    rows = set(touched(transaction)) if transaction.described else range(len(readable))
-    return all(storage not in readable[row] or storage not in routed[row] and any(
-        id in routed[row] and id not in without for id in readable[row]) for row in rows)
+    partitions = set(touched(transaction)) if transaction.described else range(len(readable))
+    return all(storage not in readable[p] or storage not in routed[p] and any(
+        id in routed[p] and id not in without for id in readable[p]) for p in partitions)
 
 
-def is_held(client: Any, transaction: Any) -> bool:
-    """Has, of each row, a storage all of it that can be read now?  One may have been left out while
-    the other one was away, and the other one later."""
+def has_complete_copy(client: 'Client', transaction: 'Transaction') -> bool:
+    """Return whether each touched partition has a readable cell with all of the transaction.  One
+    storage may have been left out while another was down, and that other one later."""
     readable, without = client.table.readable, transaction.without
     return not without or all(
-        any(id in readable[row] and id not in without for id in transaction.cells_of(client, row))
-        for row in set(touched(transaction)))
+        any(id in readable[p] and id not in without for id in transaction.cells_of(client, p))
+        for p in set(touched(transaction)))
 
 
-def hold_back(client: Any, transaction: Any) -> bool:
-    """Decide whether a vote waits before it asks any storage, because it needs one that is
+def hold_back(client: 'Client', transaction: 'Transaction') -> bool:
+    """Return whether a vote must wait before it asks any storage, because it needs one that is
     unreachable.  Its locks on the others would stall well connected clients meanwhile."""
     if transaction.importing is not None or not any(
             id in transaction.parts and needs(transaction, id, client.table)
@@ -76,7 +86,7 @@ def hold_back(client: Any, transaction: Any) -> bool:
     return True
 
 
-def resume_vote(client: Any, transaction: Any) -> None:
+def resume_vote(client: 'Client', transaction: 'Transaction') -> None:
     """Ask for the votes that were held back, if the reason is gone."""
     if transaction.held_back and transaction.state == VOTING and transaction.error is None and (
             not hold_back(client, transaction)):
@@ -85,22 +95,23 @@ def resume_vote(client: Any, transaction: Any) -> None:
             part.vote(client)
 
 
-def be_patient(client: Any, transaction: Any, parts: Any, seconds: float) -> None:
-    """… with these for so long from now on, unless that has begun already."""
+def set_deadline(client: 'Client', transaction: 'Transaction', parts: 'Iterable[Part]',
+                 seconds: float) -> None:
+    """Give these parts a deadline in `seconds`, unless they have one already."""
     for part in parts:
         if part.until is None:
             part.until = client.now + seconds
     _set_timer(client, transaction)
 
 
-def _set_timer(client: Any, transaction: Any) -> None:
+def _set_timer(client: 'Client', transaction: 'Transaction') -> None:
     ends = [part.until for part in transaction.parts.values() if part.until is not None]
     if ends:
-        client.set_timer(PATIENCE + str(transaction.ttid), min(ends))
+        client.set_timer(DEADLINE + str(transaction.ttid), min(ends))
 
 
-def patience_ends(client: Any, transaction: Any) -> None:
-    """The timer has come."""
+def deadline_passed(client: 'Client', transaction: 'Transaction') -> None:
+    """Handle the timer: give up on the parts whose deadline has passed."""
     for part in list(transaction.parts.values()):
         if part.until is not None and part.until <= client.now:
             part.until = None
@@ -109,12 +120,12 @@ def patience_ends(client: Any, transaction: Any) -> None:
     _set_timer(client, transaction)
 
 
-def _give_up(client: Any, transaction: Any, part: Any) -> None:
+def _give_up(client: 'Client', transaction: 'Transaction', part: 'Part') -> None:
     if must_wait_for(client, transaction, part):
         if part.trouble is not None:
             _has_failed(client, transaction, part, part.trouble)
         elif part.peer is None:
-            if can_go_on_without(transaction, part.storage, client.table):
+            if can_do_without(transaction, part.storage, client.table):
                 drop(client, transaction, part)
         elif part.peer.silent:
             _has_failed(client, transaction, part, TransactionFailed(
@@ -124,16 +135,17 @@ def _give_up(client: Any, transaction: Any, part: Any) -> None:
         client.links.is_late(client, part.storage)
 
 
-def _has_failed(client: Any, transaction: Any, part: Any, error: Exception) -> None:
-    """There is no more to be had of this storage, and by the table it is needed."""
-    if can_go_on_without(transaction, part.storage, client.table):
+def _has_failed(client: 'Client', transaction: 'Transaction', part: 'Part',
+                error: Exception) -> None:
+    """Handle the final failure of a storage that is needed according to the table."""
+    if can_do_without(transaction, part.storage, client.table):
         drop(client, transaction, part)
     else:
         transaction.fail(client, error)
 
 
-def drop(client: Any, transaction: Any, part: Any) -> None:
-    """Go on without this storage: it is not needed."""
+def drop(client: 'Client', transaction: 'Transaction', part: 'Part') -> None:
+    """Continue without this storage, which is not needed."""
     part.dropped = True
     del transaction.parts[part.storage]
     transaction.without += part.storage,
@@ -142,64 +154,66 @@ def drop(client: Any, transaction: Any, part: Any) -> None:
     if transaction.state == VOTING:
         transaction.end_vote(client)
     else:
-        transaction.look_for_room(client)
+        transaction.check_room(client)
 
 
-def table_changed(client: Any, transaction: Any, former: PartitionTable) -> None:
-    """`former` was in force before.  Who is there, and is not needed any more by what was stored,
-    may be by what is stored next."""
+def table_changed(client: 'Client', transaction: 'Transaction', previous: PartitionTable) -> None:
+    """Handle a new table.  A connected storage that is not needed for what was stored so far is
+    kept, since later stores may need it."""
     if not transaction.is_routed:
-        # So it holds up nobody who waits for that table.
+        # Move it to the new table, so that it does not delay those that wait for that table.
         transaction.routing, transaction.table = client.routing, client.table
     elif transaction.waits_for_storages():
         for part in list(transaction.parts.values()):
             part.keep_rows(client.table)
             if (part.trouble is not None or transaction.state == VOTING and not part.voted) and (
-                    needs(transaction, part.storage, former)
+                    needs(transaction, part.storage, previous)
                     and not needs(transaction, part.storage, client.table)):
                 drop(client, transaction, part)
-        transaction.tell_conflicts(client)
+        transaction.report_conflicts(client)
         resume_vote(client, transaction)
 
 
-def part_refused(client: Any, transaction: Any, part: Any, peer: Any, error: Any) -> None:
+def part_refused(client: 'Client', transaction: 'Transaction', part: 'Part', peer: Peer,
+                 error: Error) -> None:
     if part.dropped or not transaction.waits_for_storages():
         return
     if not needs(transaction, part.storage, client.table):
         drop(client, transaction, part)
     elif error.error == ErrorCode.NOT_HERE:
-        # Its table is newer than the one here, which is on its way; or it is older.
+        # The storage's table is older than the client's, or newer and about to arrive here.
         suspend(client, transaction, part, StoreAgain('%s: %s' % (
             peer, error.message), client.outcomes.era), limits.BLIND_GRACE)
     else:
         _has_failed(client, transaction, part, exception_for(error, peer))
 
 
-def suspend(client: Any, transaction: Any, part: Any, trouble: TransactionFailed,
+def suspend(client: 'Client', transaction: 'Transaction', part: 'Part', trouble: TransactionFailed,
             seconds: float) -> None:
     part.suspend(trouble, client.now + seconds)
     _set_timer(client, transaction)
 
 
-def look(client: Any, transaction: Any) -> None:
-    """Now and then, while it waits: for those who are silent, or can't be reached, it does not as
-    long as they may be so, where the cluster can leave them behind."""
+def check_silent(client: 'Client', transaction: 'Transaction') -> None:
+    """Give a deadline to silent or unreachable storages that the cluster can do without, rather
+    than wait for their connections to time out.  Called periodically while the transaction
+    waits."""
     resume_vote(client, transaction)
     table = client.table
     silent = [part for part in transaction.parts.values() if not part.voted and (
-        can_go_on_without(transaction, part.storage, table) if part.peer is None
+        can_do_without(transaction, part.storage, table) if part.peer is None
         else part.peer.silent and _may_be_left(transaction, part.storage, table))]
     if silent:
-        be_patient(client, transaction, silent, limits.SUSPENSION)
+        set_deadline(client, transaction, silent, limits.SUSPENSION)
 
 
-def _may_be_left(transaction: Any, storage: str, table: PartitionTable) -> bool:
+def _may_be_left(transaction: 'Transaction', storage: str, table: PartitionTable) -> bool:
     readable = table.readable
-    return all(storage not in readable[row] or len(readable[row]) > 1
-               for row in touched(transaction))
+    return all(storage not in readable[partition] or len(readable[partition]) > 1
+               for partition in touched(transaction))
 
 
-def storage_found(client: Any, transaction: Any, link: Any) -> None:
+def storage_found(client: 'Client', transaction: 'Transaction', link: 'Link') -> None:
     part = transaction.parts.get(link.id)
     if part is None or not transaction.waits_for_storages():
         return
@@ -211,7 +225,7 @@ def storage_found(client: Any, transaction: Any, link: Any) -> None:
             part.flush(client)
     elif part.trouble is not None and part.session == link.session:
         if not part.voted:
-            # It has forgotten what was not voted, and knows of nothing that it should.
+            # The storage has forgotten the stores that were not voted.
             _has_failed(client, transaction, part, StoreAgain(
                 str(part.trouble), client.outcomes.era))
             return
@@ -220,14 +234,14 @@ def storage_found(client: Any, transaction: Any, link: Any) -> None:
             part.vote(client)
 
 
-def storage_lost(client: Any, transaction: Any, storage: str, reason: str) -> None:
+def storage_lost(client: 'Client', transaction: 'Transaction', storage: str, reason: str) -> None:
     part = transaction.parts.get(storage)
     if part is None or part.peer is None or (
             transaction.error is not None or transaction.state > VOTED):
         return
     trouble = TransactionFailed('the connection to %s was lost: %s' % (storage, reason))
     if transaction.state == VOTED:
-        part.suspend(trouble, None)         # its vote counts; what is stored now does not
+        part.suspend(trouble, None)         # its vote counts; later stores do not
     elif needs(transaction, storage, client.table):
         suspend(client, transaction, part, trouble, limits.SUSPENSION)
     elif not part.voted:

@@ -21,7 +21,7 @@ class Part(Context):
         self.transaction = transaction
         self.storage = storage
         self.peer = None                # of all that was sent; None: nothing was
-        self.session = None
+        self.session: int = None
         self.records = []               # not sent yet
         self.checks = []
         self.size = 0                   # of these

@@ -1,15 +1,18 @@
 """Transactions that had voted when the primary was lost (docs/design/transactions.md, "A vote is a
 promise").
 
-Storages reserve their locks (neo/storage/commit/reservations.py) until the transaction that is
-begun in their place votes, or until the promise ends.
-"""
-from typing import Any
+Storages reserve their locks (neo/storage/commit/reservations.py) until the retried transaction
+votes, or until the promise ends."""
+from typing import TYPE_CHECKING
 
-from ....cluster.node import handles
+from ....cluster.node import Peer, handles
 from ....protocol.packets import HasVoted
 from ....protocol.types import NodeKind
 from .states import FINISHING, VOTED
+from .transactions import Transaction
+
+if TYPE_CHECKING:
+    from ..client import Client
 
 
 class Promise:
@@ -17,12 +20,12 @@ class Promise:
 
     __slots__ = 'holder', 'era', 'ttids', 'claimed'
 
-    def __init__(self, holder: Any, era: int) -> None:
+    def __init__(self, holder: object, era: int) -> None:
         self.holder, self.era = holder, era
         self.ttids: tuple[int, ...] = ()        # under which storages may have reserved locks
-        self.claimed: dict[tuple[str, int], None] = {}      # (storage, ttid) of those that have
+        self.claimed: dict[tuple[str, int], None] = {}      # (storage, ttid) of actual reservations
 
-    def add(self, transaction: Any) -> None:
+    def add(self, transaction: Transaction) -> None:
         # An older storage would not let the successor go first, and all must agree on the order.
         if transaction.ttid not in self.ttids and all(
                 part.peer is None or part.peer.knows(HasVoted)
@@ -35,20 +38,21 @@ class Promises:
     def __init__(self) -> None:
         self.open: dict[Promise, None] = {}     # an ordered set
 
-    def primary_lost(self, client: Any, transaction: Any) -> None:
-        """Call this before the transaction fails."""
+    def primary_lost(self, client: 'Client', transaction: Transaction) -> None:
+        """Make a promise if the transaction has voted.  Call this before it fails."""
         self._make(client, transaction)
 
-    def finish_refused(self, client: Any, transaction: Any) -> bool:
-        """Some storages have lost its vote.  Return whether it may be begun again."""
+    def finish_refused(self, client: 'Client', transaction: Transaction) -> bool:
+        """Handle a vote that some storages have lost.  Return whether it may be retried."""
         if self._make(client, transaction) is None:
             return False
         self.keep_locks(client, transaction)
         return True
 
-    def keep_locks(self, client: Any, transaction: Any) -> None:
-        """It is begun again under the same primary, and leaves its locks to its successor."""
+    def keep_locks(self, client: 'Client', transaction: Transaction) -> None:
+        """Leave the locks to the successor, when retrying under the same primary."""
         promise = transaction.promise
+        assert promise is not None
         promise.add(transaction)
         for storage, part in transaction.parts.items():
             # The storage counts these locks and those of the successor toward its limit.
@@ -59,7 +63,7 @@ class Promises:
                 client.links.abort(client, storage, transaction.ttid)
         transaction.parts.clear()
 
-    def _make(self, client: Any, transaction: Any) -> Promise | None:
+    def _make(self, client: 'Client', transaction: Transaction) -> Promise | None:
         if transaction.error is not None or transaction.abandoned:
             return None
         if transaction.promise is None:
@@ -68,11 +72,10 @@ class Promises:
                 return None
             transaction.promise = Promise(transaction, client.outcomes.era)
             self.open[transaction.promise] = None
-        promise: Promise = transaction.promise
-        promise.add(transaction)
-        return promise
+        transaction.promise.add(transaction)
+        return transaction.promise
 
-    def end(self, client: Any, promise: Promise | None, holder: Any) -> None:
+    def end(self, client: 'Client', promise: Promise | None, holder: object) -> None:
         """Release what is still reserved, unless `holder` has passed the promise on."""
         if promise is not None and promise.holder is holder and promise in self.open:
             del self.open[promise]
@@ -81,7 +84,7 @@ class Promises:
 
 
 @handles(HasVoted, sender=NodeKind.STORAGE)
-def asked_what_has_voted(client: Any, peer: Any, packet: HasVoted, request_id: int) -> None:
+def asked_what_has_voted(client: 'Client', peer: Peer, packet: HasVoted, request_id: int) -> None:
     asked, needed = set(packet.ttids), []
     for promise in client.promises.open:
         for ttid in promise.ttids:

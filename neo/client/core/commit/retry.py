@@ -1,21 +1,24 @@
-"""A transaction that was open when the primary was lost is begun again under the next one
-(docs/design/transactions.md), and under the same one where a storage knew too little.
+"""Transparent retry of an open transaction: under the next primary if the primary was lost
+(docs/design/transactions.md), or under the same one if a storage did not know its table yet.
 
-All that it has written is still here: its records and checks in the former Transaction, blobs in
-their files.  Who drives it stores them anew, with the same bases: storages compare these with what
-is current now.
-"""
-from typing import Any
+The client still has all that was written: records and checks in the previous Transaction, blobs in
+their files.  The driver stores them again with the same base serials, which storages compare with
+the current ones."""
+from typing import TYPE_CHECKING
 
 from ...exception import PrimaryLost, StoreAgain, TransactionFailed
 from .states import FINISHING
 from .transaction_waits import Begin, patience
+from .transactions import Transaction
 
-TIMES = 10                      # that it is begun, if one primary after another is lost
+if TYPE_CHECKING:
+    from ..client import Client
+
+TIMES = 10                      # attempts, if one primary after another is lost
 
 
-def primary_lost(client: Any, reason: str) -> None:
-    """All that are open end here, and may go on under the next one."""
+def primary_lost(client: 'Client', reason: str) -> None:
+    """Fail all open transactions; they may be retried under the next primary."""
     error = PrimaryLost('the primary was lost: %s' % reason, client.outcomes.era)
     for transaction in list(client.transactions.values()):
         client.promises.primary_lost(client, transaction)
@@ -24,52 +27,52 @@ def primary_lost(client: Any, reason: str) -> None:
 
 
 class BeginAgain(Begin):
-    """Result: a Transaction, which is empty."""
+    """Result: an empty Transaction that replaces the `previous` one."""
 
-    __slots__ = 'former',
+    __slots__ = 'previous',
 
-    def __init__(self, former: Any) -> None:
-        super().__init__(former.imposed)
-        self.former = former
-        if former.promise is not None and isinstance(former.error, StoreAgain):
-            former.promise.holder = self
+    def __init__(self, previous: Transaction) -> None:
+        super().__init__(previous.imposed)
+        self.previous = previous
+        if previous.promise is not None and isinstance(previous.error, StoreAgain):
+            previous.promise.holder = self
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: 'Client') -> None:
         if client.can_begin():
-            fault = _fault(client, self.former)
+            fault = _fault(client, self.previous)
             if fault is not None:
                 self.fail(client, TransactionFailed(
                     'the transaction can\'t be begun again: %s' % fault))
                 return
         super().resume(client)
         if self.done and self.error is None:
-            promise = self.former.promise
+            promise = self.previous.promise
             if promise is not None:
                 self.result.promise, promise.holder = promise, self.result
-            self.result.took += self.former.took
-            self.result.took_to_conflict = self.former.took_to_conflict
-            if self.former.is_routed:
-                # What an undo restores is not packed from here on.
+            self.result.took += self.previous.took
+            self.result.took_to_conflict = self.previous.took_to_conflict
+            if self.previous.is_routed:
+                # From here on, a pack cannot remove what an undo restores.
                 self.result.keep_routing(client)
-                self.result.undoes, self.result.undone = self.former.undoes, self.former.undone
+                self.result.undoes, self.result.undone = self.previous.undoes, self.previous.undone
 
-    def finished(self, client: Any) -> None:
+    def finished(self, client: 'Client') -> None:
         if self.error is None:
             client.activity.retries += 1
         else:
-            client.promises.end(client, self.former.promise, self)
+            client.promises.end(client, self.previous.promise, self)
 
-    def patience(self, client: Any) -> float:
-        return patience(client, self.former)
+    def patience(self, client: 'Client') -> float:
+        return patience(client, self.previous)
 
 
-def _fault(client: Any, former: Any) -> str | None:
-    """Why it would not be the same transaction, or None."""
-    if not isinstance(former.error, StoreAgain):
+def _fault(client: 'Client', previous: Transaction) -> str | None:
+    """Return why a retry would not be the same transaction, or None."""
+    if not isinstance(previous.error, StoreAgain):
         return 'it had ended already'
-    if former.error.era != client.outcomes.era:
+    if previous.error.era != client.outcomes.era:
         return 'the cluster was brought back to an earlier state'
-    if former.undoes and former.table.packed != client.table.packed and (
-            former.undone <= client.table.packed or former.imposed is not None):
+    if previous.undoes and previous.table.packed != client.table.packed and (
+            previous.undone <= client.table.packed or previous.imposed is not None):
         return 'what it undoes may have been packed since'
     return None

@@ -1,5 +1,5 @@
 """What the application waits for in a transaction: its begin, room to store more, and the votes."""
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ....protocol import limits
 from ...exception import ClusterUnavailable, TransactionFailed
@@ -7,10 +7,13 @@ from ..operation import Operation
 from . import outages
 from .states import VOTING
 
+if TYPE_CHECKING:
+    from ..client import Client
+    from .transactions import Transaction
 
-def patience(client: Any, transaction: Any) -> float:
-    """Seconds for which it waits for the cluster.  After its vote, that is as long as in
-    *finish*."""
+
+def patience(client: 'Client', transaction: 'Transaction') -> float:
+    """Return how many seconds it may wait for the cluster: after a vote, as long as *finish*."""
     return max(client.wait_timeout, 0 if transaction.promise is None else limits.OUTCOME_TIMEOUT)
 
 
@@ -24,7 +27,7 @@ class Begin(Operation):
         self.imposed = imposed
         self.since = 0.0                # it does not wait yet
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: 'Client') -> None:
         if client.can_begin():
             transaction = client.new_transaction(self.imposed)
             transaction.waited = self.waited
@@ -36,13 +39,12 @@ class Begin(Operation):
 
 
 class Waiting(Operation):
-    """The application waits for a transaction.  Locks of others may take as long as they do; of
-    patience with storages that are not there, a transaction has as much as any other operation,
-    in all."""
+    """The application waits for a transaction.  Waiting for locks has no time limit.  Waiting for
+    missing storages has the usual timeout, which covers the whole transaction."""
 
     __slots__ = 'transaction', 'internal', '_reached'
 
-    def __init__(self, transaction: Any, internal: bool = False) -> None:
+    def __init__(self, transaction: 'Transaction', internal: bool = False) -> None:
         super().__init__()
         self.transaction = transaction
         self.internal = internal
@@ -51,14 +53,15 @@ class Waiting(Operation):
     def _missing(self) -> list[str]:
         return [part.storage for part in self.transaction.parts.values() if part.peer is None]
 
-    def look(self, client: Any) -> None:
-        outages.look(client, self.transaction)
+    def look(self, client: 'Client') -> None:
+        outages.check_silent(client, self.transaction)
         if self.transaction.promise is not None and self.transaction.state == VOTING:
-            self._look_at_second_vote(client)
+            self._check_second_vote(client)
 
-    def _look_at_second_vote(self, client: Any) -> None:
-        """It waits for a lock only if a storage has lost its reservation.  Whoever has taken that
-        lock may be waiting for this transaction in another database."""
+    def _check_second_vote(self, client: 'Client') -> None:
+        """Limit the duration of a repeated vote.  It waits for a lock only if a storage has lost
+        its reservation, and the lock's new holder may be waiting for this transaction in another
+        database."""
         if self._reached is None or self._missing():
             self._reached = client.now
         elif client.now - self._reached >= limits.REVOTE_PATIENCE:
@@ -66,23 +69,23 @@ class Waiting(Operation):
                 'the vote was lost in a failure, and could not be repeated in %.0f s: %s'
                 % (limits.REVOTE_PATIENCE, self.waits_for(client))))
 
-    def patience(self, client: Any) -> float:
+    def patience(self, client: 'Client') -> float:
         return patience(client, self.transaction)
 
-    def counts(self, client: Any) -> bool:
+    def counts(self, client: 'Client') -> bool:
         return bool(self._missing())
 
     def account(self, seconds: float) -> float:
         self.transaction.waited += seconds
         return self.transaction.waited
 
-    def lacks(self, client: Any) -> Any:
+    def lacks(self, client: 'Client') -> Any:
         missing = self._missing()
         return missing and (
             client.links.missing(missing) or client.missing()
             or 'waiting for ' + ', '.join(missing))
 
-    def waits_for(self, client: Any) -> str:
+    def waits_for(self, client: 'Client') -> str:
         transaction = self.transaction
         parts = transaction.parts.values()
         return self.lacks(client) or 'waiting for %s in transaction %#x' % (client.links.describe(
@@ -90,10 +93,10 @@ class Waiting(Operation):
             or [part.storage for part in parts if part.asked or part.unacked])
             or 'an earlier import', transaction.ttid)
 
-    def expired(self, client: Any) -> None:
+    def expired(self, client: 'Client') -> None:
         self.transaction.fail(client, ClusterUnavailable(client.unavailable(self)))
 
-    def finished(self, client: Any) -> None:
+    def finished(self, client: 'Client') -> None:
         self.transaction.worked = client.now
         self.transaction.took += client.now - self.since
         if self.transaction.importing is not None:

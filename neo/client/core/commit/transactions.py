@@ -1,153 +1,165 @@
 """A transaction, until *finish* is sent (docs/architecture.md, "Life of a transaction").
 
-What is stored is batched per storage; what is left rides with the vote, so that a small
-transaction takes one message per storage before *finish*.  The application resolves conflicts:
-`vote` gives them, and is called again after the resolved data have been stored.
-"""
+Stores are batched per storage, and the last batch travels with the vote, so a small transaction
+takes one message per storage before *finish*.  The application resolves conflicts: `vote` returns
+them, and is called again after the resolved data has been stored."""
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
 from ....cluster.ids import without_chunks
-from ....cluster.node import handles
+from ....cluster.node import Peer, handles
 from ....protocol import limits
-from ....protocol.packets import Conflict, DoesWait, GiveWay
-from ....protocol.types import Ballot, Metadata, NodeKind, ObjectSerial
+from ....protocol.packets import Conflict, DoesWait, GiveWay, Vote
+from ....protocol.types import Ballot, Imported, Metadata, NodeKind, ObjectSerial, Record, Spent
 from ...exception import NEOStorageError, PrimaryLost, StoreAgain, TransactionFailed
-from ..operation import DONE, succeeded
+from ..operation import DONE, Operation, succeeded
 from ..reads.loads import keep
 from . import outages
 from .part import RECORD_OVERHEAD, Part, pointer, size_of
-from .states import ENDED, FINISHING, MAY_BECOME, OPEN, VOTED, VOTING
+from .states import ENDED, FINISHING, MAY_BECOME, OPEN, VOTED, VOTING, TransactionState
 from .transaction_waits import Waiting
+from .write_routing import Routing
+
+if TYPE_CHECKING:
+    from ..client import Client
+    from .import_batch import Import
+    from .promises import Promise
+
+Description = tuple[str, bytes, bytes, bytes]   # status, user, description, extension
+Unresolved = tuple[int, int | None, int, bool]  # oid, base, current serial, whether it is a check
 
 
 class Transaction:
 
-    def __init__(self, ttid, routing, imposed=None):
+    def __init__(self, ttid: int, routing: Routing, imposed: int | None = None) -> None:
         self.ttid = ttid
         self.routing = routing
-        self.table = routing.table      # routes all of it, once it `is_routed`
-        self.is_routed = False          # has it written anything, or is to undo something?
+        self.table = routing.table      # routes all of it, once `is_routed`
+        self.is_routed = False          # it has written something, or begun an undo
         self.undoes = False
         self.undone = 0                 # the lowest tid that it undoes; 0: unknown
         self.held_back = False          # its vote waits for a storage that is unreachable
-        self.began = self.worked = 0.0  # when that was, and when it did something last
-        self.imposed = imposed          # its tid, if that is not for the primary to choose
+        self.began = self.worked = 0.0  # times of its first write and of its last activity
+        self.imposed = imposed          # its tid, unless the primary chooses one
         self.state = OPEN
-        self.error = None               # why it can't be committed
-        self.promise = None             # a Promise, if it had voted when a primary was lost
+        self.error: Exception | None = None     # why it cannot be committed
+        self.promise: Promise | None = None     # if it had voted when a primary was lost
         self.abandoned = False          # the application has called abort
-        self.parts = {}                 # storage -> Part
-        self.without = ()               # storages that have failed, and are not needed
-        self.records = {}               # oid -> record, as it was stored last
-        self.chunks = []                # oids of those that were stored
-        self.checks = {}                # oid -> serial
+        self.parts: dict[str, Part] = {}        # by storage
+        self.without: tuple[str, ...] = ()      # storages that have failed, and are not needed
+        self.records: dict[int, Record] = {}    # the last one stored for each oid
+        self.chunks: list[int] = []             # oids of the stored blob chunks
+        self.checks: dict[int, int] = {}        # oid -> serial
         self.size = 0                   # of all records
-        self.operation = None           # what the application waits for
-        self.waited = 0.0               # seconds, for nodes that are not there …
-        self.took = 0.0                 # … and for whatever it was
-        self.took_to_conflict = 0.0     # the same when it met its last conflict
-        self.importing = None           # the Import it belongs to
-        self.imports = ()               # of an import: (tid, oids) for each transaction
-        self.described = False          # its metadata are known …
-        self.metadata = '', b'', b'', b''       # … which are these
-        self.last_vote = None, None     # the storage that has voted last, and what it has Spent
-        self.behind = None, 0           # the client whose lock has kept it longest; microseconds
+        self.operation: Waiting | None = None   # what the application waits for
+        self.waited = 0.0               # seconds spent waiting for missing nodes …
+        self.took = 0.0                 # … and for any reason
+        self.took_to_conflict = 0.0     # `took` at its last conflict
+        self.importing: Import | None = None    # that it belongs to
+        self.imports: tuple[Imported, ...] = ()         # one for each imported transaction
+        self.described = False          # its metadata is known
+        self.metadata: Description = '', b'', b'', b''
+        self.last_vote: tuple[str | None, Spent | None] = None, None    # the last storage to vote
+        self.behind: tuple[str | None, int] = None, 0   # longest lock wait: holder, microseconds
 
-    def __repr__(self):
+    def __repr__(self) -> str:
         return 'Transaction(%#x, %s)' % (self.ttid, self.state.name.lower())
 
-    def heard_from(self, storage, packet):
-        """A vote or a conflict has come."""
+    def heard_from(self, storage: Peer, packet: Conflict | Vote.Answer) -> None:
+        """Record the timings that came with a vote or a conflict."""
         self.last_vote = storage.id, packet.spent
         if packet.spent is not None and packet.spent.lock > self.behind[1]:
             self.behind = packet.behind, packet.spent.lock
 
-    def does_wait(self):
-        """Is it for the cluster to go on, and not for the application?"""
+    def does_wait(self) -> bool:
+        """Return whether it is waiting for the cluster rather than for the application."""
         return self.error is None and (self.state in (VOTING, FINISHING) or (
             self.operation is not None and not self.operation.done))
 
-    def written(self):
-        """Oids, ascending."""
+    def written(self) -> tuple[int, ...]:
+        """Return the written oids in ascending order."""
         if not self.imports:
             return tuple(sorted([*self.records, *self.chunks]))
         return tuple(sorted({oid for imported in self.imports for oid in imported.oids}))
 
-    def become(self, state):
+    def become(self, state: TransactionState) -> None:
         assert state in MAY_BECOME[self.state], '%r becomes %s' % (self, state.name)
         self.state = state
 
-    def keep_routing(self, client):
-        """From now on all of it writes where the present table says."""
+    def keep_routing(self, client: 'Client') -> None:
+        """Pin the transaction to the current table, unless it is pinned already."""
         self.worked = client.now
         if not self.is_routed:
             self.routing, self.table = client.routing, client.table
             self.is_routed, self.began = True, client.now
 
-    def idle(self, client):
-        """Seconds for which it has waited for its application."""
+    def idle(self, client: 'Client') -> float:
+        """Return the seconds for which it has been waiting for its application."""
         return 0.0 if self.does_wait() else max(0.0, client.now - self.worked)
 
-    def cells_of(self, client, row):
-        """The storages to write to: those of the table that routes it, but for who has lost that
-        row since."""
-        cells = self.routing.cells[row]
+    def cells_of(self, client: 'Client', partition: int) -> Sequence[str]:
+        """Return the storages to write to: those of its table that still have this partition."""
+        cells = self.routing.cells[partition]
         if self.table is client.table:
             return cells
-        writable = client.table.writable[row]
+        writable = client.table.writable[partition]
         return [storage for storage in cells if storage in writable]
 
-    def new_part(self, storage):
-        """The Part of a storage that has none, or None: it is done without."""
-        if storage not in self.without:
-            part = self.parts[storage] = Part(self, storage)
-            return part
+    def new_part(self, storage: str) -> Part | None:
+        """Create the Part for a storage; return None if that storage was left out."""
+        if storage in self.without:
+            return None
+        part = self.parts[storage] = Part(self, storage)
+        return part
 
-    def route(self, client, oid, record, check, size, internal=False):
-        """Give it to its storages.  Returns what ends when they have room for more."""
+    def route(self, client: 'Client', oid: int, record: Record | None, check: ObjectSerial | None,
+              size: int, internal: bool = False) -> Operation:
+        """Pass a record or check to its storages.  The operation ends when they have room again."""
         self.keep_routing(client)
         for storage in self.cells_of(client, oid % len(self.routing.cells)):
             part = self.parts.get(storage) or self.new_part(storage)
             if part is None:
                 continue
             if part.conflicts:
-                # Whether this is from the current revision, the storage tells anew.
+                # The storage reports the conflict again if the base is still not current.
                 part.conflicts.pop(oid, None)
             part.add(client, record, check, size)
         if self.size > client.amounts.store_window:
             return self.waiting_for_window(client, internal)
         return DONE
 
-    def store(self, client, record):
+    def store(self, client: 'Client', record: Record) -> Operation:
         self.records[record.oid] = record
         return self.add(client, record)
 
-    def store_chunk(self, client, record):
-        """Its data are nowhere here once storages have them."""
+    def store_chunk(self, client: 'Client', record: Record) -> Operation:
+        """Store a blob chunk, without keeping its data once the storages have it."""
         self.chunks.append(record.oid)
         return self.add(client, record)
 
-    def add(self, client, record, internal=False):
-        """A record that has its data and a `data_tid` points there, unless a pack may be about to
-        remove them."""
+    def add(self, client: 'Client', record: Record, internal: bool = False) -> Operation:
+        """Route a record.  If it has both data and a `data_tid`, store a back-pointer, unless a
+        pack may be about to remove that revision."""
         if record.data_tid is not None:
             if record.data is not None:
                 record = (pointer(record) if record.data_tid > client.table.packed
                           else record._replace(data_tid=None))
-            # Or restores: what it points to must not be packed away.
+            # This includes restores: the revision that it points to must not be packed away.
             self.undoes = self.undoes or record.data_tid is not None
         size = size_of(record)
         self.size += size
         return self.route(client, record.oid, record, None, size, internal)
 
-    def check(self, client, oid, serial):
+    def check(self, client: 'Client', oid: int, serial: int) -> Operation:
         self.checks[oid] = serial
         return self.route(client, oid, None, ObjectSerial(oid, serial), RECORD_OVERHEAD)
 
-    def _without_room(self, client):
-        """Parts that nothing more may be sent to before they have taken some of it."""
+    def _without_room(self, client: 'Client') -> list[Part]:
+        """Return the parts whose send window is full."""
         window = client.amounts.store_window
         return [part for part in self.parts.values() if part.unacked + part.size > window]
 
-    def waiting_for_window(self, client, internal):
+    def waiting_for_window(self, client: 'Client', internal: bool) -> Operation:
         parts = self._without_room(client)
         if not parts:
             return DONE
@@ -155,27 +167,26 @@ class Transaction:
         self._wait_for_room(client, parts)
         return operation
 
-    def _wait_for_room(self, client, parts):
-        """… in these.  Those that are not needed are given little time once only they are in the
-        way."""
+    def _wait_for_room(self, client: 'Client', parts: list[Part]) -> None:
+        """Wait for room in these parts; only briefly if none of them is needed."""
         if not any(outages.must_wait_for(client, self, part) for part in parts):
-            outages.be_patient(client, self, parts, limits.BLIND_GRACE)
+            outages.set_deadline(client, self, parts, limits.BLIND_GRACE)
 
-    def wait(self, client, internal):
-        former, operation = self.operation, Waiting(self, internal)
+    def wait(self, client: 'Client', internal: bool) -> Operation:
+        previous, operation = self.operation, Waiting(self, internal)
         self.operation = operation
-        if former is not None:          # its thread may have been interrupted
-            former.fail(client, NEOStorageError('%r is waited for anew' % self))
+        if previous is not None:          # its thread may have been interrupted
+            previous.fail(client, NEOStorageError('%r is waited for anew' % self))
         client.operations.wait_for(client, operation)
         return operation
 
-    def acknowledged(self, client, part):
-        """A storage has taken a batch: who does so is not late, however long all of it takes."""
+    def acknowledged(self, client: 'Client', part: Part) -> None:
+        """Handle an acknowledged batch: a storage that makes progress is not late."""
         if self.state == OPEN and part.trouble is None:
             part.until = None
-        self.look_for_room(client)
+        self.check_room(client)
 
-    def look_for_room(self, client):
+    def check_room(self, client: 'Client') -> None:
         if self.operation is not None and self.state == OPEN:
             parts = self._without_room(client)
             if parts:
@@ -184,21 +195,22 @@ class Transaction:
                 self.operation.succeed(client)
 
     # -- the vote -------------------------------------------------------------------------
-    def describe(self, client, metadata):
+    def describe(self, client: 'Client', metadata: Description) -> None:
         self.described, self.metadata = True, metadata
         self.set_metadata(client, metadata, self.imposed, without_chunks(self.records))
 
-    def set_metadata(self, client, metadata, tid, oids):
-        """`metadata` is (status, user, description, extension) as it is stored."""
+    def set_metadata(self, client: 'Client', metadata: Description, tid: int | None,
+                     oids: Iterable[int]) -> None:
+        """Pass the metadata to the storages of the transaction's own partition."""
         self.keep_routing(client)
         described = Metadata(tid, *metadata, tuple(oids))
-        row = (self.ttid if tid is None else tid) % len(self.routing.cells)
-        for storage in self.cells_of(client, row):
+        partition = (self.ttid if tid is None else tid) % len(self.routing.cells)
+        for storage in self.cells_of(client, partition):
             part = self.parts.get(storage) or self.new_part(storage)
             if part is not None:
                 part.metadata.append(described)
 
-    def vote(self, client, internal=False):
+    def vote(self, client: 'Client', internal: bool = False) -> Operation:
         conflicts = self.unresolved(client)
         if conflicts:
             client.conflicts.met(client, self, conflicts)
@@ -213,15 +225,16 @@ class Transaction:
                 if not self.held_back:
                     part.vote(client)
             elif not part.voted and outages.must_wait_for(client, self, part):
-                outages.be_patient(client, self, [part], limits.SUSPENSION)
-        # A vote that has waited for what was resolved has been answered already.
+                outages.set_deadline(client, self, [part], limits.SUSPENSION)
+        # A vote that only waited for the resolved data has been answered already.
         self.end_vote(client)
         return operation
 
-    def unresolved(self, client):
-        """`[(oid, base, current serial, is a check)]` of all conflicts.  What lacks a part of the
-        history can't tell what is current: that counts once it can be read."""
-        found, readable = {}, client.table.readable
+    def unresolved(self, client: 'Client') -> list[Unresolved]:
+        """Return all conflicts.  Those from an out-of-date cell count only once it is readable,
+        since it may not know the current revision."""
+        found: dict[int, int] = {}
+        readable = client.table.readable
         for part in self.parts.values():
             for oid, serial in part.conflicts.items():
                 if part.storage in readable[oid % len(readable)]:
@@ -231,28 +244,29 @@ class Transaction:
         return [conflict for oid, serial in sorted(found.items())
                 for conflict in self._unresolved(oid, serial)]
 
-    def _unresolved(self, oid, serial):
+    def _unresolved(self, oid: int, serial: int) -> Iterator[Unresolved]:
         if self.checks.get(oid, serial) != serial:
             yield oid, self.checks[oid], serial, True
         elif oid in self.records and self.records[oid].base != serial:
             yield oid, self.records[oid].base, serial, False
 
-    def part_has_voted(self, client, part, round, for_all):
+    def part_has_voted(self, client: 'Client', part: Part, round: int, for_all: bool) -> None:
         part.asked = False
         if self.state != VOTING and self.state != OPEN or self.error is not None:
             return
         if round < part.round or not for_all:
-            # It was answered before the storage knew that this transaction gave way, or had all.
+            # The storage voted before it knew that the locks were yielded, or had all stores.
             if self.state == VOTING:
                 part.vote(client)
             return
         part.voted = True
-        part.conflicts.clear()          # else it would not have
+        part.conflicts.clear()          # otherwise it would not have voted
         self.end_vote(client)
 
-    def end_vote(self, client):
-        """Once nothing is waited for any more.  An import waits for its turn too: it must not hold
-        on to what it was granted until then, as the one before it may wait for just that."""
+    def end_vote(self, client: 'Client') -> None:
+        """Complete the vote if no storage is awaited.  An import also waits for its turn: until
+        then it must be able to yield its locks, since the previous import may be waiting for
+        them."""
         if self.state != VOTING or self.error is not None or (
                 self.importing is not None and not client.imports.is_next(self.importing)):
             return
@@ -263,36 +277,38 @@ class Transaction:
                     return
                 late.append(part)
         if late:
-            outages.be_patient(client, self, late, limits.BLIND_GRACE)
-        elif not outages.is_held(client, self):
+            outages.set_deadline(client, self, late, limits.BLIND_GRACE)
+        elif not outages.has_complete_copy(client, self):
             self.fail(client, StoreAgain(
                 'storages were away one after the other, and none has all of it',
                 client.outcomes.era))
         else:
             self.become(VOTED)
+            assert self.operation is not None
             self.operation.succeed(client, [])
 
-    def met_conflicts(self, client, part, conflicts):
+    def met_conflicts(self, client: 'Client', part: Part,
+                      conflicts: Iterable[ObjectSerial]) -> None:
         part.conflicts.update(conflicts)
-        self.tell_conflicts(client)
+        self.report_conflicts(client)
 
-    def tell_conflicts(self, client):
+    def report_conflicts(self, client: 'Client') -> None:
         if self.state == VOTING and self.error is None:
             unresolved = self.unresolved(client)
             if unresolved:
+                assert self.operation is not None
                 self.become(OPEN)
                 self.operation.succeed(client, unresolved)
                 client.conflicts.met(client, self, unresolved)
 
-    def give_way(self, client, part):
+    def give_way(self, client: 'Client', part: Part) -> None:
         part.give_way(client)
         if self.state == VOTING:
             part.vote(client)
 
-    def ballots(self, client):
-        """Of those that have voted, and have not been taken out of the table meanwhile: these
-        forget it."""
-        parts = self.parts.values()
+    def ballots(self, client: 'Client') -> tuple[Ballot, ...]:
+        """Return the ballots of the storages still in the table; abort on those that are not."""
+        parts: Iterable[Part] = self.parts.values()
         if self.table is not client.table:
             there = client.table.storages()
             for part in parts:
@@ -301,38 +317,38 @@ class Transaction:
             parts = [part for part in parts if part.storage in there]
         return tuple([Ballot(part.storage, part.session) for part in parts])
 
-    def waits_for_storages(self):
+    def waits_for_storages(self) -> bool:
         return self.error is None and self.state in (OPEN, VOTING)
 
     # -- how it may end without finish ----------------------------------------------------
-    def fail(self, client, error):
+    def fail(self, client: 'Client', error: Exception) -> None:
         if self.error is None and self.state not in (FINISHING, ENDED):
             self.error = error
             operation, self.operation = self.operation, None
             if operation is not None:
                 operation.fail(client, error)
 
-    def primary_lost(self):
+    def primary_lost(self) -> None:
         if self.state < FINISHING:
-            # The primary sees to it that storages forget all of a client that is gone.
+            # The primary makes storages forget the transactions of a client that is gone.
             self.parts.clear()
 
-    def abort(self, client):
+    def abort(self, client: 'Client') -> None:
         self.fail(client, TransactionFailed('aborted'))
         self.become(ENDED)
-        if self.promise is not None and self.promise.holder is not self:    # it is begun again
+        if self.promise is not None and self.promise.holder is not self:    # it is being retried
             if isinstance(self.error, PrimaryLost):
                 return                  # storages reserve its locks
             if self.described and self.parts:       # its vote may have ended the reservations
                 client.promises.keep_locks(client, self)
         for part in self.parts.values():
             if part.peer is not None:
-                # After a lost connection too: what was voted is kept until this is told.
+                # Even after a lost connection: a storage keeps a vote until it is aborted.
                 client.links.abort(client, part.storage, self.ttid)
 
 
 @handles(Conflict, sender=NodeKind.STORAGE)
-def conflicted(client, peer, packet, request_id):
+def conflicted(client: 'Client', peer: Peer, packet: Conflict, request_id: int) -> None:
     transaction, part = client.part_of(packet.ttid, peer)
     if part is not None and packet.round >= part.round:
         readable = client.table.readable
@@ -344,14 +360,15 @@ def conflicted(client, peer, packet, request_id):
 
 
 @handles(GiveWay, sender=NodeKind.STORAGE)
-def asked_to_give_way(client, peer, packet, request_id):
+def asked_to_give_way(client: 'Client', peer: Peer, packet: GiveWay, request_id: int) -> None:
     transaction, part = client.part_of(packet.ttid, peer)
     if part is not None and transaction.state in (OPEN, VOTING):
         transaction.give_way(client, part)
 
 
 @handles(DoesWait, sender=NodeKind.STORAGE)
-def asked_what_it_waits_for(client, peer, packet, request_id):
+def asked_what_it_waits_for(client: 'Client', peer: Peer, packet: DoesWait,
+                            request_id: int) -> None:
     transaction = client.transactions.get(packet.ttid)
     client.answer(peer, request_id, DoesWait.Answer(
         transaction is not None and transaction.does_wait()))

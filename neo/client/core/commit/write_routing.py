@@ -1,36 +1,37 @@
-"""Where transactions write (docs/architecture.md, "Life of a transaction").  Where reads go is
-decided in read.py."""
+"""Where transactions write (docs/architecture.md, "Life of a transaction"); for reads, see
+reads/failover.py."""
+from collections.abc import Callable
+
+from ....cluster.partition_table import PartitionTable
 
 
 class Routing:
-    """What a table says to transactions that begin now.  Each keeps to one from its begin to its
-    end, so that no storage has a part of it only.
+    """The storages that new transactions write to.  A transaction keeps one Routing from begin to
+    end, so that no storage receives only a part of it.
 
-    `cells[row]` are the storages to write to: those with a readable cell, and those with one that
-    is being filled, if `takes(storage)`.  `filled` are all of the latter, `blind` those written to.
-    The vote of a storage is for all of its cells: who can be read in any row is written to in all.
-    """
+    `cells[partition]` are the storages with a readable cell, and those with an out-of-date cell for
+    which `takes(storage)` is true.  `outdated` are all storages with an out-of-date cell, and
+    `blind` those of them that are written to.  A storage's vote covers all of its cells, so a
+    storage that is readable in any partition is written to in all."""
 
-    __slots__ = 'table', 'cells', 'filled', 'blind'
+    __slots__ = 'table', 'cells', 'outdated', 'blind'
 
-    def __init__(self, table, takes, filled=None):
+    def __init__(self, table: PartitionTable, takes: Callable[[str], bool],
+                 outdated: frozenset[str] | None = None) -> None:
         self.table = table
-        self.filled = _filled(table) if filled is None else filled
-        self.blind = frozenset(filter(takes, self.filled)).union(
-            self.filled.intersection(table.readers()))
+        self.outdated = _outdated(table) if outdated is None else outdated
+        self.blind = frozenset(filter(takes, self.outdated)).union(
+            self.outdated.intersection(table.readers()))
         self.cells = table.readable if not self.blind else [
             tuple([id for id in writable if id in readable or id in self.blind])
             for readable, writable in zip(table.readable, table.writable)]
 
-    def renewed(self, takes):
-        """The same table, where other storages can be reached."""
-        return Routing(self.table, takes, self.filled) if self.filled else self
+    def renewed(self, takes: Callable[[str], bool]) -> 'Routing':
+        """Return the routing for the same table, after the reachable storages have changed."""
+        return Routing(self.table, takes, self.outdated) if self.outdated else self
 
 
-def _filled(table):
-    """The storages that have a cell which is out of date."""
-    found = set()
-    for readable, writable in zip(table.readable, table.writable):
-        if len(writable) > len(readable):
-            found.update(id for id in writable if id not in readable)
-    return frozenset(found)
+def _outdated(table: PartitionTable) -> frozenset[str]:
+    """Return the storages that have an out-of-date cell."""
+    return frozenset(id for readable, writable in zip(table.readable, table.writable)
+                     if len(writable) > len(readable) for id in writable if id not in readable)

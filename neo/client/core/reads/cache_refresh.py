@@ -1,10 +1,11 @@
-"""The cache that a former process has saved (docs/design/client.md, "The cache on disk").
+"""Revalidating the cache that an earlier process saved (docs/design/client.md, "The cache on
+disk").
 
-It is as of the last transaction that process had heard of.  The client does not wait for it: it
-serves, asks which objects were changed since, and then adds the others to what it has cached.
-"""
+The saved cache is valid at the last transaction that its process knew of.  The client does not wait
+for it: while serving, it asks which objects have changed since, then adds the others to its
+cache."""
 from collections.abc import Collection, Iterable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ....protocol import limits
 from ....protocol.types import ClusterState
@@ -12,31 +13,34 @@ from ...exception import NEOStorageError
 from ..operation import Operation
 from .catching_up import Missing
 
+if TYPE_CHECKING:
+    from ..client import Client
+
 
 class AsOf(NamedTuple):
-    """What a cache is true of."""
+    """The state of the cluster for which a cache is valid."""
     cluster_id: bytes
     history: bytes
     heard: int                          # tid
 
 
 class Changed(NamedTuple):
-    """What was changed since a cache was saved."""
+    """The objects that have changed since a cache was saved."""
     past: tuple[Any, ...]               # of the client
     last: int                           # tid up to which this is known
     oids: Collection[int]
 
 
-def as_of(client: Any) -> AsOf | None:
-    """That of the cache now; None if the client has not met the cluster."""
+def as_of(client: 'Client') -> AsOf | None:
+    """Return the AsOf of the current cache, or None if the client has not joined the cluster."""
     if client.history is None or client.replaces:
         return None
     return AsOf(client.cluster_id, client.history, client.heard)
 
 
-def add(client: Any, changed: Changed, revisions: Iterable[tuple[Any, ...]]) -> bool:
-    """Put what is still current into the cache; revisions are as `Cache.saved` gives them.  False:
-    too much has changed meanwhile, and no more can be added."""
+def add(client: 'Client', changed: Changed, revisions: Iterable[tuple[Any, ...]]) -> bool:
+    """Add the `revisions` (from `Cache.saved`) that are still current to the cache.  Return False
+    if too much has changed meanwhile to add any more."""
     past, last, oids = changed
     if client.past != past or client.changes.since > last + 1:
         return False
@@ -49,14 +53,14 @@ def add(client: Any, changed: Changed, revisions: Iterable[tuple[Any, ...]]) -> 
 
 
 class Revalidation(Missing, Operation):
-    """Which objects were changed since `saved`.  Result: a Changed."""
+    """Finds the objects that have changed since `saved`.  Result: a Changed."""
 
     def __init__(self, saved: AsOf) -> None:
         super().__init__()
         self._saved = saved
         self._begun = False
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: 'Client') -> None:
         if client.phase != ClusterState.RUNNING:
             client.operations.stall(self)
             return
@@ -69,24 +73,24 @@ class Revalidation(Missing, Operation):
             self._begun, self._past = True, client.past
             self.ask_all(client, heard, client.heard)
 
-    def _succeed(self, client: Any) -> None:
+    def _succeed(self, client: 'Client') -> None:
         oids = {oid for oids in self._found.values() for oid in oids}
         self.succeed(client, Changed(self._past, self.last, oids))
 
-    def give_up(self, client: Any, reason: str) -> None:
+    def give_up(self, client: 'Client', reason: str) -> None:
         self.fail(client, NEOStorageError(reason))
 
-    def finished(self, client: Any) -> None:
+    def finished(self, client: 'Client') -> None:
         if self._begun:
             self.stop(client)
 
     # -- how long it waits ------------------------------------------------------------------
-    def counts(self, client: Any) -> bool:
+    def counts(self, client: 'Client') -> bool:
         return self._begun
 
-    def patience(self, client: Any) -> float:
+    def patience(self, client: 'Client') -> float:
         return limits.CATCH_UP_TIME
 
-    def expired(self, client: Any) -> None:
+    def expired(self, client: 'Client') -> None:
         self.give_up(client, 'the cluster did not tell within %.0f s what has changed'
                      % limits.CATCH_UP_TIME)

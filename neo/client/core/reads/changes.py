@@ -1,8 +1,7 @@
-"""Which objects the last transactions have changed.
+"""The objects that recent transactions have changed.
 
-An answer says which revision an object had at a snapshot, and not whether that is still so: the
-storage may not have known yet what the client has heard of meanwhile.  This does.
-"""
+A storage's answer gives an object's revision at a snapshot.  It cannot say whether that is still
+current, since the client may have received newer invalidations meanwhile; this module can."""
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Sequence
@@ -11,7 +10,7 @@ from ....protocol.limits import CHANGES
 
 
 class Changes:
-    """All transactions from tid `since` on that were heard of."""
+    """All transactions that the client has received, from tid `since` on."""
 
     def __init__(self, most: int = CHANGES) -> None:
         self.since = 0
@@ -21,7 +20,7 @@ class Changes:
         self._count = 0                                 # of oids in it
 
     def forget(self, tid: int) -> None:
-        """Nothing is known of what was changed up to `tid`."""
+        """Record that the changes up to `tid` are unknown."""
         self.since = tid + 1
         self._tids.clear()
         self._order.clear()
@@ -56,7 +55,7 @@ class Changes:
                 del changed[0]
 
     def after(self, oid: int, tid: int) -> int | None:
-        """The first transaction above `tid` that has changed this object, or None."""
+        """Return the first transaction above `tid` that changed this object, or None."""
         changed = self._tids.get(oid)
         if changed is None or changed[-1] <= tid:
             return None

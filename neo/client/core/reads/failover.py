@@ -1,40 +1,45 @@
-"""Which storage a client reads from: one that has a readable cell, and another one, or the same a
-little later, when that one can't serve it."""
+"""Failover of reads: a client asks a storage with a readable cell.  If that one cannot serve the
+read, the client asks another, or the same one a little later."""
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ....cluster.context import Context
+from ....cluster.node import Peer
 from ....protocol import limits
 from ....protocol.errors import ProtocolError
+from ....protocol.packets import Error
 from ....protocol.types import MAX_ID, ClusterState, ErrorCode
 from ...exception import BrokenData, RequestRefused, exception_for
 from ..operation import Operation
 
-# After these the request is sent elsewhere, or again.
+if TYPE_CHECKING:
+    from ..client import Client
+
+# After these errors the request is sent elsewhere, or repeated.
 ELSEWHERE = frozenset([ErrorCode.NOT_READY, ErrorCode.NOT_HERE, ErrorCode.BROKEN_DATA])
 
 
-class Nobody(Context):
-    """Gets the answer to what is not waited for any more."""
+class Discard(Context):
+    """Discards the answer to a withdrawn request."""
 
     __slots__ = ()
 
-    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
         pass
 
-    def refused(self, client: Any, peer: Any, error: Any) -> None:
+    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
         pass
 
 
-NOBODY = Nobody()
+DISCARD = Discard()
 
 
 class Read(Operation):
-    """A request to any storage that can read the row of `id`, an oid or a tid."""
+    """A request to any storage that can read the partition of `id`, an oid or a tid."""
 
     __slots__ = 'packet', 'id', 'tried', 'broken', 'peer', 'asked', 'patient'
 
-    phase = ClusterState.RUNNING        # of the client, in which it is sent
+    phase = ClusterState.RUNNING        # the client's phase in which it is sent
 
     def __init__(self, packet: Any, id: int) -> None:
         super().__init__()
@@ -42,20 +47,20 @@ class Read(Operation):
         self.id = id
         # Ids of storages that could not serve it; None: none yet.
         self.tried: set[str] | None = None
-        self.broken: dict[str, str] | None = None       # {of these: what is broken there}
-        self.peer: Any = None           # that was asked last …
+        self.broken: dict[str, str] | None = None       # storage -> what is corrupt there
+        self.peer: Peer | None = None   # that was asked last …
         self.asked = 0.0                # … and when
-        self.patient = limits.READ_PATIENCE     # seconds with it, if there is another one
+        self.patient = limits.READ_PATIENCE     # seconds until another storage is tried
 
-    def candidates(self, client: Any) -> Sequence[str]:
+    def candidates(self, client: 'Client') -> Sequence[str]:
         readable = client.table.readable
         return readable[self.id % len(readable)]
 
     def ids(self) -> tuple[int, ...]:
-        """All ids that it names: what can be none is not sent."""
+        """Return the ids in the request, which is not sent if one is out of range."""
         return self.id,
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: 'Client') -> None:
         if client.phase != self.phase:
             client.operations.stall(self)
             return
@@ -75,8 +80,8 @@ class Read(Operation):
             self.peer, self.asked = peer, client.now
             client.ask(peer, self.packet, self)
 
-    def nowhere(self, client: Any, candidates: Sequence[str]) -> None:
-        """Nobody who has not been tried is there."""
+    def nowhere(self, client: 'Client', candidates: Sequence[str]) -> None:
+        """Handle the case that no untried candidate is connected."""
         if self.broken and candidates and self.broken.keys() >= set(candidates):
             self.fail(client, BrokenData('all copies are damaged: '
                                          + '; '.join(self.broken.values())))
@@ -84,50 +89,50 @@ class Read(Operation):
         self.peer = None
         client.operations.stall(self)
         if self.tried:
-            # Who has answered with broken data would do so again.
+            # A storage that answered with corrupt data would do so again.
             self.tried = set(self.broken) if self.broken else None
             client.operations.retry_soon(client)
 
-    def look(self, client: Any) -> None:
-        """Who keeps it waiting may be stopped or cut off, or wait for somebody who is."""
+    def look(self, client: 'Client') -> None:
+        """Fail over if the storage is slow: it, or a node that it waits for, may be cut off."""
         peer = self.peer
         if peer is None or client.now - self.asked < self.patient or client.phase != self.phase:
             return
-        if self.has_choice(client):
+        if self.has_choice(client, peer):
             client.links.keeps_waiting(client, peer)
-            self.withdraw(client)
-            self.patient *= 2           # all may have much to do
+            self.withdraw(peer)
+            self.patient *= 2           # all of them may be busy
             self.elsewhere(client, peer)
 
-    def has_choice(self, client: Any) -> bool:
-        """Need it not wait for the peer that was asked?"""
+    def has_choice(self, client: 'Client', peer: Peer) -> bool:
+        """Return whether there is an alternative to waiting for the storage that was asked."""
         candidates = self.candidates(client)
-        return self.peer.id not in candidates or self.is_elsewhere(client, candidates)
+        return peer.id not in candidates or self.is_elsewhere(client, peer, candidates)
 
-    def is_elsewhere(self, client: Any, candidates: Sequence[str]) -> bool:
-        """Can one of these be asked instead?"""
-        reach, peer, tried = client.links.reach, self.peer, self.tried or ()
+    def is_elsewhere(self, client: 'Client', peer: Peer, candidates: Sequence[str]) -> bool:
+        """Return whether one of these storages can be asked instead."""
+        reach, tried = client.links.reach, self.tried or ()
         return any(id != peer.id and id not in tried and reach(id) is not None
                    for id in candidates)
 
-    def withdraw(self, client: Any) -> None:
-        """What the storage answers does not count any more."""
-        requests = self.peer.requests
+    def withdraw(self, peer: Peer) -> None:
+        """Ignore the pending answer."""
+        requests = peer.requests
         for request_id, (code, context) in requests.items():
             if context is self:
-                requests[request_id] = code, NOBODY
+                requests[request_id] = code, DISCARD
                 return
 
-    def sent(self, client: Any) -> None:
-        """It is about to be sent; `packet` can still be changed."""
+    def sent(self, client: 'Client') -> None:
+        """Called just before sending, while `packet` can still be changed."""
 
-    def lacks(self, client: Any) -> Any:
+    def lacks(self, client: 'Client') -> Any:
         if client.phase != self.phase:
             return client.missing()
         return client.links.missing(self.candidates(client))
 
     # -- as the context of its request ----------------------------------------------------
-    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
         if self.done:
             return
         if not self.makes_sense(answer):
@@ -138,11 +143,11 @@ class Read(Operation):
     def makes_sense(self, answer: Any) -> bool:
         return True
 
-    def take(self, client: Any, answer: Any) -> None:
-        """End with what was answered."""
+    def take(self, client: 'Client', answer: Any) -> None:
+        """Complete the read with this answer."""
         self.succeed(client, answer.values())
 
-    def refused(self, client: Any, peer: Any, error: Any) -> None:
+    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
         if self.done:
             return
         if error.error not in ELSEWHERE:
@@ -152,10 +157,10 @@ class Read(Operation):
             self.broken = {**(self.broken or {}), peer.id: '%s: %s' % (peer, error.message)}
         self.elsewhere(client, peer)
 
-    def elsewhere(self, client: Any, peer: Any) -> None:
+    def elsewhere(self, client: 'Client', peer: Peer) -> None:
         self.tried = (self.tried or set()) | {peer.id}
         self.resume(client)
 
-    def lost(self, client: Any, peer: Any) -> None:
+    def lost(self, client: 'Client', peer: Peer) -> None:
         if not self.done:
             self.resume(client)

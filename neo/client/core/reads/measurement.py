@@ -1,12 +1,15 @@
-"""How many objects and bytes the cluster has, as its storages measure it."""
+"""The number of objects and bytes in the cluster, as its storages measure them."""
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ....protocol.packets import Measure
 from ....protocol.types import ClusterState
 from ...exception import RequestRefused
 from ..operation import Operation
 from .failover import Read
+
+if TYPE_CHECKING:
+    from ..client import Client
 
 
 class MeasureStorage(Read):
@@ -15,65 +18,65 @@ class MeasureStorage(Read):
     __slots__ = 'whole', 'storage'
     internal = True
 
-    def __init__(self, whole: Any, storage: str) -> None:
+    def __init__(self, whole: 'Measurement', storage: str) -> None:
         super().__init__(Measure(), 0)
         self.whole = whole
         self.storage = storage
 
-    def candidates(self, client: Any) -> Sequence[str]:
+    def candidates(self, client: 'Client') -> Sequence[str]:
         return (self.storage,)
 
-    def resume(self, client: Any) -> None:
-        if self._is_read(client):
+    def resume(self, client: 'Client') -> None:
+        if self._is_readable(client):
             super().resume(client)
 
-    def look(self, client: Any) -> None:
-        if self._is_read(client):
+    def look(self, client: 'Client') -> None:
+        if self._is_readable(client):
             super().look(client)
 
-    def _is_read(self, client: Any) -> bool:
+    def _is_readable(self, client: 'Client') -> bool:
         if client.phase != self.phase or self.storage in client.table.readers():
             return True
-        self.whole.begin_anew(client)
+        self.whole.restart(client)
         return False
 
-    def finished(self, client: Any) -> None:
+    def finished(self, client: 'Client') -> None:
         self.whole.measured(client, self)
 
 
 class Measurement(Operation):
-    """Result: `(objects, bytes)` of the cluster, about; copies are counted once."""
+    """Result: the approximate `(objects, bytes)` of the cluster, counting one copy."""
 
     __slots__ = 'parts', 'copies', 'objects', 'bytes'
 
     def __init__(self) -> None:
         super().__init__()
-        self.parts: Any = None          # the MeasureStorages that have not ended
+        self.parts: list[MeasureStorage] | None = None      # the unfinished ones
         self.copies = 0.0               # of each object, on average
         self.objects = self.bytes = 0
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: 'Client') -> None:
         if client.phase != ClusterState.RUNNING:
             client.operations.stall(self)
         elif self.parts is None:
-            # Who is being filled has more or less of it.
+            # A storage that is catching up has an unknown share of the data.
             readable = client.table.readable
             self.copies = sum(map(len, readable)) / len(readable)
             self.parts = [MeasureStorage(self, storage) for storage in client.table.readers()]
             for part in list(self.parts):
                 client.attempt(part)
 
-    def begin_anew(self, client: Any) -> None:
-        """One of the storages is not read any more: the others have all that it had."""
+    def restart(self, client: 'Client') -> None:
+        """Start over, since a storage is no longer readable: the others have all of its data."""
         if self.done:
             return
-        former, self.parts = self.parts, None
+        previous, self.parts = self.parts or [], None
         self.objects = self.bytes = 0
-        for part in former:
+        for part in previous:
             part.fail(client, RequestRefused('the answer is not needed any more'))
         self.resume(client)
 
-    def measured(self, client: Any, part: Any) -> None:
+    def measured(self, client: 'Client', part: MeasureStorage) -> None:
         if self.parts is None or part not in self.parts:
             return                      # it is not needed any more
         self.parts.remove(part)

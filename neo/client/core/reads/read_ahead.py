@@ -1,48 +1,53 @@
-"""Reading ahead: what the application will probably ask for next is in the cache by then.
+"""Read-ahead: loading into the cache what the application will probably ask for next.
 
-An object brings those that it refers to along (`around` of Load).  When one of these is used in its
-turn, what it refers to is asked for without waiting, and brings others again.  So are objects in
-rows of other storages, and what the application has named itself (prefetch).  While it uses them
-faster than requests are answered, what they refer to is gathered into one request.
-What nobody uses costs time as well, so there is a balance: when most of what came along was for
-nothing, only a load now and then still tries.
-"""
+A load also returns the objects that its object refers to (`around` of Load).  When one of these is
+used, its own references are requested in the background, and bring further ones.  The same goes for
+objects in the partitions of other storages, and for those that the application prefetches.  While
+the application uses objects faster than requests are answered, references are batched into one
+request.
+
+Unused objects cost time too, so a balance is kept: when most read-ahead was wasted, only an
+occasional load still tries it."""
 from collections import deque
 from collections.abc import Iterable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
+from ....cluster.node import Peer
 from ....cluster.references import references
 from ....protocol import limits
 from ....protocol.errors import ProtocolError
-from ....protocol.packets import LoadSome
+from ....protocol.packets import Error, LoadSome
 from ....protocol.types import CHUNKS, ClusterState
 from ..operation import Operation
-from .cache import OVERHEAD
+from .cache import OVERHEAD, Cache
 from .loads import LoadObject, from_readable, keep, make_sense
 
-WORTH = 10              # one that is used pays for so many that came along
-MOST = 1000             # of them that the balance may be above or below zero
-TRIES = 100             # loads for each one that tries when it is below
+if TYPE_CHECKING:
+    from ..client import Client
+
+WORTH = 10              # one used object pays for this many that were read ahead
+MOST = 1000             # bound of the balance, above and below zero
+TRIES = 100             # while the balance is negative, one load in this many reads ahead
 
 
 class Ahead:
-    """So many objects come along with one that refers to them, at `most`; 0: none do."""
+    """Reads up to `most` objects ahead with each load; 0 disables read-ahead."""
 
     def __init__(self, most: int) -> None:
         self._most = most
         self._balance = MOST
-        self._came = self._used = 0     # of the cache, when the balance was made
+        self._came = self._used = 0     # the cache's counters when the balance was last updated
         self._left_out = 0
-        self.coming: dict[int, Fetch] = {}              # oid -> what brings it
+        self.coming: dict[int, Fetch] = {}              # by oid
         self.later: deque[tuple[Sequence[int], int]] = deque()      # to prefetch, and `before`
-        self.gathered: dict[int, None] = {}     # oids to be asked for together …
-        self._before = 0                        # … as of this snapshot
-        self.talked = 0.0               # when the last ones were asked for, or have come
+        self.gathered: dict[int, None] = {}     # oids to request together …
+        self._before = 0                        # … at this snapshot
+        self.talked = 0.0               # time of the last request or answer
 
-    def around(self, cache: Any, oid: int) -> int:
-        """How many may come along with this one, which is about to be asked for."""
+    def around(self, cache: Cache, oid: int) -> int:
+        """Return how many objects to read ahead with the load of `oid`."""
         if not (self._most and cache.max_size) or oid >= CHUNKS or cache.knows(oid):
-            return 0                    # if it was here before, so were they
+            return 0                    # if it was cached before, so were its references
         self._weigh(cache)
         if self._balance <= 0:
             self._left_out += 1
@@ -50,26 +55,25 @@ class Ahead:
                 return 0
         return self._most
 
-    def _weigh(self, cache: Any) -> None:
+    def _weigh(self, cache: Cache) -> None:
         came, used = cache.along, cache.along_used
         gain = WORTH * (used - self._used) - (came - self._came)
         self._came, self._used = came, used
         self._balance = max(-MOST, min(MOST, self._balance + gain))
 
     def around_some(self) -> int:
-        """How many may come along with those that are only probable themselves."""
+        """Return how many objects to read ahead with a fetch that is itself speculative."""
         return self._most if self._balance > 0 else 0
 
-    def next(self, cache: Any, encoding: int, data: bytes) -> list[int]:
-        """What is to be fetched when an object that came along is used.  May be called without a
-        lock."""
+    def next(self, cache: Cache, encoding: int, data: bytes) -> list[int]:
+        """Return the oids to fetch when a read-ahead object is used.  This needs no lock."""
         if not self._most or self._balance <= 0:
             return []
         return [oid for oid in references(encoding, data)[:self._most]
                 if oid not in self.coming and not cache.knows(oid)]
 
-    def follow(self, client: Any, oids: Iterable[int], before: int) -> None:
-        """Fetch what `next` has given: at once, or with others."""
+    def follow(self, client: 'Client', oids: Iterable[int], before: int) -> None:
+        """Fetch the oids that `next` returned, at once or in a later batch."""
         if before != self._before:
             self.fetch_gathered(client)
             self._before = before
@@ -77,27 +81,28 @@ class Ahead:
         if len(self.gathered) >= self._most or client.now - self.talked >= limits.AHEAD_PAUSE:
             self.fetch_gathered(client)
 
-    def fetch_gathered(self, client: Any) -> None:
+    def fetch_gathered(self, client: 'Client') -> None:
         if self.gathered:
             oids, self.gathered, self.talked = self.gathered, {}, client.now
             self.fetch(client, oids, self._before)
 
-    def prefetch(self, client: Any, oids: Sequence[int], before: int) -> None:
-        """Begin to load what the application has named.  More than the cache can hold would push
-        out what has come first."""
+    def prefetch(self, client: 'Client', oids: Sequence[int], before: int) -> None:
+        """Start loading the objects that the application has named.  More than fit in the cache
+        would only evict the first ones."""
         if sum([len(some) for some, _ in self.later]) * OVERHEAD < client.cache.max_size:
             self.later.append((oids, before))
-            self.go_on(client)
+            self.send_queued(client)
 
-    def go_on(self, client: Any) -> None:
-        """Ask for what had no room before."""
+    def send_queued(self, client: 'Client') -> None:
+        """Send the queued prefetches for which the window has room."""
         while self.later and len(self.coming) + limits.PREFETCHED_AT_ONCE <= limits.AHEAD_WINDOW:
             self.fetch(client, *self.later.popleft(), True)
 
-    def fetch(self, client: Any, oids: Iterable[int], before: int, wanted: bool = False) -> None:
-        """Begin to load what is neither in the cache nor on its way.  If it is `wanted`, and not
-        only probable, what can't come together is loaded one by one."""
-        cache, heard, readable = client.cache, client.heard, client.table and client.table.readable
+    def fetch(self, client: 'Client', oids: Iterable[int], before: int,
+              wanted: bool = False) -> None:
+        """Start loading the objects that are neither cached nor requested.  If they are `wanted`
+        rather than speculative, load singly those that cannot be batched."""
+        cache, heard, table = client.cache, client.heard, client.table
         if not cache.max_size:
             return
         self._weigh(cache)
@@ -105,9 +110,9 @@ class Ahead:
             oid not in self.coming and not cache.holds(oid, before, heard))]
         if not wanted:
             del missing[max(0, limits.AHEAD_WINDOW - len(self.coming)):]
-        by_peer: dict[Any, list[int]] = {}
+        by_peer: dict[Peer | None, list[int]] = {}
         for oid in missing:
-            peer = client.links.any_of(readable[oid % len(readable)], oid) if (
+            peer = client.links.any_of(table.readable[oid % table.partitions], oid) if (
                 client.phase == ClusterState.RUNNING) else None
             by_peer.setdefault(peer, []).append(oid)
         for peer, some in by_peer.items():
@@ -119,8 +124,8 @@ class Ahead:
                 load_each(client, some, before)
 
 
-def load_each(client: Any, oids: Iterable[int], before: int) -> None:
-    """Nobody waits for it.  Beyond a limit, the rest is left for when it is needed."""
+def load_each(client: 'Client', oids: Iterable[int], before: int) -> None:
+    """Load objects singly in the background; beyond a limit, leave the rest until it is needed."""
     for oid in oids:
         if len(client.operations.unfinished) >= limits.LOAD_WINDOW:
             return
@@ -130,8 +135,7 @@ def load_each(client: Any, oids: Iterable[int], before: int) -> None:
 
 
 class Fetch(Operation):
-    """Many objects that come together from one storage.  Nobody waits for it but who asks for one
-    of them meanwhile."""
+    """A background load of many objects from one storage.  Loads of these objects wait for it."""
 
     __slots__ = 'oids', 'before', 'wanted', 'known', 'readable', 'peer', 'asked', 'waiting'
 
@@ -142,7 +146,7 @@ class Fetch(Operation):
         self.oids, self.before, self.wanted = oids, before, wanted
         self.waiting: list[LoadObject] = []
 
-    def send(self, client: Any, peer: Any) -> None:
+    def send(self, client: 'Client', peer: Peer) -> None:
         self.known, self.readable = min(self.before, client.heard + 1), client.table.readable
         self.peer, self.asked = peer, client.now
         client.ahead.coming.update(dict.fromkeys(self.oids, self))
@@ -150,28 +154,28 @@ class Fetch(Operation):
         around = 0 if self.wanted else client.ahead.around_some()
         client.ask(peer, LoadSome(tuple(self.oids), self.before, around), self)
 
-    def wait(self, client: Any, load: LoadObject) -> LoadObject:
-        """Have `load`, of one of these objects, end with this."""
+    def wait(self, client: 'Client', load: LoadObject) -> LoadObject:
+        """Make `load`, of one of these objects, wait for this fetch."""
         self.waiting.append(load)
         client.operations.wait_for(client, load)
         return load
 
-    def look(self, client: Any) -> None:
+    def look(self, client: 'Client') -> None:
         if client.now - self.asked >= limits.READ_PATIENCE:
             client.links.keeps_waiting(client, self.peer)
-            self.succeed(client)        # others may answer who waits
+            self.succeed(client)        # other storages may serve the waiting loads
 
-    def finished(self, client: Any) -> None:
+    def finished(self, client: 'Client') -> None:
         coming = client.ahead.coming
         for oid in self.oids:
             if coming.get(oid) is self:
                 del coming[oid]
         for load in self.waiting:
             load.came(client)
-        client.ahead.go_on(client)
+        client.ahead.send_queued(client)
 
     # -- as the context of its request ----------------------------------------------------
-    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+    def answered(self, client: 'Client', peer: Peer, answer: LoadSome.Answer) -> None:
         if self.done:
             return
         client.ahead.talked = client.now
@@ -188,9 +192,9 @@ class Fetch(Operation):
             load_each(client, [oid for oid in self.oids[:answer.looked_at] if oid not in came],
                       self.before)
 
-    def refused(self, client: Any, peer: Any, error: Any) -> None:
+    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
         self.succeed(client)
 
-    def lost(self, client: Any, peer: Any) -> None:
+    def lost(self, client: 'Client', peer: Peer) -> None:
         client.ahead.later.clear()      # the rest is loaded when it is needed
         self.succeed(client)

@@ -1,59 +1,64 @@
-"""Scans read many rows at once, chunk by chunk: the history, or all objects."""
+"""Scans read many partitions at once, page by page: the history, or all objects."""
 from collections.abc import Sequence
 from itertools import islice
 from operator import attrgetter, lt
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from ....cluster.node import Peer
 from ....protocol.types import MAX_ID
 from .failover import Read
+
+if TYPE_CHECKING:
+    from ..client import Client
 
 PLACE = attrgetter('tid', 'oid')     # of a record in the history
 
 
 class Regroup(NamedTuple):
-    """Instead of a chunk: these rows can't be read together from one storage (any more)."""
-    groups: list[tuple[int, ...]]   # how they may be read
+    """Returned instead of a page when no single storage can serve these partitions."""
+    groups: list[tuple[int, ...]]   # groups that can be read together
 
 
 class RowsRead(Read):
-    """Of one storage that can read all of `rows`.  Result: Regroup if there is none (any more).
+    """A read from a storage that serves all `partitions`.  Result: Regroup if there is none.
 
     If a `storage` is named, no other one is asked unless that one is down, no longer has these
     partitions, or answers that its data is corrupt."""
 
-    __slots__ = 'rows', 'storage'
+    __slots__ = 'partitions', 'storage'
 
-    def __init__(self, packet: Any, rows: tuple[int, ...], storage: str | None = None) -> None:
+    def __init__(self, packet: Any, partitions: tuple[int, ...],
+                 storage: str | None = None) -> None:
         super().__init__(packet, 0)
-        self.rows, self.storage = rows, storage
+        self.partitions, self.storage = partitions, storage
 
-    def candidates(self, client: Any) -> Sequence[str]:
-        readable, rows = client.table.readable, self.rows
-        found = [s for s in readable[rows[0]] if all(s in readable[row] for row in rows)]
+    def candidates(self, client: 'Client') -> Sequence[str]:
+        readable, partitions = client.table.readable, self.partitions
+        found = [s for s in readable[partitions[0]] if all(s in readable[p] for p in partitions)]
         storage = self.storage
         if storage and storage in found and client.links.is_running(storage) and (
                 storage not in (self.broken or ())):
             return [storage]
         return found
 
-    def has_choice(self, client: Any) -> bool:
-        if self.peer.id == self.storage and self.candidates(client) == [self.storage]:
+    def has_choice(self, client: 'Client', peer: Peer) -> bool:
+        if peer.id == self.storage and self.candidates(client) == [self.storage]:
             return False
         readable = client.table.readable
-        return super().has_choice(client) or all(
-            self.is_elsewhere(client, readable[row]) for row in self.rows)
+        return super().has_choice(client, peer) or all(
+            self.is_elsewhere(client, peer, readable[partition]) for partition in self.partitions)
 
-    def nowhere(self, client: Any, candidates: Sequence[str]) -> None:
-        rows = self.rows
-        if len(rows) == 1:
+    def nowhere(self, client: 'Client', candidates: Sequence[str]) -> None:
+        partitions = self.partitions
+        if len(partitions) == 1:
             super().nowhere(client, candidates)
         elif candidates and self.broken and self.broken.keys() >= set(candidates):
-            # One of these rows, which may be whole on a storage that does not have the others.
-            half = len(rows) // 2
-            self.succeed(client, Regroup([rows[:half], rows[half:]]))
+            # One partition is corrupt, and may be intact on a storage that lacks the others.
+            half = len(partitions) // 2
+            self.succeed(client, Regroup([partitions[:half], partitions[half:]]))
         else:
-            # Others may have them, if none of them has all.
-            groups = client.groups(rows)
+            # Other storages may have them, even if none has them all.
+            groups = client.groups(partitions)
             if len(groups) > 1:
                 self.succeed(client, Regroup(groups))
             else:
@@ -61,7 +66,7 @@ class RowsRead(Read):
 
 
 class Chunk(RowsRead):
-    """Result: `(what was found, where to go on or None)`, or Regroup."""
+    """One page of a scan.  Result: `(items, next position or None)`, or Regroup."""
 
     __slots__ = ()
 
@@ -82,7 +87,7 @@ class TransactionsChunk(Chunk):
         return _within(tids, packet.start, packet.stop) and _ascending(tids) and (
             answer.next is None or packet.start < answer.next <= packet.stop)
 
-    def take(self, client: Any, answer: Any) -> None:
+    def take(self, client: 'Client', answer: Any) -> None:
         self.succeed(client, (answer.transactions, answer.next))
 
 
@@ -97,7 +102,7 @@ class RecordsChunk(Chunk):
             _ascending(places)) and (answer.next is None or _place(*answer.next) > _place(
                 packet.start, packet.after_oid))
 
-    def take(self, client: Any, answer: Any) -> None:
+    def take(self, client: 'Client', answer: Any) -> None:
         self.succeed(client, (answer.records, answer.next))
 
 
