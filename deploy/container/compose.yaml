@@ -1,7 +1,7 @@
-# A small cluster: a master, two storages with a copy of everything each, and an admin node.
+# A small cluster: one master, two storages that each hold a full copy, and an admin node.
 x-node: &node
   image: neo
-  # Only with this policy do both Docker and Podman start a container after a reboot.
+  # This is the only policy with which both Docker and Podman start a container after a reboot.
   restart: always
   stop_grace_period: 60s
 
@@ -33,7 +33,7 @@ services:
     command: neoadmin -f /etc/neo/neo.conf
     volumes: ["./neo.conf:/etc/neo/neo.conf:ro"]
     ports: ["127.0.0.1:9998:9998"]
-    # An application may wait for this: `depends_on: {admin: {condition: service_healthy}}`.
+    # Applications can wait for this check: `depends_on: {admin: {condition: service_healthy}}`.
     healthcheck:
       test: ["CMD", "python3", "-c", "from urllib.request import *; urlopen('http://127.0.0.1:9998/ready')"]
       interval: 10s

@@ -160,7 +160,7 @@ class LocalCluster:
         """ClusterError if a daemon that was started has ended by itself."""
         for daemon in self.daemons:
             if daemon.started and not daemon.runs:
-                raise ClusterError('%s ended with status %s:\n%s' % (
+                raise ClusterError('%s exited with status %s:\n%s' % (
                     daemon.name, daemon.wait(), daemon.tail()))
 
     # -- stop -------------------------------------------------------------------------------

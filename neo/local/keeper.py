@@ -53,13 +53,13 @@ class Keeper:
         ends, now = self._ends[daemon.name], self._clock()
         ends.append(now)
         if len(ends) == ENOUGH and now - ends[0] < WITHIN:
-            raise ClusterError('%s has ended %d times within a minute, the last time %s:\n%s' % (
+            raise ClusterError('%s exited %d times within a minute, most recently %s:\n%s' % (
                 daemon.name, ENOUGH, how(daemon.status), daemon.tail()))
-        self._say('%s has ended %s: starting it again' % (daemon.name, how(daemon.status)))
+        self._say('%s exited %s: restarting it' % (daemon.name, how(daemon.status)))
         self._cluster.start([daemon])
 
 
 def how(status):
     if status >= 0:
         return 'with status %d' % status
-    return 'by %s' % signal.Signals(-status).name
+    return 'on %s' % signal.Signals(-status).name

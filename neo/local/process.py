@@ -114,7 +114,7 @@ class Process:
     def wait_up(self, timeout=TIMEOUT):
         """Until it listens; ClusterError if it does not, or ends."""
         if not poll(lambda: self.up or not self.runs, timeout, 0.001) or not self.up:
-            raise ClusterError('%s has not started:\n%s' % (self.name, self.tail()))
+            raise ClusterError('%s did not start:\n%s' % (self.name, self.tail()))
 
     def _ended(self, timeout):
         return bool(select.select([self._fd], [], [], timeout)[0])
@@ -131,7 +131,7 @@ class Process:
         """Its exit status; negative: the signal that ended it.  ClusterError if it goes on."""
         if self._fd is not None:
             if not self._ended(timeout):
-                raise ClusterError('%s has not ended within %g s:\n%s' % (
+                raise ClusterError('%s did not exit within %g s:\n%s' % (
                     self.name, timeout, self.tail()))
             os.close(self._fd)
             self._fd = None

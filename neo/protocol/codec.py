@@ -77,12 +77,12 @@ def decode(body, known=True, version=PRESENT):
         try:
             frame = cls.from_older[version](frame)
         except (TypeError, ValueError):
-            raise ProtocolError('%s with wrong fields' % cls.__name__)
+            raise ProtocolError('%s with invalid fields' % cls.__name__)
     request_id = frame[1]
     is_number = type(request_id) is int and 0 <= request_id < 1 << 63
     packet = cls.from_frame(frame) if is_number else None
     if packet is None:
-        raise ProtocolError('%s with wrong fields' % cls.__name__)
+        raise ProtocolError('%s with invalid fields' % cls.__name__)
     return packet, request_id
 
 

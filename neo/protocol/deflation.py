@@ -21,7 +21,7 @@ def inflated(parts: Sequence[bytes]) -> Any:
     try:
         frame = reader.decompress(b''.join(parts), MAX_FRAME)
     except zlib.error as error:
-        raise ProtocolError('a compressed answer is damaged: %s' % error) from None
+        raise ProtocolError('a compressed answer is corrupt: %s' % error) from None
     if not reader.eof:
         raise ProtocolError('a compressed answer is incomplete, or too long')
     return codec.decode(frame)[0]

@@ -47,6 +47,7 @@ def check(body: bytes | memoryview) -> None:
             place += length
             room -= length * WIDEST if first in TEXTS else length
     if room < 0:
-        raise ProtocolError('more than %d values, or as much in memory' % limits.MAX_VALUES)
+        raise ProtocolError('more than %d values, or their equivalent in memory'
+                            % limits.MAX_VALUES)
     if place > len(body):
         raise ProtocolError('not a packet: it ends too early')

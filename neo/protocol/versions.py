@@ -28,13 +28,13 @@ def is_tls(beginning: bytes) -> bool:
 def foreign(beginning: bytes) -> ProtocolError:
     """Who speaks like that?"""
     if is_tls(beginning):
-        return ProtocolError('the other side speaks TLS, and this one does not: it needs `ca`,'
-                             ' `cert` and `key`, without `tls = accept`')
+        return ProtocolError('the other side uses TLS, but this side does not: set `ca`, `cert` and'
+                             ' `key`, and remove `tls = accept`')
     if beginning == HELLO:
-        return ProtocolError('the other side has a secret, and this node has none')
+        return ProtocolError('the other side uses a secret, but this node has none')
     if beginning.startswith(b'HTTP'):
         return ProtocolError('this is a web server, such as the status page of an admin node')
-    return ProtocolError('this is not the protocol of NEO (it starts with %r)' % beginning)
+    return ProtocolError('this is not the NEO protocol (the data starts with %r)' % beginning)
 
 
 def agree(data: bytes, versions: tuple[int, int] = VERSIONS) -> int:

@@ -139,7 +139,7 @@ class Background(Reading):
 
     def _shut_by_background(self) -> None:
         if self.end is None:
-            self._lose('the background thread has ended')
+            self._lose('the background thread has exited')
         if self._reader is self._background:
             self._reader = None
 

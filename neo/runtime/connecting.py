@@ -24,7 +24,7 @@ class Attempt:
         self.address = address
         self.socket = None
         self.sockaddr = None                                # that is being tried
-        self.reason = reason or 'the name has no address'   # of the last failure
+        self.reason = reason or 'the host name has no address'   # of the last failure
         self.patience = limits.CONNECT_TIMEOUT / max(1, len(candidates))    # with each of them
         self._candidates = deque(candidates)
 

@@ -281,7 +281,7 @@ class Driver:
 
     def _refuse_to_send(self, connection, effect, reason):
         """A bug, or an amount that nobody has thought of: that request fails, and nothing else."""
-        self._log(logging.CRITICAL, 'a packet can\'t be sent: ' + reason)
+        self._log(logging.CRITICAL, 'a packet cannot be sent: ' + reason)
         error = Error(ErrorCode.REFUSED, reason)
         if effect.packet.is_answer:
             self._send(events.Send(connection.number, error, effect.request_id))
@@ -358,7 +358,7 @@ class Driver:
             [type(event) is events.Received for _, event in happened]), now)
         worst = unfinished.worst(now)
         if worst is not None:
-            self._lose(worst, 'its packet does not end')
+            self._lose(worst, 'the peer did not finish sending a packet')
 
     def _refuse(self, connection, reason):
         """Close who does not speak the protocol, telling why if that can be understood."""
@@ -367,7 +367,7 @@ class Driver:
         except OSError:
             address = None              # it has gone already
         if self._complaints.is_due(clock.now(), address, connection.outgoing, reason):
-            self._log(logging.WARNING, 'a connection%s is closed: %s' % (
+            self._log(logging.WARNING, 'a connection%s was closed: %s' % (
                 ' with ' + readable(address) if address else '', reason))
         connection.refuse(reason)
         self.later(connection.closed(reason, True))
@@ -388,7 +388,7 @@ class Driver:
         if self._waits > limits.OUTPUT_TOTAL and self._added > self._look_above:
             while (memory := self._memory()) > limits.OUTPUT_TOTAL:
                 slowest = max(self._waiting, key=self._waiting.__getitem__)
-                self._lose(slowest, 'it does not read what is sent to it')
+                self._lose(slowest, 'the peer is not reading the data sent to it')
             self._added = 0
             self._look_above = max(limits.OUTPUT_TOTAL - memory, limits.OUTPUT_LOOKED)
 
@@ -408,7 +408,7 @@ class Driver:
             self._drop(connection)
             return
         if connection.overflows:
-            self._lose(connection, 'it does not read what is sent to it')
+            self._lose(connection, 'the peer is not reading the data sent to it')
             return
         paused = connection.paused
         mask = (0 if paused or connection.closing else IN) | (OUT if connection.queued else 0)

@@ -35,7 +35,7 @@ class Guarded:
         self._owner: int | None = None
         self._keeper: int | None = None
         self._busy = False              # a thread works on the core, or was cut off in it
-        self._failure = 'a thread was interrupted in it'    # why, if that is not known better
+        self._failure = 'a thread was interrupted inside the client'    # unless more is known
         self._calls = 0                 # how often the lock was taken for one
         # (kind of error, message), once it is closed or lost
         self.end: tuple[Callable[[str], Exception], str] | None = None
@@ -55,8 +55,8 @@ class Guarded:
             begin_anew()
         me = _thread.get_ident()
         if (self._owner == me or self._keeper == me) and self._is_reentered():
-            raise self._errors[2]('the client was called by a finalizer or a signal handler, in '
-                                  'the middle of another call of this thread')
+            raise self._errors[2]('the client was called by a finalizer or a signal handler during'
+                                  ' another call in the same thread')
         if sys.is_finalizing():
             self._lock = threading.Lock()       # who had it has ended with the interpreter
         try:

@@ -12,9 +12,8 @@ from ..protocol import limits
 from .connection import Stream
 
 NO_HTTP = 'not an HTTP/1.1 request\n'
-UNKNOWN_HOST = ('this host name is not known here. Use localhost, an IP address, the name of'
-                ' this machine, or add the name to http-hosts. A proxy must send one of these as'
-                ' Host\n')
+UNKNOWN_HOST = ('unknown host name. Use localhost, an IP address or the name of this machine, or'
+                ' add the name to http-hosts. A proxy must send one of these in the Host header\n')
 # Service names end so, or have no dot at all.  Nobody can register these in the public DNS.
 PRIVATE_DOMAINS = '.svc', '.cluster.local', '.internal', '.localhost'
 # Nothing of a page comes from elsewhere, and no other page may frame it.
@@ -65,7 +64,7 @@ class Page(Stream):
         if not version.startswith('HTTP/1.') or not target.startswith('/'):
             self._reply(Answer(NO_HTTP, status=400))
         elif method not in ('GET', 'HEAD'):
-            self._reply(Answer('this page can only be read\n', status=405))
+            self._reply(Answer('this page is read-only\n', status=405))
         elif not self._is_known(headers.get('host', '')):
             self._reply(Answer(UNKNOWN_HOST, status=421))
         else:

@@ -33,14 +33,14 @@ def listen(host: str, port: int) -> tuple[list[socket.socket], int]:
                     raise
                 more -= 1
     except (OSError, OverflowError, UnicodeError) as error:
-        raise ListenError('cannot listen at %s: %s' % (
+        raise ListenError('cannot listen on %s: %s' % (
             readable((host, port)), getattr(error, 'strerror', None) or error),
             in_use=getattr(error, 'errno', None) == errno.EADDRINUSE)
 
 
 def _bind_all(candidates: Candidates, port: int) -> tuple[list[socket.socket], int]:
     sockets: list[socket.socket] = []
-    failure = OSError('the name has no address')
+    failure = OSError('the host name has no address')
     for family, sockaddr in candidates:
         try:
             one = _bind(family, (sockaddr[0], port) + sockaddr[2:], len(candidates) > 1)

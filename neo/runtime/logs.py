@@ -79,7 +79,7 @@ class Log:
         try:
             stream = open(self._file, 'a', encoding='utf-8')
         except OSError as error:
-            self(logging.ERROR, 'the log is not reopened: %s' % error)
+            self(logging.ERROR, 'cannot reopen the log file: %s' % error)
             return
         self._handler.setStream(stream)
         self._stream.close()

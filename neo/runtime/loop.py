@@ -154,7 +154,7 @@ class Loop(Driver):
 
     def _listen_later(self, error):
         # Who waits to be accepted would wake the loop again and again.
-        self._write(logging.ERROR, 'no connection can be accepted: %s' % error.strerror)
+        self._write(logging.ERROR, 'cannot accept connections: %s' % error.strerror)
         for listener in self._listeners:
             self.unwatch(listener)
         self.deadlines.set(self._listen_again, clock.now() + limits.ACCEPT_PAUSE)

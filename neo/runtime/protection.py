@@ -11,8 +11,8 @@ def protection(ca: str | None = None, cert: str | None = None, key: str | None =
     """CertificateError, SecretError."""
     if secret_file:
         if ca or cert or key:
-            raise SecretError('a secret is not needed beside TLS: give ca, cert and key, or'
-                              ' secret-file')
+            raise SecretError('TLS and a shared secret cannot be combined: give either ca, cert and'
+                              ' key, or secret-file')
         return Secrets(secret_file)
     if not (ca or cert or key or stage != ONLY):
         return None

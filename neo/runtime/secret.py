@@ -39,14 +39,14 @@ def read(path: str) -> Known:
         secret = (secret if colon else name).strip()
         if (secret or colon) and not name.startswith(b'#'):
             if role not in ROLES:       # a mistyped role must not be that of a node
-                raise SecretError('%s: line %d begins with none of these roles: %s' % (
+                raise SecretError('%s: line %d does not begin with one of these roles: %s' % (
                     path, number, ', '.join(ROLES)))
             if len(secret) < SHORTEST:
                 raise SecretError('%s: a secret needs %d characters or more: try `openssl rand -hex'
                                   ' 16`' % (path, SHORTEST))
             known.setdefault(role, []).append(secret)
     if not known:
-        raise SecretError('%s: there is no secret in it' % path)
+        raise SecretError('%s: the file contains no secret' % path)
     return known
 
 
@@ -68,7 +68,7 @@ class Secrets:
         except SecretError as error:
             if str(error) != self._trouble:
                 self._trouble = str(error)
-                log(logging.WARNING, 'the new secret is not used: %s' % error)
+                log(logging.WARNING, 'cannot load the new secret: %s' % error)
 
     def session(self, host: str | None,
                 log: Callable[[int, str], None] = lambda level, message: None) -> 'Session':
@@ -113,9 +113,9 @@ class Session:
         if self._theirs is None:
             if not HELLO.startswith(self._came[:len(HELLO)]):
                 self.fault = ('the other side has no secret' if self._came.startswith(MAGIC) else
-                              'the other side has certificates, and this one a secret'
+                              'the other side uses certificates, but this side uses a secret'
                               if is_tls(self._came) else
-                              'the other side does not speak with a secret')
+                              'the other side does not authenticate with a secret')
                 return b'', reply
             if len(self._came) < len(HELLO) + RANDOM:
                 return b'', reply
@@ -133,9 +133,9 @@ class Session:
             self._proof(name, secret, not self._calls)[1:], proof)), None)
         if secret is None:
             if role == UNKNOWN:
-                self.fault = 'the other side has another secret'
+                self.fault = 'the other side has a different secret'
                 return b'', reply
-            self.fault = 'the other side has another secret%s' % (name and ' as ' + name)
+            self.fault = 'the other side has a different secret%s' % (name and ' as ' + name)
             return b'', reply + bytes([UNKNOWN]) + bytes(PROOF)
         if not self._calls:
             reply += self._proof(name, secret, False)

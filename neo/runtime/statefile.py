@@ -27,8 +27,8 @@ class SavedState:
             return None
         start = len(MAGIC) + 16
         if not content.startswith(MAGIC) or checksum(content[start:]) != content[len(MAGIC):start]:
-            raise StateError('it is broken, or not the state file of a master. Without it, this'
-                             ' master starts without a vote, and gets one from the primary')
+            raise StateError('the file is corrupt, or is not a master\'s state file. If you remove'
+                             ' it, this master starts without a vote and gets one from the primary')
         return unpackb(content[start:], use_list=False, strict_map_key=False)
 
 
@@ -61,7 +61,7 @@ class StateFile(SavedState):
         try:
             self._write(MAGIC + checksum(body) + body)
         except OSError as error:
-            raise StateError('%s can\'t be written: %s' % (self.path, error.strerror)) from error
+            raise StateError('%s cannot be written: %s' % (self.path, error.strerror)) from error
 
     def _write(self, content):
         """The space of two files stays with them, for what is written next: a disk that others have

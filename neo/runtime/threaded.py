@@ -139,7 +139,7 @@ class ThreadedNode(Background):
     def _lose(self, reason):
         if self.end is None:
             self._lines.append((logging.WARNING, 'reconnecting to the cluster: %s' % reason))
-        self._shut(1, 'the connections of the client are made anew: %s' % reason)
+        self._shut(1, 'reopening the client\'s connections: %s' % reason)
         self._busy = False
 
     def close(self):

@@ -22,7 +22,7 @@ from .connection import Connection
 RECORD = 16 * 1024              # bytes of a record, at most
 PIECE = 16 * RECORD             # sealed at a time: a MemoryBIO keeps as much memory afterwards
 ALERT = bytes([21, 3, 3, 0, 2, 2, 70])          # shows who speaks without TLS that this is TLS
-REFUSED = 'TLS: the certificate of the other side is refused: '
+REFUSED = 'TLS: the other side\'s certificate was rejected: '
 EVERYWHERE = '0.0.0.0', '::'
 SERVER, CLIENT = ssl.PROTOCOL_TLS_SERVER, ssl.PROTOCOL_TLS_CLIENT
 # How a cluster that runs gets TLS, node by node: first all accept it, then all connect with it, and
@@ -77,14 +77,14 @@ class Certificates:
             if context.cert_store_stats()['crl']:
                 context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
         except ssl.SSLError:
-            raise CertificateError('%s is not the certificate of an authority' % ca) from None
+            raise CertificateError('%s is not a CA certificate' % ca) from None
         try:
             # Nobody is there to type a password.
             context.load_cert_chain(cert, key, lambda: '')
         except ssl.SSLError as error:
             raise CertificateError(
                 '%s does not belong to %s' % (key, cert) if error.reason == 'KEY_VALUES_MISMATCH'
-                else '%s and %s are not a certificate and its key, without a password' % (
+                else '%s and %s are not a certificate and its unencrypted key' % (
                     cert, key)) from None
         return context
 
@@ -99,7 +99,7 @@ class Certificates:
             # Maybe they are just being replaced: the next connection looks again.
             if str(error) != self._trouble:
                 self._trouble = str(error)
-                log(logging.WARNING, 'the new certificate is not used: %s' % error)
+                log(logging.WARNING, 'cannot load the new certificate: %s' % error)
 
     def session(self, host: str | None,
                 log: Callable[[int, str], None] = lambda level, message: None) -> 'Session':
@@ -127,7 +127,7 @@ class Certificates:
         ca, cert, _ = self._files
         found = validity.warnings(ca, cert, clock.now())
         if fault is not None:
-            found.insert(0, 'others will refuse %s: %s' % (
+            found.insert(0, 'other nodes will reject %s: %s' % (
                 cert, fault.removeprefix(REFUSED).rstrip('.')))
         return '; '.join(found) or None
 
@@ -179,8 +179,8 @@ class Session:
                 early, self._early, self._plain = self._early or [], None, True
                 return bytes(data), b''.join(early)
             if beginning in (MAGIC, HELLO):
-                self.fault = ('the other side speaks without TLS' if beginning == MAGIC else
-                              'the other side has a secret, and this one certificates')
+                self.fault = ('the other side does not use TLS' if beginning == MAGIC else
+                              'the other side uses a secret, but this side uses certificates')
                 return b'', ALERT
         if self._plain:
             return bytes(data), b''
@@ -215,7 +215,7 @@ class Session:
         try:
             self.role = role_of(self._tls.getpeercert() or {})
         except (ValueError, ssl.SSLError) as error:     # its authority need not have read it
-            self.fault = 'the certificate of the other side can\'t be read: %s' % error
+            self.fault = 'cannot read the other side\'s certificate: %s' % error
             return
         early, self._early = self._early or [], None
         for data in early:
@@ -243,7 +243,7 @@ def reason(error: ssl.SSLError) -> str:
         return REFUSED + error.verify_message
     words = (error.reason or str(error)).lower().replace('_', ' ')
     _, alert, text = words.partition(' alert ')
-    return 'TLS: the other side refuses: %s' % text if alert else 'TLS: %s' % words
+    return 'TLS: the other side refused the connection: %s' % text if alert else 'TLS: %s' % words
 
 
 class Secured(Connection):

@@ -53,7 +53,7 @@ def warnings(ca: str, cert: str, now: float) -> list[str]:
                 file, when))
         elif (it.name, it.end) not in ca_ends:          # otherwise it is renewed with its CA
             found.append('%s: the revocation list of %s: replace it with a new one' % (file, when))
-    return found + ['%s ends on %s: renew it' % (cert, it.date())
+    return found + ['%s expires on %s: renew it' % (cert, it.date())
                     for it in chain[:1] if it.is_due(now)]
 
 

@@ -64,14 +64,14 @@ def _parsed(file: str) -> ConfigParser:
     except OSError as e:
         raise UsageError('%s: %s' % (file, e.strerror or e))
     except MissingSectionHeaderError as e:
-        raise UsageError('%s: line %d is before the first section: put [DEFAULT] or the name of a'
-                         ' section above it' % (file, e.lineno))
+        raise UsageError('%s: line %d is before the first section: put [DEFAULT] or another section'
+                         ' header above it' % (file, e.lineno))
     except ParsingError as e:
         raise UsageError('%s: line %d is not of the form "key = value"' % (file, e.errors[0][0]))
     except DuplicateOptionError as e:
-        raise UsageError('%s: line %s: [%s] has %s twice' % (file, e.lineno, e.section, e.option))
+        raise UsageError('%s: line %s: [%s] sets %s twice' % (file, e.lineno, e.section, e.option))
     except DuplicateSectionError as e:
-        raise UsageError('%s: line %s: [%s] is there twice' % (file, e.lineno, e.section))
+        raise UsageError('%s: line %s: [%s] appears twice' % (file, e.lineno, e.section))
     return config
 
 
@@ -95,7 +95,7 @@ def read_section(file: str, section: str | None, default_section: str, known: Co
         return defaults, default_section, ()
     section = section or default_section
     if not config.has_section(section):
-        raise UsageError('%s: there is no section [%s]; there are: %s'
+        raise UsageError('%s: there is no section [%s]; available sections: %s'
                          % (file, section, ', '.join(config.sections()) or 'none'))
     config[config.default_section].clear()
     own = dict(config[section])

@@ -40,7 +40,8 @@ def listen(options, node, loop):
 
 
 def main(arguments=None):
-    return run_daemon(ADMIN, 'Admin node of a NEO cluster: neoctl connects to it.', arguments,
+    return run_daemon(ADMIN, 'Run a NEO admin node, which serves neoctl and the status page.',
+                      arguments,
                       check, make, listen)
 
 

@@ -42,8 +42,8 @@ def make(options, address):
 
 
 def main(arguments=None):
-    return run_daemon(MASTER, 'Master of a NEO cluster: it gives transaction ids and orders'
-                      ' commits.', arguments, check, make)
+    return run_daemon(MASTER, 'Run a NEO master, which assigns transaction ids and orders commits.',
+                      arguments, check, make)
 
 
 if __name__ == '__main__':

@@ -42,32 +42,35 @@ def parser():
     def number(minimum, maximum):
         return typed(integer(minimum, maximum))
     result = Parser(prog='neosimple', allow_abbrev=False, usage='%(prog)s [options] [-- COMMAND …]',
-                    description='Run a whole NEO cluster on this machine, in the foreground. With '
-                    'COMMAND: run it with NEO_MASTERS and NEO_CLUSTER set, stop the cluster, and '
-                    'exit with its status.')
+                    description='Run a complete NEO cluster on this machine, in the foreground. If'
+                    ' COMMAND is given, run it with NEO_MASTERS and NEO_CLUSTER set, then stop the'
+                    ' cluster and exit with the command\'s status.')
     result.add_argument('--storages', type=number(1, 100), default=2, metavar='N',
-                        help='how many storages (default: %(default)s)')
+                        help='number of storages (default: %(default)s)')
     result.add_argument('--replicas', type=number(0, limits.MAX_REPLICAS), metavar='N',
-                        help='extra copies of each row (default: 1, or 0 with one storage)')
+                        help='number of extra copies of each partition (default: 1, or 0 with one'
+                        ' storage)')
     result.add_argument('--masters', type=number(1, limits.MAX_MASTERS), default=1, metavar='N',
-                        help='how many masters (default: %(default)s)')
+                        help='number of masters (default: %(default)s)')
     result.add_argument('--partitions', type=number(1, limits.MAX_PARTITIONS), default=12,
-                        metavar='N', help='rows of the partition table (default: %(default)s)')
+                        metavar='N', help='number of partitions (default: %(default)s)')
     result.add_argument('--cluster', type=typed(cluster_name), default='test', metavar='NAME',
-                        help='name of the cluster (default: %(default)s)')
-    result.add_argument('--dir', metavar='DIR', help='folder for databases and logs, which are kept'
-                        ' (default: a temporary one, removed at the end)')
+                        help='cluster name (default: %(default)s)')
+    result.add_argument('--dir', metavar='DIR', help='directory in which to keep databases and logs'
+                        ' (default: a temporary directory, removed on exit)')
     for option, usual, whose in (('--port', MASTER_PORT, 'master'),
                                  ('--admin-port', ADMIN_PORT, 'admin')):
         result.add_argument(option, type=number(1, 65535), metavar='N', help='port of the %s'
-                            ' (default: %d if it is free, else any; with COMMAND any)' % (
+                            ' (default: %d if it is free and there is no COMMAND, otherwise any'
+                            ' free port)' % (
                                 whose, usual))
-    result.add_argument('--tls', action='store_true', help='with TLS, and certificates made for it'
-                        ' in DIR/certificates')
+    result.add_argument('--tls', action='store_true', help='use TLS, with certificates generated in'
+                        ' DIR/certificates')
     result.add_argument('--self-test', action='store_true',
-                        help='at the start, commit an object and read it back')
+                        help='commit an object and read it back at startup')
     result.add_argument('--version', action='version', version='%(prog)s ' + __version__)
-    result.add_argument('command', nargs='*', metavar='COMMAND', help='what to run')
+    result.add_argument('command', nargs='*', metavar='COMMAND', help='command to run against the'
+                        ' cluster')
     return result
 
 
@@ -122,7 +125,7 @@ def describe(cluster, options, client, operator):
         at(cluster.port, options.port, MASTER_PORT),
         at(cluster.admin_port, options.admin_port, ADMIN_PORT)))
     print('Databases and logs are in %s%s.' % (
-        cluster.directory, '' if options.dir else ', and are removed at the end'))
+        cluster.directory, '' if options.dir else ', and are removed on exit'))
     print('Connect from Python:')
     print('    ' + commands.python(cluster.masters, cluster.name, client))
     print('Show its state:')

@@ -14,11 +14,11 @@ NOWHERE = '0.0.0.0', '::'
 
 def check(options):
     if options.bind[0] in NOWHERE:
-        raise UsageError('--bind: clients can not connect to %s: give an address of this'
-                         ' machine' % options.bind[0])
+        raise UsageError('--bind: clients cannot connect to %s: give an address of this machine'
+                         % options.bind[0])
     if options.database is None:
         if '/' in options.cluster + options.name:
-            raise UsageError('the name of the cluster or of the node has a /: give --database')
+            raise UsageError('the cluster name or node name contains a /: give --database')
         options.database = default_database(options)
         options.adapter = options.adapter or 'SQLite'
     shown, password = engine.public(options.adapter, options.database)
@@ -34,7 +34,7 @@ def check(options):
                          % (shown, cluster, options.cluster))
     if resetting:
         engine.reset(options.adapter, options.database)
-        print('neostorage: there is no database at %s now' % shown)
+        print('neostorage: reset complete: no database remains at %s' % shown)
         return 0
 
 
@@ -61,7 +61,8 @@ def make(options, address):
 
 
 def main(arguments=None):
-    return run_daemon(STORAGE, 'Storage of a NEO cluster: it stores the objects.', arguments,
+    return run_daemon(STORAGE, 'Run a NEO storage, which stores objects and their history.',
+                      arguments,
                       check, make)
 
 

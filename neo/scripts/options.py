@@ -70,7 +70,8 @@ def period(text):
     """In seconds."""
     found = re.fullmatch(r'(\d{1,6}) ?([smhdw])', text)
     if not found or not int(found[1]):
-        raise ValueError('%r is not a length of time: write 90s, 30m, 26h, 90d or 8w' % text)
+        raise ValueError('%r is not a duration: use a value such as 90s, 30m, 26h, 90d or 8w'
+                         % text)
     return int(found[1]) * {'s': 1, 'm': 60, 'h': 3600, 'd': 86400, 'w': 7 * 86400}[found[2]]
 
 
@@ -81,7 +82,7 @@ def megabytes(text):
 
 def path(text):
     if not text or '\0' in text:
-        raise ValueError('the path of a file is expected')
+        raise ValueError('a file path is expected')
     return text
 
 
@@ -104,14 +105,14 @@ def mail_addresses(text):
     for address in text.split(','):
         address = address.strip(' ')
         if not re.fullmatch(r'[^\s@;<>]+(@[^\s@;<>]+)?', address):
-            raise ValueError('%r is no mail address: write one as in admin@example.com, or several'
-                             ' with commas between them' % address)
+            raise ValueError('%r is not an email address: give one such as admin@example.com, or'
+                             ' several separated by commas' % address)
     return text
 
 
 def mail_sender(text):
     if not text.isascii() or not re.fullmatch(r'[^\s@,;<>]+@[^\s@,;<>]+', text):
-        raise ValueError('%r is not one mail address, such as neo@example.com' % text)
+        raise ValueError('%r is not a single email address, such as neo@example.com' % text)
     return text
 
 
@@ -148,7 +149,7 @@ def name(text):
 
 def machine(text):
     if not 0 < len(text) <= limits.MAX_MACHINE or not text.isprintable():
-        raise ValueError('%d printable characters at most are expected' % limits.MAX_MACHINE)
+        raise ValueError('a label of 1 to %d printable characters is expected' % limits.MAX_MACHINE)
     return text
 
 
@@ -157,7 +158,7 @@ def choice(*choices):
         for known in choices:
             if text.lower() == known.lower():
                 return known
-        raise ValueError('%r is none of %s' % (text, ', '.join(choices)))
+        raise ValueError('%r is not one of %s' % (text, ', '.join(choices)))
     return convert
 
 
@@ -200,95 +201,108 @@ def tls_options(holder):
 
 
 OPTIONS = [
-    Option('cluster', 'c', cluster_name, 'name of the cluster: nodes and applications with another'
-           ' one are refused', 'NAME', required=True),
-    Option('masters', 'm', parse_list, 'addresses of all masters, the same for all nodes',
+    Option('cluster', 'c', cluster_name, 'cluster name; nodes and clients that give a different'
+           ' name are refused', 'NAME', required=True),
+    Option('masters', 'm', parse_list, 'addresses of all masters; use the same list on every node',
            '"HOST:PORT …"', default=BIND[MASTER]),
-    Option('bind', 'b', address, 'address to listen on; port 0 is any free one', 'HOST[:PORT]',
+    Option('bind', 'b', address, 'address to listen on; port 0 picks a free port', 'HOST[:PORT]',
            default={**BIND, MASTER: 'the first of --masters'}),
-    Option('name', 'n', name, 'name of this node in neoctl and in logs', 'NAME',
-           default='its section'),
-    Option('logfile', 'l', path, 'log to this file', 'FILE', default='stderr'),
-    Option('verbose', 'v', boolean, 'log more'),
-    Option('log-format', None, choice(TEXT, JSON), 'lines of text, or a JSON object a line',
+    Option('name', 'n', name, 'node name shown by neoctl and in logs', 'NAME',
+           default='the section name'),
+    Option('logfile', 'l', path, 'log file; SIGHUP reopens it for log rotation',
+           'FILE', default='stderr'),
+    Option('verbose', 'v', boolean, 'also log debug messages'),
+    Option('log-format', None, choice(TEXT, JSON), 'plain text, or one JSON object per line',
            '%s|%s' % (TEXT, JSON), default=TEXT),
     *tls_options('this node'),
-    Option('tls', None, choice(*STAGES), 'step of a change to TLS while the cluster runs: `accept`'
-           ' it, `connect` with it, take it `only`', 'accept|connect|only', default=ONLY),
-    Option('insecure', None, boolean, 'no warning though other machines can connect without TLS'),
+    Option('tls', None, choice(*STAGES), 'stage of enabling TLS on a running cluster: also `accept`'
+           ' TLS, also `connect` with TLS, or allow `only` TLS',
+           'accept|connect|only', default=ONLY),
+    Option('insecure', None, boolean, 'do not warn that other machines can connect without TLS'),
     # One port serves one daemon.
-    Option('http', None, page_address, 'address of what monitoring asks this daemon, and of the'
-           ' status page of an admin node. In [DEFAULT] it is for admin nodes only', 'HOST[:PORT]',
+    Option('http', None, page_address, 'address of the HTTP endpoints for metrics and health'
+           ' checks, and of the status page on an admin node. A value in [DEFAULT] applies only to'
+           ' admin nodes', 'HOST[:PORT]',
            default='none', inherited=[ADMIN]),
-    Option('http-hosts', None, host_names, 'further host names by which `http` may be requested,'
-           ' such as that of a proxy', '"NAME …"', default='none'),
+    Option('http-hosts', None, host_names, 'additional host names that `http` accepts in requests,'
+           ' such as the name of a proxy', '"NAME …"', default='none'),
     Option('replicas', 'r', integer(0, limits.MAX_REPLICAS),
-           'extra copies of each row in a new cluster; `neoctl set replicas` changes it later',
-           'N', [MASTER], default=0),
+           'number of extra copies of each partition in a new cluster; change it later with'
+           ' `neoctl set replicas`', 'N', [MASTER], default=0),
     Option('partitions', 'p', integer(1, limits.MAX_PARTITIONS),
-           'rows of the partition table of a new cluster, which can\'t be changed later', 'N',
+           'number of partitions in a new cluster; it cannot be changed later', 'N',
            [MASTER], default=100),
     Option('autostart', 'A', integer(1, 10000),
-           'create a new cluster once so many storages are there', 'N', [MASTER],
-           default='never: `neoctl start` does'),
-    Option('state', 'd', path, 'state file, which gives this master a vote. With'
-           ' one on each of three machines, another master takes over when one is lost', 'FILE',
+           'create a new cluster as soon as this many storages have connected', 'N', [MASTER],
+           default='wait for `neoctl start`'),
+    Option('state', 'd', path, 'state file, which gives this master a vote in elections. With three'
+           ' such masters on three machines, failover is automatic', 'FILE',
            [MASTER],
            default='no vote'),
     Option('idle-timeout', None, seconds,
-           'end a transaction that has stored something, has been idle for so long and keeps others'
-           ' waiting; 0 is no limit', 'SECONDS', [MASTER], default=int(limits.LOCK_PATIENCE)),
+           'abort a transaction that has stored data, is blocking others and has been idle for this'
+           ' long; 0 means no limit', 'SECONDS', [MASTER], default=int(limits.LOCK_PATIENCE)),
     Option('vote-timeout', None, seconds,
-           'the same for a transaction that has voted, which another database may have committed'
-           ' already; never shorter than --idle-timeout', 'SECONDS', [MASTER],
+           'idle timeout after the vote (`tpc_vote`), when another database in the two-phase commit'
+           ' may already have committed; never shorter than --idle-timeout', 'SECONDS', [MASTER],
            default=limits.VOTE_TIMEOUT),
-    Option('adapter', 'a', choice(*ADAPTERS), 'kind of database', 'SQLite|MySQL', [STORAGE],
-           default='MySQL if --database has an @ and is no path, else SQLite'),
-    Option('database', 'd', path, 'file of SQLite, or database of MySQL or MariaDB', 'STRING',
+    Option('adapter', 'a', choice(*ADAPTERS), 'database backend', 'SQLite|MySQL', [STORAGE],
+           default='MySQL if --database contains @ and is not a path, otherwise SQLite'),
+    Option('database', 'd', path, 'SQLite file, or MySQL or MariaDB database', 'STRING',
            [STORAGE], default=DATABASE % ('CLUSTER', 'NAME')),
-    Option('topology', None, machine, 'failure domain: machine, rack or room. Copies of one row are'
-           ' put in different ones', 'LABEL', [STORAGE], default='the host of its address'),
-    Option('engine', 'e', choice('InnoDB', 'RocksDB'), 'engine of new tables in MySQL or MariaDB',
+    Option('topology', None, machine, 'failure domain, such as a machine, rack or room. Copies of a'
+           ' partition are placed in different domains',
+           'LABEL', [STORAGE], default='the host of its address'),
+    Option('engine', 'e', choice('InnoDB', 'RocksDB'), 'storage engine for new MySQL or MariaDB'
+           ' tables',
            'InnoDB|RocksDB', [STORAGE], default='InnoDB'),
-    Option('wait', 'w', seconds, 'how long to wait for a database server at the start; 0 is not at'
-           ' all', 'SECONDS', [STORAGE], default=WAIT),
-    Option('fill-rate', None, megabytes, 'limit for copying rows from other storages; 0 is none',
+    Option('wait', 'w', seconds, 'how long to wait for the database server at startup; 0 means do'
+           ' not wait', 'SECONDS', [STORAGE], default=WAIT),
+    Option('fill-rate', None, megabytes, 'rate limit for replication from other storages; 0 means'
+           ' no limit',
            'MB/s', [STORAGE], default=0),
-    Option('background-share', None, integer(1, 100), 'share of its time that a busy storage gives'
-           ' to background work, such as packs and checks', 'PERCENT', [STORAGE],
+    Option('background-share', None, integer(1, 100), 'share of time that a busy storage spends on'
+           ' background work, such as packs and checks', 'PERCENT', [STORAGE],
            default=int(100 * limits.SLICE_SHARE)),
-    Option('reset', None, boolean, 'remove the database, if there is one, and exit', None,
+    Option('reset', None, boolean, 'delete the database, if it exists, and exit', None,
            [STORAGE], in_file=False),
-    Option('backup-max-age', None, period, 'warn if the last backup is older, such as `26h`, or if'
-           ' there is none', 'TIME', [ADMIN], default='no limit'),
-    Option('upstream-cluster', None, cluster_name, 'name of the cluster that this one follows after'
-           ' `neoctl set cluster STARTING_BACKUP`', 'NAME', [ADMIN]),
-    Option('upstream-masters', None, parse_list, 'addresses of its masters', '"HOST:PORT …"',
+    Option('backup-max-age', None, period, 'warn if there is no backup, or the last one is older'
+           ' than this, such as `26h`', 'TIME', [ADMIN], default='no limit'),
+    Option('upstream-cluster', None, cluster_name, 'name of the upstream cluster; `neoctl set'
+           ' cluster STARTING_BACKUP` makes this cluster its standby', 'NAME', [ADMIN]),
+    Option('upstream-masters', None, parse_list, 'addresses of the upstream masters',
+           '"HOST:PORT …"',
            [ADMIN]),
-    Option('upstream-ca', None, path, 'certificate of its authority, if it has TLS', 'FILE',
+    Option('upstream-ca', None, path, 'CA certificate of the upstream cluster, if it uses TLS',
+           'FILE',
            [ADMIN]),
-    Option('upstream-cert', None, path, 'certificate of a read-only client of it', 'FILE', [ADMIN]),
-    Option('upstream-key', None, path, 'private key of that certificate', 'FILE', [ADMIN]),
-    Option('upstream-secret-file', None, path, 'its secret, if it has one instead of TLS', 'FILE',
+    Option('upstream-cert', None, path, 'read-only client certificate for the upstream cluster',
+           'FILE', [ADMIN]),
+    Option('upstream-key', None, path, 'private key for --upstream-cert', 'FILE', [ADMIN]),
+    Option('upstream-secret-file', None, path, 'shared secret of the upstream cluster, if it uses'
+           ' one instead of TLS', 'FILE',
            [ADMIN]),
-    Option('rescue-dir', None, path, 'folder for transactions that only this cluster has, which are'
-           ' removed so that it can follow', 'FOLDER', [ADMIN], default='the current one'),
-    Option('alert-command', None, line, 'run this command when something is wrong, and when it is'
-           ' over: it can read the message', 'COMMAND', [ADMIN]),
-    Option('alert-email', None, mail_addresses, 'send such messages to this address', 'ADDRESS',
+    Option('rescue-dir', None, path, 'directory in which to save transactions that the upstream'
+           ' cluster lacks, before this cluster removes them to become a standby',
+           'DIR', [ADMIN], default='the working directory'),
+    Option('alert-command', None, line, 'command to run when a problem begins or ends; it receives'
+           ' the alert on stdin and in $NEO_ALERT', 'COMMAND', [ADMIN]),
+    Option('alert-email', None, mail_addresses, 'send alerts to this email address', 'ADDRESS',
            [ADMIN]),
-    Option('alert-from', None, mail_sender, 'sender of these messages', 'ADDRESS', [ADMIN],
+    Option('alert-from', None, mail_sender, 'sender address of alert emails', 'ADDRESS', [ADMIN],
            default='neo@HOSTNAME'),
     Option('smtp', None, mail_server, 'mail server for `alert-email`', 'HOST[:PORT]', [ADMIN],
-           default='`sendmail` of this machine'),
+           default='the local `sendmail`'),
     Option('smtp-tls', None, choice(*MAIL_TLS), 'encryption of the connection to the mail server',
            '|'.join(MAIL_TLS), [ADMIN],
-           default='`implicit` on port 465, else `starttls` with `smtp-user`, else `none`'),
+           default='`implicit` on port 465, otherwise `starttls` if `smtp-user` is set, otherwise'
+           ' `none`'),
     Option('smtp-ca', None, path, 'CA certificate that verifies the mail server', 'FILE', [ADMIN],
-           default='those of the system'),
-    Option('smtp-user', None, mail_user, 'user name at the mail server', 'NAME', [ADMIN],
+           default='the system\'s CA certificates'),
+    Option('smtp-user', None, mail_user, 'user name for the mail server', 'NAME', [ADMIN],
            default='no login'),
-    Option('smtp-password-file', None, path, 'file with the password of that user', 'FILE',
+    Option('smtp-password-file', None, path, 'file that contains the password for --smtp-user',
+           'FILE',
            [ADMIN]),
 ]
 KEYS = {option.key for option in OPTIONS if option.in_file}
@@ -348,7 +362,8 @@ def parser_of(daemon, description):
     parser = Parser(prog=daemon, description=description, allow_abbrev=False)
     parser.add_argument('-f', '--file', metavar='FILE', help='configuration file')
     parser.add_argument('-s', '--section', metavar='NAME',
-                        help='section of that file (default: %s)' % daemon.removeprefix('neo'))
+                        help='section of the configuration file (default: %s)'
+                        % daemon.removeprefix('neo'))
     for option in options_of(daemon):
         option.add_to(parser, daemon)
     parser.add_argument('--check-config', action='store_true',
@@ -374,7 +389,7 @@ def read(daemon, description, arguments=None):
         texts, section, own = read_section(
             given.file, given.section, default_section, keys, KEYS)
     elif given.section is not None:
-        raise UsageError('-s %s: no file is given, with -f' % given.section)
+        raise UsageError('-s %s requires a configuration file: give one with -f' % given.section)
     result = Options()
     result.daemon, result.section, result.check_config = daemon, section, given.check_config
     result.given = set()
@@ -390,7 +405,7 @@ def read(daemon, description, arguments=None):
             is_path = option.convert is path
             asked = question(text, is_path) if value == text else None
             if asked is not None and not (is_path and os.path.exists(text)):
-                questions[option.key] = '%s: %s; else give the value with --%s' % (
+                questions[option.key] = '%s: %s; otherwise give the value with --%s' % (
                     source, asked, option.key)
         if value is not None:
             result.given.add(option.key)
@@ -472,7 +487,7 @@ def default_database(options):
 def _complete(options):
     """What is not given, and what does not fit together."""
     if options.cluster is None:
-        raise UsageError('the name of the cluster is missing: give it with -c')
+        raise UsageError('the cluster name is missing: give it with -c')
     bind = options.bind
     if bind is None and options.daemon == MASTER and options.masters:
         options.bind = options.masters[0]       # where the others look for it

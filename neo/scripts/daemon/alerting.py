@@ -130,9 +130,10 @@ def _run(command: list[str], text: str) -> None:
     except OSError as error:
         raise Failed(str(error)) from error
     except subprocess.TimeoutExpired:
-        raise Failed('%s has not ended within %g s' % (command[0], PATIENCE)) from None
+        raise Failed('%s did not finish within %g s' % (command[0], PATIENCE)) from None
     if done.returncode:
-        raise Failed('%s ended with %d: %s' % (command[0], done.returncode, done.stderr.strip()))
+        raise Failed('%s exited with status %d: %s'
+                     % (command[0], done.returncode, done.stderr.strip()))
 
 
 # -- for who starts an admin node -----------------------------------------------------------------
@@ -142,12 +143,12 @@ def check(options: Namespace) -> None:
                          ('smtp', ('smtp-tls', 'smtp-ca', 'smtp-user', 'smtp-password-file'))]:
         for key in keys:
             if key in options.given and needed not in options.given:
-                raise UsageError('--%s is for --%s, which is missing' % (key, needed))
+                raise UsageError('--%s requires --%s' % (key, needed))
     if options.alert_email is not None and options.smtp is None and sendmail() is None:
         raise UsageError('--alert-email: there is no sendmail on this machine: name a mail server'
                          ' with --smtp')
     if (options.smtp_user is None) != (options.smtp_password_file is None):
-        raise UsageError('--smtp-user and --smtp-password-file need each other')
+        raise UsageError('--smtp-user and --smtp-password-file must be given together')
     if options.smtp_ca is not None and _tls_mode(options) == NO_TLS:
         raise UsageError('--smtp-ca has no effect without TLS: set --smtp-tls')
     try:

@@ -28,13 +28,13 @@ def check_surroundings(options):
                 if not error.in_use:
                     raise
                 # Maybe by the very daemon whose configuration is about to change.
-                remarks.append('%s is in use, maybe by this daemon' % readable(address))
+                remarks.append('%s is in use, possibly by this daemon' % readable(address))
     return remarks
 
 
 def check_http(options):
     if options.http is not None and collide(options.bind, options.http):
-        raise UsageError('--http: %s is the address of --bind' % readable(options.http))
+        raise UsageError('--http: %s is already used by --bind' % readable(options.http))
 
 
 def collide(one, other):
@@ -63,17 +63,18 @@ def exposed(options):
         return None
     how = ('Set ca, cert and key, or secret-file' if options.ca is None else
            'Once all nodes and clients connect with TLS, remove `tls = %s`' % options.tls)
-    return ('who has no certificate can connect to %s, and read and change all data. %s. If only'
-            ' trusted machines can: insecure' % (readable(options.bind), how))
+    return ('anyone can connect to %s without a certificate, and read and change all data. %s. If'
+            ' only trusted machines can reach this node, set `insecure = yes`'
+            % (readable(options.bind), how))
 
 
 def check_writable(source, path):
     """May this file be appended to, or created?"""
     if os.path.isdir(path):
-        raise UsageError('%s: %s is a folder' % (source, path))
+        raise UsageError('%s: %s is a directory' % (source, path))
     folder = os.path.dirname(path) or '.'
     if not os.path.isdir(folder):
-        raise UsageError('%s: there is no folder %s' % (source, folder))
+        raise UsageError('%s: there is no directory %s' % (source, folder))
     if not os.access(path if os.path.exists(path) else folder, os.W_OK):
         raise UsageError('%s: no permission to write %s' % (source, path))
 

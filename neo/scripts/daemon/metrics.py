@@ -36,7 +36,7 @@ def answer(node: Any, path: str, query: dict[str, str]) -> Answer:
         return Answer(metrics(node), METRICS, OK)
     if path in ('/live', '/ready'):
         return Answer(*plain(why_not_ready(node) if path == '/ready' else None))
-    return Answer('there are /metrics, /live, /ready; the status page is on an admin node\n',
+    return Answer('available paths: /metrics, /live, /ready; the status page is on an admin node\n',
                   status=NOT_FOUND)
 
 
@@ -45,8 +45,8 @@ def why_not_ready(node: Any) -> str | None:
     if node.phase == ClusterState.RUNNING:
         return None
     if node.kind == NodeKind.STORAGE:
-        return 'this storage does not serve: ' + (
-            'it has no primary master' if node.master is None else 'it waits for the cluster')
+        return 'this storage is not serving: ' + (
+            'it has no primary master' if node.master is None else 'it is waiting for the cluster')
     if node.voter.primary is not None:
         return None
     return 'the cluster is %s%s' % (ClusterState(node.phase).name,
@@ -55,44 +55,44 @@ def why_not_ready(node: Any) -> str | None:
 
 # -- metrics --------------------------------------------------------------------------------------
 def metrics(node: Any) -> str:
-    lines = [*head('neo_build_info', 'gauge', 'The release of this daemon'),
+    lines = [*head('neo_build_info', 'gauge', 'NEO version of this daemon'),
              *values('neo_build_info', [({'version': node.meter.release}, 1)])]
     for name, help, value in [*_of_process(node), *_OF_KIND.get(node.kind, lambda _: ())(node)]:
         lines += [*head(name, 'counter' if name.endswith('_total') else 'gauge', help),
                   *values(name, [({}, value)])]
     if node.kind == NodeKind.STORAGE:
         name = 'neo_storage_sync_duration_seconds'
-        lines += [*head(name, 'histogram', 'How long the database took for a commit, with fsync'),
+        lines += [*head(name, 'histogram', 'Duration of database commits, including fsync'),
                   *histogram(name, {}, node.stopwatch.syncs.pack())]
     return '\n'.join(lines) + '\n'
 
 
 def _of_process(node: Any) -> Figures:
     meter = node.meter
-    yield 'process_start_time_seconds', 'When it was started', round(meter.started, 3)
-    yield 'process_cpu_seconds_total', 'Time of processors used', round(meter.processor(), 3)
+    yield 'process_start_time_seconds', 'Start time of the process', round(meter.started, 3)
+    yield 'process_cpu_seconds_total', 'CPU time used', round(meter.processor(), 3)
     yield 'process_resident_memory_bytes', 'Memory in use', meter.memory()
-    yield 'neo_connections', 'Connections with nodes and clients', len(node.peers)
+    yield 'neo_connections', 'Open connections to nodes and clients', len(node.peers)
 
 
 def _of_master(node: Any) -> Figures:
-    yield 'neo_ready', '1 while /ready says 200', int(why_not_ready(node) is None)
-    yield 'neo_master_primary', '1 while it is the primary', int(node.serves)
-    yield 'neo_master_term', 'The highest term that it has promised', node.state.term
-    yield 'neo_master_transactions', 'Transactions that wait to be durable', (
+    yield 'neo_ready', '1 if /ready returns 200', int(why_not_ready(node) is None)
+    yield 'neo_master_primary', '1 if this master is the primary', int(node.serves)
+    yield 'neo_master_term', 'Highest term that this master has promised', node.state.term
+    yield 'neo_master_transactions', 'Transactions waiting to become durable', (
         len(node.serving.transactions.by_ttid) if node.serving else 0)
 
 
 def _of_storage(node: Any) -> Figures:
-    yield 'neo_ready', '1 while /ready says 200', int(why_not_ready(node) is None)
-    yield 'neo_storage_readable_rows', 'Rows of which it has a readable copy', len(node.readable)
+    yield 'neo_ready', '1 if /ready returns 200', int(why_not_ready(node) is None)
+    yield 'neo_storage_readable_rows', 'Partitions with a readable copy', len(node.readable)
     yield 'neo_storage_transactions', 'Open transactions', len(node.transactions.by_ttid)
-    yield 'neo_storage_contended_objects', 'Objects whose lock is waited for', len(
+    yield 'neo_storage_contended_objects', 'Objects with a contended lock', len(
         node.transactions.locks.contended)
     free, size = node.disk()
     if size is not None:
-        yield 'neo_storage_disk_free_bytes', 'What can still be written', free
-        yield 'neo_storage_disk_size_bytes', 'The size of its disk', size
+        yield 'neo_storage_disk_free_bytes', 'Disk space available for writing', free
+        yield 'neo_storage_disk_size_bytes', 'Disk size', size
 
 
 _OF_KIND: dict[int, Callable[[Any], Figures]] = {

@@ -15,15 +15,14 @@ def check(options: Namespace) -> None:
     """Raises UsageError."""
     given = [key for key in options.given if key.startswith('upstream-')]
     if given and not (options.upstream_cluster and options.upstream_masters):
-        raise UsageError('to follow another cluster, give both upstream-cluster and'
-                         ' upstream-masters')
+        raise UsageError('a standby needs both upstream-cluster and upstream-masters')
     try:
         protection(**_files(options, 'upstream_'))
     except ProtectionError as error:
         raise UsageError('upstream: %s' % error) from None
     folder = options.rescue_dir
     if folder is not None and not (os.path.isdir(folder) and os.access(folder, os.W_OK)):
-        raise UsageError('--rescue-dir: %s is no folder that can be written to' % folder)
+        raise UsageError('--rescue-dir: %s is not a writable directory' % folder)
 
 
 def warnings(options: Namespace) -> list[str]:

@@ -121,13 +121,13 @@ def test_where_all_masters_refuse_for_good_each_of_them_is_named():
 def test_without_the_right_certificate_nobody_waits_when_the_storage_is_opened():
     c = Conversation()
     ready = c.do('when_ready')
-    c.accepts(MASTER).leave('the other side speaks TLS', True)
+    c.accepts(MASTER).leave('the other side uses TLS', True)
     assert isinstance(ready.error, ClusterRefused)
-    assert str(ready.error) == '127.0.0.1:10000: the other side speaks TLS'
+    assert str(ready.error) == '127.0.0.1:10000: the other side uses TLS'
     c.wait(1)
     c.welcome()
     sync = c.do('sync')
-    c.master.leave('the other side refuses: certificate has expired', True)
+    c.master.leave('the other side refused the connection: certificate has expired', True)
     assert not sync.done                # it may just be replaced
 
 

@@ -63,7 +63,7 @@ def test_who_is_killed_is_started_again(world):
     world.storage.status = -signal.SIGKILL
     assert world.look()
     assert (world.storage.started, world.master.started) == (2, 1)
-    assert world.said == ['storage1 has ended by SIGKILL: starting it again']
+    assert world.said == ['storage1 exited on SIGKILL: restarting it']
 
 
 def test_a_cluster_that_is_stopped_is_left_alone(world):
@@ -78,7 +78,7 @@ def test_one_that_is_stopped_alone_comes_back(world):
     world.storage.status = 0
     assert world.look() and world.look(ALL_STOP / 2) and world.storage.started == 1
     assert world.look(ALL_STOP) and world.storage.started == 2
-    assert world.said == ['storage1 has ended with status 0: starting it again']
+    assert world.said == ['storage1 exited with status 0: restarting it']
     world.storage.status = 0                    # patience begins anew
     assert world.look() and world.storage.started == 2
 

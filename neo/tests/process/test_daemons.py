@@ -83,7 +83,7 @@ def one_line(done, name):
 @pytest.mark.parametrize('name', DAEMONS)
 def test_bad_options(run, name, tmp_path):
     assert one_line(run(name, '--nonsense'), name).startswith(name + ': unrecognized')
-    assert 'cluster is missing' in one_line(run(name), name)
+    assert 'cluster name is missing' in one_line(run(name), name)
     (tmp_path / 'x.conf').write_text('[DEFAULT]\nclutser = test\n')
     assert one_line(run(name, '-f', 'x.conf'), name) == (
         "%s: x.conf: [DEFAULT] has the unknown key 'clutser': did you mean cluster?" % name)
@@ -99,7 +99,7 @@ def test_a_port_in_use_changes_nothing(run, name, tmp_path):
         taken.listen()
         address = '127.0.0.1:%d' % taken.getsockname()[1]
         assert one_line(run(name, '-c', 'test', '-b', address), name) == (
-            '%s: cannot listen at %s: Address already in use' % (name, address))
+            '%s: cannot listen on %s: Address already in use' % (name, address))
     assert os.listdir(tmp_path) == []
 
 
@@ -201,7 +201,7 @@ def test_who_listens_everywhere_without_tls_is_warned(free):
                           stderr=subprocess.PIPE, text=True) as process:
         said = ''.join(takewhile(lambda line: 'no primary master' not in line, process.stderr))
         process.terminate()
-    assert 'WARNING who has no certificate can connect to 0.0.0.0' in said
+    assert 'WARNING anyone can connect to 0.0.0.0' in said
 
 
 # -- a whole cluster --------------------------------------------------------------------------

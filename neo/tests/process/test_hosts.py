@@ -78,7 +78,7 @@ def test_other_tests_are_not_concerned():
         with Cluster(network=network, admin=True) as cluster:
             cluster.wait_state('RUNNING')
             for daemon in cluster.daemons:      # each time that it starts
-                cluster.wait_log(daemon, 'WARNING who has no certificate can connect to ')
+                cluster.wait_log(daemon, 'WARNING anyone can connect to ')
     finally:
         network.close()
     with Cluster(admin=True) as cluster:

@@ -103,7 +103,7 @@ def test_a_daemon_that_is_killed_is_started_again(simple, tmp_path, command):
     pid, = pids(tmp_path, command)
     os.kill(pid, signal.SIGKILL)
     line = simple.stderr.readline()
-    assert re.fullmatch(r'neosimple: \w+ has ended by SIGKILL: starting it again\n', line)
+    assert re.fullmatch(r'neosimple: \w+ exited on SIGKILL: restarting it\n', line)
     neoctl = [line.strip() for line in simple.said.splitlines() if line.startswith('    ')][1]
     wait_for(lambda: 'RUNNING\n' in pasted(neoctl).stdout, 'it runs again')
     assert pids(tmp_path, command) != [pid]
@@ -130,7 +130,7 @@ def test_a_daemon_that_dies_again_and_again_is_reported(simple, tmp_path):
     os.kill(pid, signal.SIGKILL)
     out, err = simple.communicate(timeout=TIMEOUT)
     assert simple.returncode == 1
-    assert 'storage1 has ended 5 times within a minute, the last time with status 1:' in err
+    assert 'storage1 exited 5 times within a minute, most recently with status 1:' in err
     assert not children_in(tmp_path)
 
 

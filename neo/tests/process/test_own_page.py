@@ -29,7 +29,7 @@ def test_each_answers_for_itself() -> None:
             if len(urls) == 1:
                 assert get(urls[0] + 'live') == (200, 'ok\n')
                 assert get(urls[0] + 'ready') == (
-                    503, 'this storage does not serve: it has no primary master\n')
+                    503, 'this storage is not serving: it has no primary master\n')
         storage, *masters = urls
         ZODB.DB(cluster.client()).close()
         wait_for(lambda: all(get(url + 'ready')[0] == 200 for url in urls), 'all are ready')

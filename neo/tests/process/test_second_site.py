@@ -168,7 +168,7 @@ def test_there_and_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize('options, said', [
-    ('--upstream-cluster paris', 'give both upstream-cluster and upstream-masters'),
+    ('--upstream-cluster paris', 'a standby needs both upstream-cluster and upstream-masters'),
     ('--upstream-cluster paris --upstream-masters 127.0.0.1:1 --upstream-ca x', 'all three'),
     ('--rescue-dir missing', 'missing is no folder')])
 def test_options_that_do_not_fit(options: str, said: str, capsys: Any) -> None:

@@ -70,7 +70,7 @@ def test_applications(cluster: Any, folder: Path) -> None:
             found = connection.root()['count']
         db.close()
     assert found == 3
-    with pytest.raises(ClusterRefused, match='the other side speaks TLS'):
+    with pytest.raises(ClusterRefused, match='the other side uses TLS'):
         Storage(cluster.masters, 'test')
     with pytest.raises(ValueError, match='needs ca, cert and key'):
         resolve_uri('neos://test@%s' % cluster.masters)
@@ -88,7 +88,7 @@ def test_commands(cluster: Any, folder: Path, tmp_path: Path) -> None:
     options, admin = arguments_of(files(folder, 'anna')), ['-a', str(cluster.admin_port)]
     assert 'RUNNING' in run('neoctl', *admin, *options, 'print', 'cluster').stdout
     refused = run('neoctl', *admin, 'print', 'cluster')
-    assert refused.returncode == 1 and 'the other side speaks TLS' in refused.stderr
+    assert refused.returncode == 1 and 'the other side uses TLS' in refused.stderr
     assert run('neoctl', *admin, *options, 'pack').returncode == 0
     assert 'Classes by bytes' in run('neoctl', *admin, 'top', *options).stdout
     copied = run('neomigrate', '-s', cluster.masters, '-d', tmp_path / 'copy.fs', '-c', 'test',
@@ -154,7 +154,7 @@ def test_a_cluster_that_runs_gets_tls(folder: Path) -> None:
         assert round('only', **ours) == 'TLS'
         with closing(ZODB.DB(cluster.client(**ours))) as db, db.transaction() as connection:
             assert connection.root()['count'] == 15 * len(cluster.daemons)
-        with pytest.raises(ClusterRefused, match='the other side speaks TLS'):
+        with pytest.raises(ClusterRefused, match='the other side uses TLS'):
             cluster.client()
 
 
@@ -163,13 +163,13 @@ def test_certificates_that_end_soon_are_told(folder: Path, tmp_path: Path) -> No
     issue(folder, 'short', 'node', [], 365, False, datetime.now(timezone.utc) - timedelta(345))
     ours = {key: str(shutil.copy(file, tmp_path)) for key, file in files(folder, 'short').items()}
     with LocalCluster(tmp_path / 'cluster', storages=1, tls=ours) as cluster:
-        said = ours['cert'] + ' ends on '
+        said = ours['cert'] + ' expires on '
         wait_for(lambda: said in show.summary(cluster.describe())['trouble'].get('S1', ''), 'S1')
         wait_for(lambda: 'WARNING ' + said in cluster.master.log(), 'the log of the master')
         Path(ours['key']).write_text('')
         for daemon in cluster.daemons:
             daemon.signal(signal.SIGHUP)
-        wait_for(lambda: all('the new certificate is not used: ' in daemon.log()
+        wait_for(lambda: all('cannot load the new certificate: ' in daemon.log()
                              for daemon in cluster.daemons), 'all tell it')
         assert 'is gone' not in cluster.master.log()        # no connection has ended for that
 
@@ -193,13 +193,13 @@ def test_a_secret_instead(tmp_path: Path) -> None:
                 assert connection.root()['count'] == 1
             with pytest.raises(ReadOnlyError), db.transaction() as connection:
                 connection.root()['count'] = 2
-        with pytest.raises(ClusterRefused, match='the other side has a secret'):
+        with pytest.raises(ClusterRefused, match='the other side uses a secret'):
             Storage(cluster.masters, 'test')
         asked = '-a', str(cluster.admin_port), 'print', 'cluster', '--secret-file'
         assert run('neoctl', *asked, tmp_path / 'node').stdout == 'RUNNING\n'
         assert 'of an operator' in run('neoctl', *asked, tmp_path / 'client').stderr
         (tmp_path / 'wrong').write_text('client: known to nobody at all')
-        with pytest.raises(ClusterRefused, match='another secret') as refused:
+        with pytest.raises(ClusterRefused, match='a different secret') as refused:
             open_db('wrong')
         shown = [str(refused.value), *[daemon.log() for daemon in cluster.daemons], *[
             Path('/proc/%d/cmdline' % daemon.pid).read_text() for daemon in cluster.daemons]]
@@ -218,5 +218,5 @@ def test_an_admin_node_warns_of_its_upstream_certificate(folder: Path) -> None:
             *[word for key, file in ours.items() for word in ('--upstream-' + key, file)])
         cluster.start()
         cluster.wait_running()
-        wait_for(lambda: 'upstream: %s ends on ' % ours['cert'] in show.summary(
+        wait_for(lambda: 'upstream: %s expires on ' % ours['cert'] in show.summary(
             cluster.describe())['trouble'].get('A1', ''), 'the warning')

@@ -306,7 +306,7 @@ def test_no_version_in_common(theirs, ours):
 
 @pytest.mark.parametrize('data', [b'G', b'GET / HTTP/1.0\r\n\r\n', bytes(8), b'NEOx1234'])
 def test_another_protocol_is_told_from_its_first_bytes(data):
-    with pytest.raises(ProtocolError, match='not the protocol of NEO'):
+    with pytest.raises(ProtocolError, match='not the NEO protocol'):
         everything(Decoder(), data)
 
 
@@ -318,7 +318,7 @@ def test_a_web_server_is_named():
 @pytest.mark.parametrize('data', [
     b'\x16\x03\x01\x00\xa5\x01\x00\x00', b'\x15\x03\x03\x00\x02\x02\x46'])
 def test_the_other_side_speaks_tls(data):
-    with pytest.raises(ProtocolError, match='speaks TLS'):
+    with pytest.raises(ProtocolError, match='uses TLS'):
         everything(Decoder(), data)
 
 
@@ -349,7 +349,7 @@ def test_a_field_in_a_table_that_the_former_version_lacks():
     former, _request_id = decode(frame[HEADER_SIZE:], version=NEO_2_0)
     assert former.table == table._replace(leaving=(), collects=True)
     assert Table.of_version(1, tuple(table[:8])) == former.table
-    with pytest.raises(ProtocolError, match='TableChanged with wrong fields'):
+    with pytest.raises(ProtocolError, match='TableChanged with invalid fields'):
         decode(encode(packets.TableChanged(table))[HEADER_SIZE:], version=NEO_2_0)
 
 

@@ -37,7 +37,7 @@ def test_a_port_in_use():
         other = Loop(Records())
         with pytest.raises(ListenError, match='127.0.0.1:%d: Address already in use' % address[1]):
             other.listen(*address)
-        with pytest.raises(ListenError, match='cannot listen at a..b:1'):
+        with pytest.raises(ListenError, match='cannot listen on a..b:1'):
             other.listen('a..b', 1)
         other.close()
 

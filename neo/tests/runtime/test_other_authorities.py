@@ -117,7 +117,7 @@ def test_an_intermediate_ca_is_trusted_without_its_siblings(files: Any) -> None:
     for chain in [node(theirs), theirs, ROOT], [node(ROOT)]:
         stranger = files([ROOT, ours], *chain)
         for refusing in connect(member, stranger)[0], connect(stranger, member)[1]:
-            assert refusing.role is None and 'is refused' in str(refusing.fault)
+            assert refusing.role is None and 'was rejected' in str(refusing.fault)
 
 
 @pytest.mark.parametrize('limits, fault', [
@@ -150,7 +150,7 @@ def test_the_role_is_the_first_unit_that_names_one(
 def test_the_warning_period_depends_on_the_lifetime(files: Any, days: Days, warns: bool) -> None:
     ca = issue('Cluster', ROOT, days)
     for secured, text in [
-            (files([ROOT], node(ROOT, days)), 'db1.crt ends on '),
+            (files([ROOT], node(ROOT, days)), 'db1.crt expires on '),
             (files([ca], node(ca)), 'ca.crt: the CA certificate "Cluster" expires on '),
             (files([ROOT, ca], node(ROOT)), 'ca.crt: the CA certificate "Cluster" expires on '),
             (files([ROOT], node(ca), ca), 'db1.crt: the CA certificate "Cluster" expires on '),

@@ -89,7 +89,7 @@ def test_no_file_descriptors_left():
                 peer.socket.close()
         child.terminate()
         _out, err = child.communicate(timeout=20)
-        assert 1 <= err.count('no connection can be accepted: Too many open files') <= 10
+        assert 1 <= err.count('cannot accept connections: Too many open files') <= 10
 
 
 def sleeps(pid):

@@ -79,12 +79,12 @@ def test_a_new_secret_takes_the_place_of_another_one(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize('theirs, said', [
-    ('another secret of theirs', 'the other side has another secret as node'),
-    ('client: ' + SECRET, 'the other side has another secret as client')])
+    ('another secret of theirs', 'the other side has a different secret as node'),
+    ('client: ' + SECRET, 'the other side has a different secret as client')])
 def test_who_has_another_one(tmp_path: Path, theirs: str, said: str) -> None:
     one, other = session(tmp_path, theirs, True), session(tmp_path, SECRET, False)
     assert talk(one, other) == (b'', b'')
-    assert other.fault == said and one.fault == 'the other side has another secret'
+    assert other.fault == said and one.fault == 'the other side has a different secret'
     assert one.role is other.role is None
 
 
@@ -108,8 +108,8 @@ def test_nobody_proves_it_with_what_it_has_heard(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize('sent, said', [
     (preamble(), 'the other side has no secret'),
-    (b'\x16\x03\x01', 'the other side has certificates, and this one a secret'),
-    (b'GET / HTTP/1.1', 'does not speak with a secret')])
+    (b'\x16\x03\x01', 'the other side uses certificates, but this side uses a secret'),
+    (b'GET / HTTP/1.1', 'does not authenticate with a secret')])
 def test_who_speaks_otherwise(tmp_path: Path, sent: bytes, said: str) -> None:
     assert preamble().startswith(MAGIC)
     side = session(tmp_path, SECRET, False)
@@ -118,9 +118,10 @@ def test_who_speaks_otherwise(tmp_path: Path, sent: bytes, said: str) -> None:
 
 
 @pytest.mark.parametrize('text, said', [
-    ('', 'there is no secret in it'), ('short', 'needs 16 characters or more'),
+    ('', 'the file contains no secret'), ('short', 'needs 16 characters or more'),
     ('client: short', 'needs 16 characters or more'),
-    ('# all\nRead-only client: a long one, but short', 'line 2 begins with none of these roles')])
+    ('# all\nRead-only client: a long one, but short',
+     'line 2 does not begin with one of these roles')])
 def test_files_that_are_of_no_use(tmp_path: Path, text: str, said: str) -> None:
     with pytest.raises(SecretError, match=said) as raised:
         session(tmp_path, text, True)
@@ -142,7 +143,7 @@ def test_an_unusable_new_file_is_logged_once(tmp_path: Path) -> None:
     path.write_text('short')
     for _ in range(2):
         secrets.look_again(lambda level, message: logged.append(message))
-    assert len(logged) == 1 and logged[0].startswith('the new secret is not used')
+    assert len(logged) == 1 and logged[0].startswith('cannot load the new secret')
 
 
 def test_a_connection_gets_one_attempt(tmp_path: Path) -> None:
@@ -150,6 +151,6 @@ def test_a_connection_gets_one_attempt(tmp_path: Path) -> None:
     _, greeting = other.open(one.seal(b'hello'))
     _, proof = one.open(greeting)
     assert other.open(bytes([9]) + bytes(PROOF)) == (b'', bytes([255]) + bytes(PROOF))
-    assert other.fault == 'the other side has another secret'
+    assert other.fault == 'the other side has a different secret'
     assert other.open(proof) == (b'', b'') and other.role is None
     assert one.open(bytes([255]) + bytes(PROOF)) == (b'', b'')      # a refusal is not answered

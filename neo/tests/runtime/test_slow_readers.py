@@ -41,7 +41,7 @@ def test_who_never_reads_is_closed():
     with running(node) as (address, loop, status), Peer(address) as peer:
         peer.send(Ping(), 1)
         lost = until(lambda: events_of(node, events.Closed))
-        assert lost[0].reason == 'it does not read what is sent to it'
+        assert lost[0].reason == 'the peer is not reading the data sent to it'
         assert not loop._connections
 
 
@@ -58,7 +58,7 @@ def test_of_many_who_do_not_read_the_slowest_is_closed(monkeypatch):
         for count, peer in zip(counts, peers):
             peer.send(Load(count, 1), 1)
         lost, = until(lambda: events_of(node, events.Closed))
-        assert lost.reason == 'it does not read what is sent to it'
+        assert lost.reason == 'the peer is not reading the data sent to it'
         for count, peer in zip(counts[:2], peers):
             answers = peer.packets()
             assert all([len(next(answers)[0].data) == 1 << 20 for _ in range(count)])
@@ -222,4 +222,4 @@ def test_frames_that_do_not_end_use_up_no_memory(monkeypatch, echo):
         second.socket.sendall(frame[6 << 20:])
         until(lambda: any(type(event.packet) is Load.Answer
                           for event in events_of(echo, events.Received)))
-    assert 'does not end' in events_of(echo, events.Closed)[0].reason
+    assert 'did not finish sending' in events_of(echo, events.Closed)[0].reason

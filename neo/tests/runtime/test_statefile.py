@@ -96,7 +96,7 @@ def test_a_broken_one_is_refused(path):
     for broken in (b'', content[:-1], content[:-1] + b'?', b'something else'):
         with open(path, 'wb') as file:
             file.write(broken)
-        with pytest.raises(StateError, match='broken, or not the state file of a master'):
+        with pytest.raises(StateError, match='corrupt, or is not a master\'s state file'):
             opened(path)
 
 
@@ -155,7 +155,7 @@ def test_where_nothing_can_be_written(path):
     file, state = opened(path)
     state.put(term=9)
     os.rename(os.path.dirname(path), os.path.dirname(path) + '.gone')
-    with pytest.raises(StateError, match="state can't be written: No such file"):
+    with pytest.raises(StateError, match="state cannot be written: No such file"):
         state.commit()
     file.close()
 

@@ -108,20 +108,20 @@ class Once(Toy):
 
 @pytest.mark.parametrize('server, client, said, heard', [
     ('ours/node', 'ours/client', 'answered', None),
-    ('ours/node', None, 'the other side speaks TLS', 'the other side speaks without TLS'),
-    (None, 'ours/client', 'the other side speaks without TLS', 'the other side speaks TLS'),
-    ('ours/node', 'secret', 'the other side has certificates, and this one a secret',
-     'the other side has a secret, and this one certificates'),
-    ('secret', 'ours/client', 'the other side has a secret, and this one certificates',
-     'the other side has certificates, and this one a secret'),
-    ('secret', None, 'the other side has a secret', 'the other side has no secret'),
-    (None, 'secret', 'the other side has no secret', 'the other side has a secret'),
-    ('ours/node', 'theirs/client', 'the certificate of the other side is refused',
-     'the other side refuses: unknown ca'),
-    ('ours/node', 'theirs/client+ours', 'the other side refuses: unknown ca',
-     'the certificate of the other side is refused'),
-    ('ours/far', 'ours/client', "not valid for '127.0.0.1'", 'the other side refuses'),
-    ('old/node', 'ours/client+old', 'certificate has expired', 'the other side refuses'),
+    ('ours/node', None, 'the other side uses TLS', 'the other side does not use TLS'),
+    (None, 'ours/client', 'the other side does not use TLS', 'the other side uses TLS'),
+    ('ours/node', 'secret', 'the other side uses certificates, but this side uses a secret',
+     'the other side uses a secret, but this side uses certificates'),
+    ('secret', 'ours/client', 'the other side uses a secret, but this side uses certificates',
+     'the other side uses certificates, but this side uses a secret'),
+    ('secret', None, 'the other side uses a secret', 'the other side has no secret'),
+    (None, 'secret', 'the other side has no secret', 'the other side uses a secret'),
+    ('ours/node', 'theirs/client', 'the other side\'s certificate was rejected',
+     'the other side refused the connection: unknown ca'),
+    ('ours/node', 'theirs/client+ours', 'the other side refused the connection: unknown ca',
+     'the other side\'s certificate was rejected'),
+    ('ours/far', 'ours/client', "not valid for '127.0.0.1'", 'the other side refused'),
+    ('old/node', 'ours/client+old', 'certificate has expired', 'the other side refused'),
     ('ours/node+old', 'old/client+ours', 'certificate expired', 'certificate has expired')])
 def test_who_is_refused(folder: Path, server: str | None, client: str | None, said: str,
                         heard: str | None) -> None:
@@ -178,7 +178,7 @@ def test_who_is_refused_again_and_again(folder: Path) -> None:
                 Once(address)) == 0
         until(lambda: sum(type(event) is events.Closed for event in echo.trace) == 4)
     said = [message for _, message in log if 'a connection with' in message]
-    assert len(said) == 2 and 'unknown ca' in said[0] and 'speaks without TLS' in said[1]
+    assert len(said) == 2 and 'unknown ca' in said[0] and 'does not use TLS' in said[1]
 
 
 def test_new_files_are_read(folder: Path, tmp_path: Path) -> None:
@@ -208,8 +208,8 @@ def test_files_that_make_no_sense(folder: Path, tmp_path: Path) -> None:
     for given, reason in [
             ((ca, cert, None), 'TLS needs all three of ca, cert and key'),
             ((ca, cert, str(tmp_path / 'no')), 'no: No such file or directory'),
-            ((key, cert, key), 'is not the certificate of an authority'),
-            ((ca, key, key), 'are not a certificate and its key'),
+            ((key, cert, key), 'is not a CA certificate'),
+            ((ca, key, key), 'are not a certificate and its unencrypted key'),
             ((ca, cert, str(theirs / 'node.key')), 'node.key does not belong to')]:
         with pytest.raises(CertificateError, match=reason):
             protection(*given)
@@ -274,7 +274,8 @@ def test_a_certificate_that_can_not_be_read(folder: Path, tmp_path: Path) -> Non
     client = files(tmp_path, 'odd', folder / 'ours').session('localhost')
     server = files(folder / 'ours', 'node').session(None)
     together(client, server)
-    assert server.role is None and server.fault is not None and "can't be read" in server.fault
+    assert server.role is None and server.fault is not None
+    assert "cannot read the other side's certificate" in server.fault
 
 
 class News(Echo):
@@ -328,7 +329,7 @@ def test_what_others_will_refuse(folder: Path) -> None:
             ('ours/client', 'localhost', 'ours', 'purpose'),
             ('old/node', 'localhost', 'old', 'certificate has expired')]:
         said = doubt(name, host, ca)
-        assert said and said.startswith('others will refuse ') and reason in said
+        assert said and said.startswith('other nodes will reject ') and reason in said
 
 
 def test_new_files_of_no_use_are_told(folder: Path, tmp_path: Path) -> None:
@@ -342,5 +343,5 @@ def test_new_files_of_no_use_are_told(folder: Path, tmp_path: Path) -> None:
             assert Loop(Records(), certificates=files(folder / 'ours', 'client')).run(node) == 0
             assert node.end == 'answered'
         assert [message for _, message in log] == [
-            'the new certificate is not used: %s/node.key does not belong to %s/node.crt' % (
+            'cannot load the new certificate: %s/node.key does not belong to %s/node.crt' % (
                 tmp_path, tmp_path)]

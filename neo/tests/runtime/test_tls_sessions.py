@@ -171,7 +171,7 @@ def test_packets_before_a_damaged_record_are_delivered_first(link: Link, count: 
         events += more
     assert len(events) == count and 'bad record mac' in str(fault)
     link.read()
-    assert 'the other side refuses' in str(link.client.fault)
+    assert 'the other side refused' in str(link.client.fault)
 
 
 def test_a_packet_does_not_hide_the_alert_that_follows_it(link: Link) -> None:
@@ -179,7 +179,7 @@ def test_a_packet_does_not_hide_the_alert_that_follows_it(link: Link) -> None:
     packet, alert = link.client.seal(encode(Ping(), 5)), link.client.open(DAMAGED)[1]
     assert link.connection.received(packet + alert) is None
     events, fault = link.happened()
-    assert len(events) == 1 and 'the other side refuses' in str(fault)
+    assert len(events) == 1 and 'the other side refused' in str(fault)
 
 
 def test_a_protocol_error_is_reported(link: Link) -> None:

@@ -167,12 +167,13 @@ def test_sendmail_gets_the_sender(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.parametrize('arguments, message', [
-    ('--smtp-user neo', 'need each other'), ('--smtp-password-file password', 'need each other'),
+    ('--smtp-user neo', 'must be given together'), ('--smtp-password-file password',
+                                                    'must be given together'),
     ('--smtp-user neo --smtp-password-file missing', 'missing: No such file'),
     ('--smtp-user neo --smtp-password-file mail.key', 'one line of ASCII'),
     ('--smtp-user jörg --smtp-password-file password', 'ASCII'),
     ('--smtp-tls starttls --smtp-ca password', '--smtp-ca: password'),
-    ('--smtp-ca ca.crt', 'set --smtp-tls'), ('--alert-from a@b,c@d', 'one mail address')])
+    ('--smtp-ca ca.crt', 'set --smtp-tls'), ('--alert-from a@b,c@d', 'a single email address')])
 def test_mistakes_are_reported_at_the_start(tls: Any, arguments: str, message: str) -> None:
     with pytest.raises(UsageError, match=message):
         configured('--alert-email root --smtp 127.0.0.1 ' + arguments)

@@ -14,5 +14,6 @@ def test_by_a_command(tmp_path: Path) -> None:
     assert (tmp_path / 'all').read_text() == TEXT
     by_command('true')(TEXT * 100000)               # it reads nothing
     by_command(r"printf '\377'")(TEXT)              # it says what is no UTF-8
-    with pytest.raises(Failed, match='^/bin/sh ended with 3: no way$'):    # commands have secrets
+    with pytest.raises(Failed,
+                       match='^/bin/sh exited with status 3: no way$'):    # commands have secrets
         by_command('echo no way >&2; exit 3')(TEXT)

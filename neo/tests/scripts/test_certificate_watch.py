@@ -26,7 +26,7 @@ def test_what_was_solved_is_told(tmp_path: Path) -> None:
     CertificateWatch(script.node, Certificates(*files), 'db1.example', lambda level, text: None)
     script.act()
     script.wait(1)
-    assert master.take(ConditionChanged).condition == '%s ends on %s: renew it' % (
+    assert master.take(ConditionChanged).condition == '%s expires on %s: renew it' % (
         files[1], (now + timedelta(20)).strftime('%Y-%m-%d'))
     (tmp_path / 'db1.key').unlink()
     script.wait(INTERVAL)
@@ -52,7 +52,7 @@ def test_people_hear_of_masters_and_admins_too(tmp_path: Path, name: str) -> Non
         assert alerts.look(first, found) is None
         return str(alerts.look(first + seconds, found))
     sim.run_for(3)
-    assert told(0, LASTS).startswith('%s: WARNING: %s: %s ends on ' % (
+    assert told(0, LASTS).startswith('%s: WARNING: %s: %s expires on ' % (
         sim.primary().cluster.name, name, files[1]))
     issue(tmp_path, 'db1', NODE, [], 100, True, now)
     sim.run_for(INTERVAL)

@@ -107,16 +107,16 @@ def test_command_line(daemon, arguments, key, value):
     (STORAGE, ['-w', '-5'], "--wait: '-5' is not a number of seconds"),
     (STORAGE, ['-a', 'Oracle'], "--adapter: 'Oracle' is none of SQLite, MySQL"),
     (ADMIN, ['--http', 'h:70000'], '--http: '),
-    (ADMIN, ['--alert-email', 'day@a.example;night@a.example'], 'with commas between them'),
+    (ADMIN, ['--alert-email', 'day@a.example;night@a.example'], 'separated by commas'),
     (ADMIN, ['--alert-email', 'day@'], "'day@' is no mail address"),
     (STORAGE, ['--fill-rate', '-1'], "--fill-rate: '-1' is not a number of megabytes"),
     (STORAGE, ['--fill-rate', 'fast'], "--fill-rate: 'fast' is not a number of megabytes"),
     (STORAGE, ['--background-share', '0'], "'0' is not a number from 1 to 100"),
-    (MASTER, ['--state', ''], '--state: the path of a file is expected'),
-    (STORAGE, ['--database', ''], '--database: the path of a file is expected'),
-    (ADMIN, ['--logfile', ''], '--logfile: the path of a file is expected'),
+    (MASTER, ['--state', ''], '--state: a file path is expected'),
+    (STORAGE, ['--database', ''], '--database: a file path is expected'),
+    (ADMIN, ['--logfile', ''], '--logfile: a file path is expected'),
     (STORAGE, ['--fill-rate', 'nan'], 'is not a number of megabytes'),
-    (STORAGE, ['-s', 'x'], '-s x: no file is given'),
+    (STORAGE, ['-s', 'x'], '-s x requires a configuration file'),
     (STORAGE, ['-n', 'a\nb'], '--name: a name of at most 255 printable characters'),
 ])
 def test_what_is_refused(daemon, arguments, said):
@@ -124,7 +124,7 @@ def test_what_is_refused(daemon, arguments, said):
 
 
 def test_a_cluster_needs_a_name():
-    assert refused(ADMIN) == 'the name of the cluster is missing: give it with -c'
+    assert refused(ADMIN) == 'the cluster name is missing: give it with -c'
     assert '1 to 255' in refused(ADMIN, '-c', '')
 
 
@@ -184,7 +184,7 @@ def test_a_percent_sign_is_a_percent_sign(conf):
     ('cluster = a\n', 'x.conf: line 1 is before the first section'),
     ('[storage]\ncluster a\n', 'x.conf: line 2 is not of the form "key = value"'),
     ('[storage]\ncluster=a\ncluster=b\n', 'x.conf: line 3: [storage] has cluster twice'),
-    ('[storage]\ncluster=a\n[storage]\n', 'x.conf: line 3: [storage] is there twice'),
+    ('[storage]\ncluster=a\n[storage]\n', 'x.conf: line 3: [storage] appears twice'),
 ])
 def test_a_bad_file_is_named_with_section_and_key(conf, text, said):
     file = conf(text)
@@ -270,10 +270,10 @@ def test_values_with_marks(conf, daemon, line, key, value):
 
 @pytest.mark.parametrize('line, said', [
     ('database = x.sqlite  # first', 'is the part from # onward a comment? If so, put it on its own'
-     ' line; else give the value with --database'),
+     ' line; otherwise give the value with --database'),
     ('database = ./x.sqlite ; joe@example.org', 'is the part from ; onward a comment?'),
     ('database = neo:secret@db  # first', 'is the part from # onward a comment?'),
-    ('database = "x.sqlite"', 'are the quotes part of the value? If not, remove them; else give'),
+    ('database = "x.sqlite"', 'are the quotes part of the value? If not, remove them; otherwise give'),
     ('database = “x.sqlite”', 'are the quotes part of the value?'),
     ('database = x.sqlite\n  name = s', 'the next line is indented, so it continues this value'),
     ('database = x.sqlite\u200b', "remove the invisible character '\\u200b'"),
@@ -405,12 +405,12 @@ def test_a_database_by_default():
 
 
 @pytest.mark.parametrize('arguments, said', [
-    (['-b', '0.0.0.0'], 'clients can not connect to'),
+    (['-b', '0.0.0.0'], 'clients cannot connect to'),
     (['-n', 'a/b'], 'give --database'),
     (['-a', 'MySQL', '-d', 'db@/'], 'expected [USER[:PASSWORD]@]DATABASE'),
     (['-d', 'x.sqlite', '-e', 'InnoDB'], 'SQLite has no choice of engines'),
     (['-d', 'file:x?nonsense=1'], "'file:x?nonsense=1': unknown key 'nonsense'"),
-    (['-d', 'no/where/x.sqlite'], 'there is no folder'),
+    (['-d', 'no/where/x.sqlite'], 'there is no directory'),
     (['-d', __file__], 'is not a database of NEO'),
 ])
 def test_what_neostorage_refuses(arguments, said):
@@ -440,11 +440,11 @@ def test_several_masters():
 
 # -- --check-config -----------------------------------------------------------------------------
 @pytest.mark.parametrize('arguments, said', [
-    (['-l', 'no/where/x.log'], '--logfile: there is no folder no/where'),
+    (['-l', 'no/where/x.log'], '--logfile: there is no directory no/where'),
     (['-l', '/'], '--logfile: / is a folder'),
     (['-m', 'no-such-host.invalid:1'], '--masters: no-such-host.invalid:1: '),
-    (['-b', 'no-such-host.invalid:1'], 'cannot listen at no-such-host.invalid:1: '),
-    (['-b', '192.0.2.1:1000'], 'cannot listen at 192.0.2.1:1000: Cannot assign'),
+    (['-b', 'no-such-host.invalid:1'], 'cannot listen on no-such-host.invalid:1: '),
+    (['-b', '192.0.2.1:1000'], 'cannot listen on 192.0.2.1:1000: Cannot assign'),
 ])
 def test_what_is_seen_to_be_wrong(arguments, said, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -466,7 +466,7 @@ def taken():
 def test_the_address_of_the_page_is_looked_at(taken):
     assert checks.check_surroundings(parsed(
         ADMIN, *BASE, '-b', '127.0.0.1:0', '--http', taken)) == [
-            taken + ' is in use, maybe by this daemon']
+            taken + ' is in use, possibly by this daemon']
 
 
 @pytest.mark.parametrize('bind, page, is_refused', [
@@ -476,7 +476,7 @@ def test_the_address_of_the_page_is_looked_at(taken):
 def test_the_page_has_an_address_of_its_own(bind, page, is_refused):
     found = parsed(ADMIN, *BASE, '-b', bind, '--http', page)
     if is_refused:
-        with pytest.raises(UsageError, match='--http: %s is the address of --bind' % page):
+        with pytest.raises(UsageError, match='--http: %s is already used by --bind' % page):
             checks.check_http(found)
     else:
         checks.check_http(found)
@@ -496,13 +496,14 @@ def test_a_limit_of_open_files_that_can_not_be_raised(taken, monkeypatch, capsys
     monkeypatch.setattr(resource, 'setrlimit', refuse)
     assert neoadmin.main([*BASE, '-m', taken, '-b', taken]) == 1
     assert capsys.readouterr().err == (
-        'neoadmin: cannot listen at %s: Address already in use\n' % taken)
+        'neoadmin: cannot listen on %s: Address already in use\n' % taken)
 
 
 def test_a_state_that_is_none(tmp_path):
     path = tmp_path / 'notes'
     path.write_text('something else')
-    with pytest.raises(UsageError, match='--state: %s: it is broken, or not the state file' % path):
+    with pytest.raises(UsageError, match="--state: %s: the file is corrupt, or is not a master's"
+                       ' state file' % path):
         neomaster.check(parsed(MASTER, *BASE, '--state', str(path)))
     assert os.listdir(tmp_path) == ['notes']
 
@@ -515,7 +516,7 @@ def test_what_is_worth_knowing(tmp_path):
         address = '127.0.0.1:%d' % taken.getsockname()[1]
         arguments = [*BASE, '-b', address, '-m', 'localhost:1', '-l', str(log)]
         assert checks.check_surroundings(parsed(ADMIN, *arguments)) == [
-            address + ' is in use, maybe by this daemon']
+            address + ' is in use, possibly by this daemon']
     assert checks.check_surroundings(parsed(ADMIN, *arguments)) == []
     assert not log.exists()
 
