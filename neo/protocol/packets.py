@@ -2,7 +2,7 @@
 
 A frame is `[code, request id, field…]`.  A packet that expects no answer has request id 0.
 On one connection, packets arrive in the order in which they were sent; several rules below
-rest on that.
+depend on this.
 """
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES,
@@ -22,28 +22,28 @@ from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checks
 # -- any node -------------------------------------------------------------------------------
 @packet(code=0, route='any -> any')
 class Error:
-    """The answer to a request that was refused; unasked (request id 0), why the connection is
-    about to be closed."""
+    """The answer to a refused request.  With request id 0, it explains why the connection is about
+    to be closed."""
     error: ErrorCodeType
     message: Text
 
 
 @request(code=1, route='any -> any')
 class Identify:
-    """The first packet of who connects.  It is answered when the receiver can serve the sender,
-    which may be later."""
+    """The first packet from the connecting side.  The answer is deferred until the receiver can
+    serve the sender."""
     kind: NodeKindType
-    id: Optional(NodeId)            # what the primary has called the sender before
-    identity: Uuid                  # of a storage: for life; of others: of this process
+    id: Optional(NodeId)            # the id that the primary assigned earlier
+    identity: Uuid                  # of a storage: permanent; of other nodes: per process
     cluster: Name
-    cluster_id: Optional(Uuid)      # None: of no cluster yet
+    cluster_id: Optional(Uuid)      # None: not in a cluster yet
     history: Optional(Uuid)
-    term: Term                      # the highest the sender has promised or heard of
-    name: Label                     # what the operator calls the sender, may be empty
+    term: Term                      # the highest that the sender has promised or seen
+    name: Label                     # chosen by the operator; may be empty
     address: Optional(Address)      # where the sender listens
     clock: Time                     # seconds since 1970, as the sender sees it
-    topology: Machine               # of a storage: the machine that it is lost with; else empty
-    database: Database               # of a storage: what it keeps its data with; else empty
+    topology: Machine               # a storage's failure domain; otherwise empty
+    database: Database               # a storage's database backend; otherwise empty
 
     class Answer:
         id: NodeId                  # of the receiver
@@ -51,39 +51,39 @@ class Identify:
         cluster_id: Optional(Uuid)
         history: Optional(Uuid)
         term: Term
-        session: Session            # a storage that joined gets it, and tells it to its clients:
-                                    # it grows with each joining
-        last_tid: Tid               # for clients: the last transaction they may hear of
+        session: Session            # of a joining storage, which passes it to its clients; it
+                                    # increases with each join
+        last_tid: Tid               # for clients: the last transaction visible to them
         partitions: Count           # 0: the cluster has not been created
 
 
 @request(code=2, route='any -> any')
 class Ping:
-    """Are you there?"""
+    """Check that the peer is alive."""
     class Answer:
         pass
 
 
-# -- the primary tells everybody ------------------------------------------------------------
+# -- announcements of the primary -----------------------------------------------------------
 @packet(code=3, route='master -> storage, master -> admin, master -> client')
 class NodesChanged:
-    """Nodes that are new or have changed; `removed` are gone for good.  A storage serves only
-    the clients announced so, and frees all that belongs to one which is gone."""
+    """Announce new or changed nodes; those in `removed` are gone permanently.  A storage serves
+    only clients announced in this way, and frees all resources of a client that is gone."""
     nodes: List(NodeInfo)
     removed: List(NodeId)
 
 
 @packet(code=4, route='master -> admin, master -> client, master -> storage')
 class TableChanged:
-    """The partition table in force, whole."""
+    """The complete committed partition table."""
     table: Table
 
 
 @packet(code=5,
         route='master -> storage, master -> master, master -> admin, master -> client')
 class ClusterStateChanged:
-    """`reason` says in words what a cluster that does not run is waiting for.  Clients are told
-    while they wait to be accepted, and not any more then."""
+    """The new cluster state.  If the cluster is not running, `reason` describes what it is waiting
+    for.  Clients receive this only while they wait to be accepted."""
     state: ClusterStateType
     reason: Text
     awaits_start: New(Bool, False, since=3)     # a new cluster waits for `neoctl start`
@@ -92,18 +92,19 @@ class ClusterStateChanged:
 @packet(code=7, since=2,
         route='master -> storage, master -> admin, master -> client')
 class MastersKnown:
-    """Where the masters of the cluster are, where there are several.  Who connects is told so
-    before it is accepted, refused or kept waiting, and goes to `primary` if that is another one."""
+    """The master addresses, in a cluster with several masters.  A connecting node receives this
+    before it is accepted, refused or kept waiting, and reconnects to `primary` if that is a
+    different master."""
     masters: List(Address, MAX_MASTERS)
-    sender: Address                 # who connects may know it by another name
+    sender: Address                 # the receiver may know it by another name
     primary: Optional(Address)      # None: not known
 
 
 @packet(code=6, route='storage -> master')
 class ConditionChanged:
-    """What is wrong with the sender, in words for the operator; empty: nothing is.  In the rows
-    `broken` it lacks some records, until they are mended.  The copies `without` have none of what
-    it lacks there, as their storages have said."""
+    """Describe the sender's problem to the operator; an empty `condition` means none.  The
+    partitions in `broken` lack some records until they are repaired.  The copies in `without` have
+    none of those records, according to their storages."""
     condition: Text
     broken: New(Rows, ())
     without: New(List(RowCopy), ())
@@ -113,7 +114,7 @@ class ConditionChanged:
 
 @packet(code=103, since=2, route='admin -> master, master -> master')
 class ProtectionTold:
-    """Who may connect to the sender, and what is wrong with its certificate, if anything is."""
+    """Report how the sender authenticates connections, and any problem with its certificate."""
     protection: ProtectionType
     condition: Text
 
@@ -128,7 +129,8 @@ class CannotReach:
 
 @packet(code=124, since=3, route='master -> master')
 class ClientRedirected:
-    """To the primary: this client was sent there a while ago, and still asks the sender."""
+    """Notify the primary that this client was redirected to it a while ago, but still contacts the
+    sender."""
     identity: Uuid
     name: Label
     host: Optional(Name)
@@ -137,7 +139,7 @@ class ClientRedirected:
 
 @request(code=125, since=3, route='master -> storage')
 class ProbeStorage:
-    """Connect to this storage at its announced address, and see that it is the one that answers."""
+    """Connect to this storage at its announced address, and verify that the right node answers."""
     storage: StorageId
 
     class Answer:
@@ -147,34 +149,36 @@ class ProbeStorage:
 # -- election, recovery, verification (docs/architecture.md, "Cluster recovery") ---------------
 @request(code=10, route='master -> storage, master -> master')
 class RequestTerm:
-    """Obey the sender, and nobody of a lower term, from now on; durable before the answer.  All
-    that is neither voted nor locked is dropped, and clients are closed."""
+    """Accept the sender as primary, and reject all lower terms from now on; durable before the
+    answer.  The receiver drops every transaction that is neither voted nor locked, and disconnects
+    its clients."""
     term: Term
-    candidate: Uuid                 # identity of the master: a term is given to one only
+    candidate: Uuid                 # the master's identity: a term is granted to only one
 
     class Answer:
         granted: Bool
-        promised: Term              # the highest term promised, to whomever
-        table: Optional(Table)      # the newest the sender was sent
-        in_force: Optional(Table)   # the newest it was told is in force
+        promised: Term              # the highest term promised to any master
+        table: Optional(Table)      # the newest table received
+        in_force: Optional(Table)   # the newest table known to be committed
         members: List(Member)           # as written with the newest table
         # of a storage:
         last_tid: Tid               # the highest it has seen
-        oid_mark: Oid               # no oid below may be given again, those of votes included
+        oid_mark: Oid               # lower oids must not be reallocated; covers votes too
         unfinished: List(Unfinished)
-        told: List(RowTid, MAX_PARTITIONS)      # of each row written by what it took part in
+        told: List(RowTid, MAX_PARTITIONS)      # for each partition that its transactions wrote
         clock: Time
-        history: Optional(Uuid)     # None: of no cluster yet
+        history: Optional(Uuid)     # None: not in a cluster yet
         copies: Copies
-        # Records of rows that it has, without an oid metadata, that can't be read there; at tid 0,
-        # the row in which there are more than can be named.
+        # Unreadable records in its partitions (without an oid: metadata).  Tid 0 marks a partition
+        # that has too many to list.
         broken: New(List(RecordPosition), ())
 
 
 @packet(code=121, since=3, route='master -> master')
 class TidsAcknowledged:
     """The last acknowledged commit of each partition in this timeline, as far as the sender knows.
-    The receiver keeps it in memory, and as primary serves no databases that lack it."""
+    The receiver keeps this in memory and, as primary, refuses to serve databases that lack these
+    commits."""
     history: Uuid
     tids: List(RowTid, MAX_PARTITIONS)
     serving: Bool                   # the sender is the primary: this replaces what was known
@@ -182,12 +186,12 @@ class TidsAcknowledged:
 
 @request(code=11, route='master -> storage, master -> master')
 class WriteTable:
-    """Keep this as the newest table; durable before the answer."""
+    """Store this as the newest partition table; durable before the answer."""
     cluster_id: Uuid
-    history: Uuid                   # before all cuts of the table
+    history: Uuid                   # the timeline before all of the table's `cuts`
     partitions: Count
     table: Table
-    members: List(Member)           # whose the ids in the table are
+    members: List(Member)           # the nodes behind the ids in the table
 
     class Answer:
         key: TableKey
@@ -195,16 +199,17 @@ class WriteTable:
 
 @packet(code=12, route='master -> storage, master -> master')
 class TableInForce:
-    """The table written last with this key is in force.  Kept durably; nobody waits for it."""
+    """The last table written with this key is committed.  The receiver records this durably, but
+    the sender does not wait."""
     key: TableKey
 
 
 @request(code=13, route='master -> storage')
 class Settle:
-    """End what a former primary left: lock those of these that are only voted here, drop all other
-    voted and locked ones.  Durable before the answer.  They are unlocked with `Unlock` once
-    everybody has answered: until then each storage must be able to tell their tids to another
-    primary."""
+    """Resolve the in-doubt transactions of a previous primary: lock those in `keep` that are only
+    voted here, and drop all other voted or locked ones.  Durable before the answer.  `Unlock`
+    follows once all storages have answered; until then, each must be able to report the tids to
+    another primary."""
     keep: List(Unfinished)
 
     class Answer:
@@ -213,7 +218,7 @@ class Settle:
 
 @request(code=14, route='master -> storage')
 class ReserveOids:
-    """No oid below `mark` may be given again; durable before the answer."""
+    """Never allocate an oid below `mark` again; durable before the answer."""
     mark: Oid
 
     class Answer:
@@ -222,7 +227,7 @@ class ReserveOids:
 
 @request(code=15, route='master -> storage')
 class FindTransactions:
-    """Which of these have written anything here, and are not locked any more?"""
+    """Return those of the transactions that wrote something here and are no longer locked."""
     transactions: List(Span)
 
     class Answer:
@@ -231,25 +236,25 @@ class FindTransactions:
 
 @request(code=16, route='master -> storage')
 class Drain:
-    """The cluster is about to stop: begin no transaction any more.  Answered when all that was
-    voted here has been locked or forgotten."""
+    """The cluster is about to stop: begin no new transactions.  Answered once every transaction
+    that voted here is locked or discarded."""
     class Answer:
         pass
 
 
 @packet(code=17, route='master -> storage, master -> admin')
 class Leave:
-    """The operator wants the process of the receiver to end."""
+    """Exit, at the operator's request."""
     reason: Text
 
 
 @packet(code=18, route='master -> storage')
 class Fill:
-    """Copy these out-of-date rows from who can read them, from `since` up to and including `upto`.
-    0, as in a first order: from where they are complete; it replaces former orders.  Else what was
-    committed between the `upto` of the order before and `since` was written here as well, and so is
-    whatever is committed later.  No oid below `oid_mark` may be given again."""
-    key: TableKey                   # of the table in force
+    """Replicate these out-of-date partitions from readable copies, from `since` through `upto`.  A
+    `since` of 0, as in the first request, means from the point up to which they are complete, and
+    replaces earlier requests.  Otherwise, commits between the previous `upto` and `since` were also
+    written here, as are all later commits.  Oids below `oid_mark` must never be allocated again."""
+    key: TableKey                   # of the committed table
     rows: Rows
     since: Tid
     upto: Tid
@@ -258,29 +263,30 @@ class Fill:
 
 @packet(code=19, route='storage -> master')
 class Filled:
-    """These rows are copied up to what the last `Fill` told, with that `upto`, and nothing that was
-    stored before can be missing in them any more."""
+    """These partitions are replicated as the last `Fill` requested, through `upto`, and can no
+    longer lack anything that was stored earlier."""
     rows: Rows
     upto: Tid
 
 
 @packet(code=49, since=2, route='storage -> master')
 class CopiedFrom:
-    """All that the sender has copied in the rows of `origins`, and where from, since they were last
-    `FoundEqual`: a copy that is as wrong as its source is no witness for it."""
+    """Everything that the sender has replicated in the partitions of `origins` since their last
+    `FoundEqual`, with its sources.  A copy may have inherited an error from its source, so it
+    cannot confirm that source."""
     origins: List(Origin)
 
 
 @packet(code=51, since=2, route='master -> storage')
 class FoundEqual:
-    """All of these rows was compared, and the copies do not differ."""
+    """These partitions were compared in full, and their copies are identical."""
     rows: Rows
 
 
 # -- transactions (docs/architecture.md, "Life of a transaction") ------------------------------
 @request(code=20, route='client -> master')
 class TakeTtids:
-    """Ttids for transactions to come: `count` consecutive ones."""
+    """Allocate `count` consecutive ttids for future transactions."""
     count: Count
 
     class Answer:
@@ -290,7 +296,7 @@ class TakeTtids:
 
 @request(code=21, route='client -> master')
 class TakeOids:
-    """Oids nobody else has or will have: `count` consecutive ones."""
+    """Allocate `count` consecutive oids, exclusively and permanently."""
     count: Count
 
     class Answer:
@@ -300,17 +306,17 @@ class TakeOids:
 
 @request(code=112, route='client -> master', since=3)
 class NextOid:
-    """Ask which oids may have been given out: those below `next_oid`."""
+    """Return `next_oid`: any lower oid may already have been allocated."""
     class Answer:
         next_oid: Oid
 
 
 @request(code=113, route='client -> master', since=3, writes=True)
 class AdoptFacts:
-    """The cluster is a copy of a history that was `packed` and `collected` so far, and in which the
-    oids below `next_oid` may have been given out; 0 claims nothing.  Durable before the answer.
-    Without `next_oid`, so is the storages' knowledge of which transactions were acknowledged.
-    With `restoring`, a restore begins or has finished, and nothing else is adopted."""
+    """Declare the cluster a copy of a history that was packed up to `packed`, garbage-collected up
+    to `collected`, and may have allocated the oids below `next_oid`; 0 claims nothing.  Durable
+    before the answer.  Without `next_oid`, the storages' record of acknowledged transactions
+    becomes durable too.  With `restoring`, the packet only marks the start or end of a restore."""
     packed: Tid
     collected: Tid
     next_oid: Oid
@@ -322,8 +328,8 @@ class AdoptFacts:
 
 @request(code=22, route='client -> storage', writes=True)
 class Store:
-    """Records of a transaction, and serials to be checked.  Answered at once: the answer is
-    for flow control.  What conflicts is told with `Conflict`; what meets a lock waits."""
+    """Send records of a transaction, and serials to check.  The answer is immediate and serves as
+    flow control.  Conflicts are reported with `Conflict`; a record that meets a lock waits."""
     ttid: Ttid
     records: List(Record, RECORDS_AT_ONCE)
     checks: List(ObjectSerial, CHECKS_AT_ONCE)
@@ -334,33 +340,35 @@ class Store:
 
 @request(code=23, route='client -> storage', writes=True)
 class Vote:
-    """The last records, and the promise to be able to commit.  Answered when every record and
-    check sent here has been granted; a conflict leaves it waiting for another `Store`.
+    """Send the last records, and ask for a promise that the transaction can commit: the first phase
+    of the two-phase commit.  Answered once every record and check sent here is granted; after a
+    conflict, the vote waits for another `Store`.
 
-    `oids` are all that this storage must hold of the transaction, checked ones not included; one
-    that lacks any refuses.  Nothing is durable yet: *lock* makes it so.  `transactions` is the
-    metadata if its row is here: one, or many for an import, each with its tid then."""
+    `oids` lists every object that this storage must hold for the transaction, excluding checked
+    ones; the storage refuses if any is missing.  Nothing is durable until `Lock`.  `transactions`
+    carries the metadata if its partition is here: one entry or, for an import, many, each with its
+    tid."""
     ttid: Ttid
     records: List(Record, RECORDS_AT_ONCE)
     checks: List(ObjectSerial, CHECKS_AT_ONCE)
     oids: List(Oid)
     transactions: List(Metadata)
-    # The ttids under which it has voted before, whose locks it takes over.
+    # Earlier ttids under which the transaction voted; it takes over their locks.
     formers: New(List(Ttid, MAX_OPEN), (), since=3)
 
     class Answer:
         ttid: Ttid
-        round: Count                # how often the sender has given way before
-        # For whose lock it had to wait here, last.
+        round: Count                # how often the transaction has yielded its locks
+        # The last client whose lock the transaction waited for here.
         behind: New(Optional(NodeId), None)
         spent: New(Optional(Spent), None)
 
 
 @packet(code=24, route='storage -> client')
 class Conflict:
-    """These were not made from the current revision.  `serial` is the current one.  Locks are kept,
-    so that resolved data, stored again with that base, are granted.  What is needed for that comes
-    along, as LoadSome gives it."""
+    """These records are not based on the current revision, whose tid is `serial`.  The locks are
+    kept, so resolved data is granted when it is stored again with that base.  `current` carries the
+    revisions needed to resolve the conflicts, as `LoadSome` returns them."""
     ttid: Ttid
     round: Count
     conflicts: List(ObjectSerial)
@@ -371,23 +379,22 @@ class Conflict:
 
 @packet(code=25, route='storage -> client')
 class GiveWay:
-    """An older transaction waits for locks of this one."""
+    """Ask the transaction to yield its locks, because an older transaction is waiting for them."""
     ttid: Ttid
 
 
 @packet(code=26, route='client -> storage', writes=True)
 class GaveWay:
-    """What others wait for is to be granted anew, older ones first, and the vote of this
-    transaction here undone.  The storage keeps the records, and answers again with the next round.
-    """
+    """Yield the contended locks, which are granted again oldest first, and cancel this
+    transaction's vote here.  The storage keeps the records, and answers again in the next round."""
     ttid: Ttid
-    round: Count                    # of the answers that count from here: 1, then 2…
+    round: Count                    # of the answers that count from now on: 1, then 2…
 
 
 @request(code=117, route='storage -> client', since=3)
 class HasVoted:
-    """The locks of these transactions, which voted here under a former primary, are reserved.  The
-    answer names those that the client will begin again; the locks of the others are released."""
+    """These transactions voted here under a previous primary, and their locks are reserved.  The
+    answer lists those that the client will begin again; the locks of the others are released."""
     ttids: List(Ttid)
 
     class Answer:
@@ -396,15 +403,15 @@ class HasVoted:
 
 @packet(code=27, route='client -> storage')
 class Abort:
-    """Forget these transactions.  Not sent once *finish* has been."""
+    """Discard these transactions.  Never sent after `Finish`."""
     ttids: List(Ttid)
 
 
 @request(code=28, route='client -> master', writes=True)
 class Finish:
-    """Commit.  `table` is the one that routed it, `voted` each storage that voted and the session
-    of it in which it did.  For an import `imposed` gives the tids, increasing, and what each
-    wrote."""
+    """Commit the transaction.  `table` identifies the partition table that routed it, and `voted`
+    lists each storage that voted, with its session at the time.  For an import, `imposed` gives the
+    tids in increasing order, with the objects that each one wrote."""
     ttid: Ttid
     table: TableKey
     oids: List(Oid)                 # written ones, without those of `imposed`
@@ -415,7 +422,7 @@ class Finish:
     class Answer:
         ttid: Ttid
         tid: Tid
-        # The storage that took longest to make it durable, how long, and what it has said.
+        # The storage that took longest to make it durable, that time, and its breakdown.
         slowest: New(Optional(StorageId), None)
         microseconds: New(Count, 0)
         spent: New(Optional(Spent), None)
@@ -423,15 +430,15 @@ class Finish:
 
 @packet(code=101, route='client -> master, client -> storage', since=2, writes=True)
 class MayBeAhead:
-    """What the sender imports may have tids far ahead of the clock, and oids far above all others:
-    its user says so.  Only who gives orders is believed."""
+    """The user allows the sender to import tids far ahead of the clock, and oids far above all
+    others.  Honored only for a sender with operator rights."""
 
 
 @request(code=29, route='master -> storage')
 class Lock:
-    """Make a voted transaction durable, with its tid; reads above it wait until it is unlocked.
-    For an import, `first` and `tid` are the first and the last one of those imposed, else the
-    same.  `rows` are those of the partition table in which it writes, in any storage."""
+    """Make a voted transaction durable, with its tid; reads above that tid wait until it is
+    unlocked.  For an import, `first` and `tid` are the first and last imposed tids; otherwise they
+    are equal.  `rows` lists the partitions that it writes, on any storage."""
     ttid: Ttid
     first: Tid
     tid: Tid
@@ -444,8 +451,8 @@ class Lock:
 
 @request(code=102, route='master -> storage', since=2)
 class DropLocked:
-    """Another storage has not voted for this transaction, as its client said: take it out of the
-    history again.  Durable before the answer."""
+    """Remove this locked transaction from the history: contrary to the client's claim, another
+    storage did not vote for it.  Durable before the answer."""
     ttid: Ttid
 
     class Answer:
@@ -454,21 +461,23 @@ class DropLocked:
 
 @packet(code=30, route='master -> storage')
 class Unlock:
-    """Everybody involved has locked it, and it may have been told: let it be read.  Durable with
-    whatever is committed next."""
+    """Make the transaction readable: all participants have locked it, and it may have been
+    acknowledged.  Becomes durable with the next commit."""
     ttid: Ttid
 
 
 @packet(code=31, route='master -> client')
 class Invalidate:
-    """A transaction of another client: in tid order, and in order with answers to *finish*."""
+    """Announce another client's transaction.  Sent in tid order, also relative to the answers to
+    `Finish`."""
     tid: Tid
     oids: List(Oid)
 
 
 @request(code=32, route='client -> master, master -> storage')
 class WhatBecameOf:
-    """The tid of a transaction if it was committed; None: it certainly was not, nor will be."""
+    """Return the tid of a transaction if it was committed.  None means that it was not, and never
+    will be."""
     ttid: Ttid
 
     class Answer:
@@ -478,21 +487,21 @@ class WhatBecameOf:
 
 @request(code=33, route='client -> master')
 class Sync:
-    """The last tid anybody has heard of.  What came before it has been sent before the answer."""
+    """Return the last acknowledged tid.  All earlier invalidations are sent before the answer."""
     class Answer:
         last_tid: Tid
 
 
 @packet(code=34, route='storage -> master')
 class ClientIsSilent:
-    """This client holds locks that others wait for, and has said nothing for too long."""
+    """This client holds contended locks, and has been silent for too long."""
     client: NodeId
 
 
 @request(code=35, route='storage -> client')
 class DoesWait:
-    """This transaction has locks that others wait for, and nothing was said about it for a while.
-    Does it wait for other nodes, or other transactions, and not for its application?"""
+    """This transaction holds contended locks, and has been inactive for a while.  Ask whether it is
+    waiting for other nodes or transactions, rather than for its application."""
     ttid: Ttid
 
     class Answer:
@@ -501,23 +510,23 @@ class DoesWait:
 
 @packet(code=37, route='client -> master')
 class TableTaken:
-    """No transaction of the sender is routed by a table older than this any more, those in *finish*
-    included.  A client that joins begins with the one in force."""
+    """None of the sender's transactions, including those that are finishing, is still routed with
+    an older table.  A joining client starts with the committed table."""
     key: TableKey
 
 
 @packet(code=36, route='client -> master', since=2)
 class UndosTaken:
-    """As `TableTaken`, of those transactions only that undo: a pack waits for no others."""
+    """Like `TableTaken`, but only for undo transactions, the only kind that a pack waits for."""
     key: TableKey
 
 
 @request(code=38, route='master -> client', since=2)
 class EndIdle:
-    """Others wait for these transactions of the receiver, if they have written: those routed by a
-    table older than `key`, those that undo and are routed by one older than `undos`, and those that
-    are `blocking`.  End each that has done nothing for `timeout` seconds, or for `vote_timeout`
-    if it has voted (0: none)."""
+    """Abort idle transactions that have written and are blocking others: those routed with a table
+    older than `key`, undo transactions routed with one older than `undos`, and those in `blocking`.
+    A transaction is aborted after `timeout` idle seconds, or `vote_timeout` if it has voted (0: no
+    limit)."""
     key: TableKey
     undos: TableKey
     blocking: List(Ttid)
@@ -526,15 +535,15 @@ class EndIdle:
 
     class Answer:
         ended: List(Ttid, MAX_OPEN)
-        left: Optional(Ttid)        # of those that go on, the one that has done nothing for longest
-        idle: Count                 # seconds since it has done something
-        age: Count                  # seconds since it has begun to write
+        left: Optional(Ttid)        # of the remaining ones, the one idle for longest
+        idle: Count                 # seconds since its last activity
+        age: Count                  # seconds since its first write
 
 
 @packet(code=39, route='storage -> master', since=2)
 class TransactionBlocks:
-    """This transaction has locks here that others wait for, and waits for nothing itself, or for
-    suspiciously long; for so many seconds nothing was said about it."""
+    """This transaction holds contended locks here, and either is not waiting itself or has waited
+    suspiciously long.  It has been inactive for `seconds`."""
     client: NodeId
     ttid: Ttid
     seconds: Count
@@ -543,11 +552,12 @@ class TransactionBlocks:
 # -- reads ----------------------------------------------------------------------------------
 @request(code=40, route='client -> storage')
 class Load:
-    """The last revision below `before`.  Errors: NO_OBJECT, NO_REVISION, NOT_HERE, BROKEN_DATA.
-    A deletion is NO_OBJECT, if no revision follows it, else NO_REVISION.
+    """Return the last revision below `before`.  Errors: NO_OBJECT, NO_REVISION, NOT_HERE,
+    BROKEN_DATA.  A deletion gives NO_OBJECT if no revision follows it, otherwise NO_REVISION.
 
-    The first ones of the objects that it refers to come along, so many as are wanted `around` it at
-    most, as LoadSome gives them; `elsewhere` are those in rows that the sender can't read."""
+    For read-ahead, the answer includes up to `around` of the first objects that the revision refers
+    to, as `LoadSome` returns them.  `elsewhere` lists those in partitions that this storage cannot
+    read."""
     oid: Oid
     before: Tid
     around: New(Count, 0)
@@ -559,7 +569,7 @@ class Load:
         encoding: EncodingType
         checksum: Checksum
         data: Data
-        data_tid: Optional(Tid)     # where the data come from, if not from `tid` itself
+        data_tid: Optional(Tid)     # the revision that holds the data, if not `tid` itself
         around: New(List(Loaded, AROUND), ())
         elsewhere: New(List(Oid, AROUND), ())
         spent: New(Optional(Spent), None)
@@ -567,12 +577,12 @@ class Load:
 
 @request(code=52, route='client -> storage', since=2)
 class LoadSome:
-    """The last revisions below `before` of these objects, in any order.  Left out is what is large,
-    broken or deleted, what can't be read here, and what would have to wait.  The answer is about
-    `looked_at` of the objects, the first ones: there was no room for more.
+    """Return the last revision below `before` of each object, in any order.  Objects that are
+    large, corrupt, deleted or not readable here, or that would require waiting, are omitted.  The
+    answer covers only the first `looked_at` objects if there was no room for more.
 
-    If these are fewer than are wanted `around`, those that they refer to come along, up to that
-    number in all."""
+    If these are fewer than `around`, objects that they refer to are added as read-ahead, up to that
+    total."""
     oids: List(Oid, LOADS_AT_ONCE)
     before: Tid
     around: Count
@@ -584,7 +594,7 @@ class LoadSome:
 
 @request(code=41, route='client -> storage')
 class ObjectHistory:
-    """Revisions of an object below `before`, newest first, `limit` at most."""
+    """Return up to `limit` revisions of an object below `before`, newest first."""
     oid: Oid
     before: Tid
     limit: Count
@@ -596,9 +606,10 @@ class ObjectHistory:
 
 @request(code=42, route='client -> storage, storage -> storage')
 class ListTransactions:
-    """Metadata of transactions of these rows with start <= tid < stop, in tid order.  `next`
-    is where to go on, or None at the end.  Where the first one can't be read, the answer is
-    BROKEN_DATA, or just that for who wants to go `around` it."""
+    """Return the metadata of transactions in these partitions with start <= tid < stop, in tid
+    order.  `next` is where to resume, or None at the end.  If the first one is unreadable, the
+    answer is BROKEN_DATA; with `around`, it only reports `broken`, so that the sender can skip
+    it."""
     start: Tid
     stop: Tid
     rows: Rows
@@ -607,37 +618,39 @@ class ListTransactions:
     class Answer:
         transactions: List(StoredMetadata)
         next: Optional(Tid)
-        broken: New(Optional(Tid), None)    # this one is, and nothing else is told
-        origins: New(List(Origin), ())      # for a storage: of what the sender has in these rows
+        broken: New(Optional(Tid), None)    # this one is corrupt; nothing else is returned
+        origins: New(List(Origin), ())      # for a storage: the sources of this copy
 
 
 @request(code=43, route='client -> storage, storage -> storage')
 class ListRecords:
-    """Revisions of objects of these rows with start <= tid < stop, by (tid, oid), from `after_oid`
-    on within the first tid (None: from its first).  `next` says where to go on, or None.  Clients
-    are not given the chunks of blobs, but told when these were deleted.
+    """Return object revisions in these partitions with start <= tid < stop, ordered by (tid, oid).
+    Within the first tid, start after `after_oid` (None: at its first record).  `next` is where to
+    resume, or None at the end.  Clients do not receive blob chunks, only their deletions.
 
-    A storage copies what is left by the pack `packed`: who has not come so far, or knows of another
-    one, refuses.  Clients get what is there.  Where the first one can't be read, the answer is
-    BROKEN_DATA, or just that for who wants to go `around` it."""
+    A storage replicates what remains after the pack `packed`; a source that has not reached that
+    point, or knows of a different pack, refuses.  Clients receive whatever is present.  If the
+    first record is unreadable, the answer is BROKEN_DATA; with `around`, it only reports `broken`,
+    so that the sender can skip it."""
     start: Tid
     after_oid: Optional(Oid)
     stop: Tid
     rows: Rows
     packed: Pack
     around: New(Bool, False)
-    background: New(Bool, False)    # of a client: it waits while other clients need the time
+    background: New(Bool, False)    # for a client: wait while other clients need the time
 
     class Answer:
         records: List(StoredRecord)
         next: Optional(RecordPosition)
-        broken: New(Bool, False)    # the one at `next` is, and nothing else is told
+        broken: New(Bool, False)    # the record at `next` is corrupt; nothing else is returned
 
 
 @request(code=50, route='storage -> storage')
 class RowsTold:
-    """The highest tid that the receiver knows was told in each of these rows, which it can read,
-    once nothing below `stop` is left of which it does not know that."""
+    """Return the commit watermark (highest acknowledged tid) of each of these partitions, which the
+    receiver must be able to read.  Answered once it knows for every transaction below `stop`
+    whether it was acknowledged."""
     stop: Tid
     rows: Rows
 
@@ -647,7 +660,7 @@ class RowsTold:
 
 @request(code=44, route='client -> storage')
 class Measure:
-    """How much this storage holds."""
+    """Return the number of objects and bytes that this storage holds."""
     class Answer:
         objects: Count
         bytes: Count
@@ -655,9 +668,9 @@ class Measure:
 
 @request(code=47, route='client -> storage')
 class ListObjects:
-    """Of each object of these rows, from oid `start` on and in the order of oids, the last revision
-    below `before`, deletions included.  Parts of blobs come without their data.  `next` is the oid
-    to go on from, or None at the end."""
+    """Return the last revision below `before` of each object in these partitions, deletions
+    included, in oid order from `start`.  Blob chunks are returned without their data.  `next` is
+    the oid at which to resume, or None at the end."""
     start: Oid
     before: Tid
     rows: Rows
@@ -670,7 +683,7 @@ class ListObjects:
 
 @packet(code=45, route='client -> master')
 class FoundBroken:
-    """A storage has given a revision that does not match its checksum, or could not give it."""
+    """A storage returned a revision that does not match its checksum, or could not read it."""
     oid: Oid
     tid: Tid
     storage: NodeId
@@ -678,9 +691,9 @@ class FoundBroken:
 
 @request(code=46, route='client -> storage')
 class PrepareUndo:
-    """What would it mean for these objects, which transaction `tid` has written, to undo it?  Parts
-    of blobs are left out of the answer: they never change.  Errors: NO_REVISION, if any of them has
-    none of `tid`."""
+    """Return the effect of undoing transaction `tid` on these objects, which it wrote.  Blob chunks
+    never change, and are omitted.  Error: NO_REVISION if any of the objects has no revision at
+    `tid`."""
     tid: Tid
     oids: List(Oid, UNDO_OBJECTS)
 
@@ -691,9 +704,8 @@ class PrepareUndo:
 
 @request(code=48, route='client -> storage')
 class FindEarlier:
-    """The tid of the transaction that comes `count` places before `before`, among those whose
-    metadata are here, of whatever rows; that of the first one if there are fewer.  None: there is
-    none."""
+    """Return the tid `count` places before `before`, among the transactions whose metadata is here,
+    in any partition.  If there are fewer, return the first tid; if there are none, return None."""
     before: Tid
     count: Count
 
@@ -704,7 +716,7 @@ class FindEarlier:
 # -- the operator ---------------------------------------------------------------------------
 @request(code=60, route='ctl -> admin')
 class DescribeCluster:
-    """All that neoctl prints."""
+    """Return everything that `neoctl print` shows."""
     class Answer:
         state: ClusterStateType
         reason: Text
@@ -724,8 +736,8 @@ class DescribeCluster:
 
 @request(code=61, route='ctl -> admin, admin -> master')
 class SetClusterState:
-    """RUNNING: start.  STOPPING: end what is in progress, then all nodes leave.
-    STARTING_BACKUP and STOPPING_BACKUP: follow another cluster, or serve again."""
+    """RUNNING starts the cluster.  STOPPING completes the work in progress, then all nodes exit.
+    STARTING_BACKUP makes the cluster a standby, and STOPPING_BACKUP promotes it."""
     state: ClusterStateType
 
     class Answer:
@@ -734,7 +746,7 @@ class SetClusterState:
 
 @request(code=69, route='ctl -> admin, admin -> master')
 class ForceStart:
-    """Start the cluster with the nodes that are there, in a history of its own."""
+    """Start the cluster with the nodes that are present, on a new timeline."""
 
     class Answer:
         message: Text
@@ -742,8 +754,8 @@ class ForceStart:
 
 @request(code=114, route='ctl -> admin, admin -> master', since=3)
 class PlanFollowing:
-    """Ask what STARTING_BACKUP would do, and whether that `removes` transactions.  Nothing is
-    changed."""
+    """Describe what STARTING_BACKUP would do, and whether it `removes` transactions.  Changes
+    nothing."""
     class Answer:
         message: Text
         removes: Bool
@@ -751,15 +763,14 @@ class PlanFollowing:
 
 @request(code=111, route='ctl -> admin, admin -> master', since=2)
 class PlanForcedStart:
-    """What would be lost by a ForceStart?  Nothing is changed."""
+    """Describe what `ForceStart` would lose.  Changes nothing."""
     class Answer:
         message: Text
 
 
 @request(code=62, route='admin -> master')
 class DescribeIds:
-    """How far ids have got, which cluster they are of, how long rows are still being filled, and
-    how far a pack has come."""
+    """Return the cluster id, the last ids, and the progress of replication and packing."""
     class Answer:
         cluster_id: Optional(Uuid)
         last_tid: Tid
@@ -772,65 +783,65 @@ class DescribeIds:
 
 @request(code=104, route='master -> client, master -> storage', since=2)
 class TellActivity:
-    """What has the receiver done since it was asked last?"""
+    """Return the receiver's activity since the previous request."""
     class Answer:
         # of a client:
-        commits: Durations          # for which its application has waited, in all that it committed
-        reads: Durations            # the same for objects that were not in its cache
-        conflicts: Count            # that it has met
-        written: Count              # bytes that were committed
+        commits: Durations          # how long the application waited for each commit
+        reads: Durations            # the same for cache misses
+        conflicts: Count            # conflicts encountered
+        written: Count              # bytes committed
         # of a storage:
-        objects: Count              # that it gave to clients …
-        read: Count                 # … and their bytes
+        objects: Count              # objects served to clients
+        read: Count                 # bytes served to clients
         # of a client, the last ones:
         slow: List(SlowOperation, SLOW_OF_CLIENT)
 
 
 @request(code=105, route='admin -> master', since=2)
 class DescribeActivity:
-    """What has been done, all added up.  A number that is lower than it was has begun anew."""
+    """Return the cumulative activity of the cluster.  A counter that has decreased was reset."""
     class Answer:
         commits: Durations          # these four as in `TellActivity`
         reads: Durations
         conflicts: Count
         written: Count
         storages: List(StorageActivity, MAX_NODES)
-        slow: List(SlowOperation, SLOW_OF_ALL)      # the last one is the last
+        slow: List(SlowOperation, SLOW_OF_ALL)      # the most recent comes last
 
 
 @packet(code=53, route='client -> master', since=2, writes=True)
 class ConflictsMet:
-    """Those that the sender has not told before, by object and by class."""
+    """Conflicts that the sender has not reported yet, by object and by class."""
     conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)
 
 
 @request(code=54, route='ctl -> admin, admin -> master', since=2)
 class DescribeConflicts:
-    """The objects and the classes that have conflicted most since then, over all clients."""
+    """Return the objects and classes with the most conflicts after `since`, over all clients."""
     since: Time
 
     class Answer:
-        since: Time                 # from when on they are counted: a full hour, or all it knows
-        conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)      # those that were met most come first
+        since: Time                 # start of the period: a full hour, or the earliest known
+        conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)      # the most frequent come first
 
 
 @request(code=57, route='master -> storage, master -> master, master -> admin', since=2)
 class TellVitals:
-    """How is the process of the receiver?"""
+    """Return the receiver's process statistics."""
     class Answer:
         vitals: Optional(Vitals)    # None: it is not measured
 
 
 @request(code=58, route='admin -> master', since=2)
 class DescribeVitals:
-    """What all daemons that are there have said last of their processes."""
+    """Return the latest process statistics of every connected daemon."""
     class Answer:
         nodes: List(Vitals, MAX_NODES)
 
 
 @request(code=63, route='ctl -> admin, admin -> master')
 class AddStorages:
-    """These storages, which wait, belong to the cluster; without any, all that wait do."""
+    """Add these pending storages to the cluster; an empty list adds all pending storages."""
     nodes: List(NodeId)
 
     class Answer:
@@ -839,19 +850,19 @@ class AddStorages:
 
 @request(code=64, route='ctl -> admin, admin -> master')
 class Tweak:
-    """Spread the rows evenly over the storages that run, but for those that are `leaving`.  With
-    `dry_run` nothing is changed."""
+    """Rebalance the partitions over the running storages, except those in `leaving`.  With
+    `dry_run`, change nothing."""
     leaving: List(NodeId)
     dry_run: Bool
 
     class Answer:
         message: Text
-        table: Table                # as it is or would be from now on
+        table: Table                # the resulting table
 
 
 @request(code=65, route='ctl -> admin, admin -> master')
 class DropStorage:
-    """This storage does not belong to the cluster any more."""
+    """Remove this storage from the cluster."""
     node: NodeId
 
     class Answer:
@@ -860,21 +871,22 @@ class DropStorage:
 
 @request(code=90, route='ctl -> admin, admin -> master', since=2)
 class Retire:
-    """These storages leave the cluster once others have what they have, or are only `drained`: they
-    stay without rows.  With `cancel` they can have rows again."""
+    """Remove these storages from the cluster once their data has been replicated to others.  With
+    `drained`, they stay in the cluster without partitions.  With `cancel`, they may hold partitions
+    again."""
     nodes: List(NodeId, MAX_NODES)
     cancel: Bool
     drained: New(Bool, False)
 
     class Answer:
         message: Text
-        leaving: List(NodeId, MAX_NODES)    # all that have not left yet, and all that are drained
+        leaving: List(NodeId, MAX_NODES)    # all that have yet to leave, and all drained ones
 
 
 @request(code=110, route='ctl -> admin, admin -> master', since=2)
 class SetPrimary:
-    """This master is to lead, or to lead no more.  If that is not so already, the primary hands
-    over, and answers once its successor asks for a term."""
+    """Make this master the primary or, without `leads`, make it step down.  If a change is needed,
+    the primary hands over, and answers once its successor requests a term."""
     master: MasterId
     leads: Bool
 
@@ -884,7 +896,7 @@ class SetPrimary:
 
 @request(code=66, route='ctl -> admin, admin -> master')
 class SetReplicas:
-    """So many copies of each row are wanted, beside the first one."""
+    """Set the number of extra copies of each partition."""
     replicas: Count
 
     class Answer:
@@ -893,7 +905,7 @@ class SetReplicas:
 
 @request(code=67, route='ctl -> admin, admin -> master')
 class KillNode:
-    """End the process of a storage, or of another admin; disconnect a client."""
+    """Make a storage or another admin node exit, or disconnect a client."""
     node: NodeId
 
     class Answer:
@@ -902,7 +914,7 @@ class KillNode:
 
 @request(code=68, route='ctl -> admin, admin -> master')
 class Truncate:
-    """Bring the whole cluster back to this tid: what is above is removed."""
+    """Truncate the whole cluster at this tid: remove all later transactions."""
     tid: Tid
 
     class Answer:
@@ -911,7 +923,7 @@ class Truncate:
 
 @request(code=100, route='master -> storage', since=2)
 class FindLast:
-    """Which transaction is the last one up to this tid?"""
+    """Return the last transaction at or before this tid."""
     upto: Tid
 
     class Answer:
@@ -921,10 +933,10 @@ class FindLast:
 # -- several masters (docs/design/masters.md) ------------------------------------------------
 @request(code=70, route='master -> storage, master -> master')
 class Canvass:
-    """Could the sender become primary?  Nothing changes by this question."""
+    """Pre-vote: ask whether the sender could become primary.  Changes nothing."""
     class Answer:
-        promised: Term              # the highest term promised, to whomever
-        led: Bool                   # by a primary, or a candidate, that the sender hears
+        promised: Term              # the highest term promised to any master
+        led: Bool                   # whether it is in contact with a primary or a candidate
         cluster_id: Optional(Uuid)  # of the cluster that the sender knows
         table: Optional(Table)      # these three as in `RequestTerm`
         in_force: Optional(Table)
@@ -933,12 +945,12 @@ class Canvass:
 
 @request(code=71, route='master -> master')
 class CompareMasters:
-    """The masters that the sender was told of; who was told of others refuses."""
+    """The sender's configured list of masters.  A receiver with a different list refuses."""
     masters: List(Address, MAX_MASTERS)
-    durable: Bool                   # has it a state file?
+    durable: Bool                   # whether it has a state file
 
     class Answer:
-        identity: Uuid              # of the receiver, and the rest likewise
+        identity: Uuid              # this and the other fields describe the receiver
         durable: Bool
         name: Label
         protection: New(ProtectionType, 0)
@@ -946,7 +958,7 @@ class CompareMasters:
 
 @request(code=72, route='master -> storage, master -> master')
 class ConfirmTerm:
-    """Is this the highest term that the receiver has promised?"""
+    """Ask whether this is the highest term that the receiver has promised."""
     term: Term
 
     class Answer:
@@ -955,16 +967,16 @@ class ConfirmTerm:
 
 @request(code=8, route='master -> client', since=2)
 class HoldFinish:
-    """Another master is to lead soon.  Who has answered sends no more
-    *finish*, and begins its open transactions again under the next primary."""
+    """A handover to another master is imminent.  After answering, the client sends no more
+    `Finish`, and begins its open transactions again under the next primary."""
     class Answer:
         pass
 
 
 @request(code=9, route='master -> master', since=2)
 class TakeOver:
-    """Ask for a term now: the sender is the primary, and hands over.  Refused by a master that
-    could not be elected."""
+    """Request a term now: the sender is the primary, and is handing over.  A master that could not
+    be elected refuses."""
     class Answer:
         pass
 
@@ -972,8 +984,8 @@ class TakeOver:
 # -- backups (docs/design/backups.md) ---------------------------------------------------------
 @request(code=77, route='client -> master', since=2)
 class ReportBackup:
-    """A backup has all up to `tid`, which was the last transaction `age` seconds ago.  Who may only
-    read can say so.  Answered when storages keep it."""
+    """Report a backup that is complete up to `tid`, which was the last transaction `age` seconds
+    ago.  Read-only clients may send this.  Answered once storages have recorded it."""
     tid: Tid
     age: Count
 
@@ -983,7 +995,7 @@ class ReportBackup:
 
 @request(code=78, route='master -> storage', since=2)
 class KeepBackup:
-    """This is the last backup; durable before the answer."""
+    """Record this as the last backup; durable before the answer."""
     backup: Backup
 
     class Answer:
@@ -992,14 +1004,15 @@ class KeepBackup:
 
 @packet(code=79, route='storage -> master', since=2)
 class BackupKept:
-    """What the sender was told last by `KeepBackup`, if anything: before it grants a term."""
+    """The last backup recorded with `KeepBackup`, if any.  Sent before the storage grants a
+    term."""
     backup: Backup
 
 
-# -- a cluster that follows another one (docs/design/standby.md) ----------------------------
+# -- standby clusters (docs/design/standby.md) ------------------ ----------------------------
 @request(code=92, route='client -> storage', since=2)
 class CopyHistory:
-    """As `ListRecords`, with the chunks of blobs, or as `ListTransactions` for `metadata`."""
+    """Like `ListRecords`, but with blob chunks; with `metadata`, like `ListTransactions`."""
     metadata: Bool
     start: Tid
     after_oid: Optional(Oid)
@@ -1007,27 +1020,29 @@ class CopyHistory:
     rows: Rows
 
     class Answer:
-        parts: List(Data)           # together: the frame of the answer to that, compressed by zlib
+        parts: List(Data)           # concatenated: that request's answer frame, zlib-compressed
 
 
 @request(code=93, route='client -> master', since=2, writes=True)
 class Follow:
-    """The sender can copy from the upstream cluster, and has come so far.  One client at a time is
-    appointed to do so, until it is lost, or has trouble while another one asks."""
+    """The sender can replicate from the upstream cluster, and reports its lag.  One client at a
+    time is appointed to replicate, until it disconnects, or has a problem while another client
+    applies."""
     lag: Lag
 
     class Answer:
         appointed: Bool
-        last_tid: Tid               # shown or not; nothing is in finish
+        last_tid: Tid               # visible or not; no transaction is finishing
         dry_run: New(Bool, False, since=3)      # the operator waits for PlanFollowing
 
 
 @request(code=94, route='client -> master', since=2, writes=True)
 class SetUpstream:
-    """Of who is appointed, and knows that `last_tid` is the last transaction.  One table has this
-    `upstream`, removes what is above `keep`, and begins this `pack` unless it is none.  `message`
-    is for the operator who waits for STARTING_BACKUP.  The sender has checked that the cluster can
-    follow with `last_pack`, and that this has left the state at `keep` intact."""
+    """Sent by the appointed client, which knows that `last_tid` is the last transaction.  A single
+    table change sets `upstream`, removes everything above `keep`, and starts `pack`, if there is
+    one.  `message` is for the operator who waits for STARTING_BACKUP.  The sender has checked that
+    the cluster can be a standby with `last_pack`, and that this pack left the state at `keep`
+    intact."""
     upstream: Upstream
     last_tid: Tid
     keep: Optional(Tid)
@@ -1040,28 +1055,29 @@ class SetUpstream:
         pass
 
 
-# -- copies of rows ---------------------------------------------------------------------------
+# -- copies of partitions ---------------------------------------------------------------------
 @request(code=80, route='master -> storage')
 class Digest:
-    """What the receiver has in this row after `start` and up to `stop`, records or `metadata`, so
-    that it can be compared with what others have.  It says how far that goes: a bounded part."""
+    """Return a digest of the records, or the `metadata`, in this partition after `start` and up to
+    `stop`, for comparison with other copies.  Each answer covers a bounded range, which ends at
+    `next`."""
     row: Count
     metadata: Bool
     start: RecordPosition
     stop: RecordPosition
 
     class Answer:
-        digest: Checksum            # of all that is there, data included
+        digest: Checksum            # of everything in the range, data included
         count: Count
-        broken: Bool                # it is one that can't be read; with `count` 0, all that follows
+        broken: Bool                # one is unreadable; with `count` 0, all that follow are
         next: RecordPosition
-        mends: New(Bool, False)     # the sender mends it, if another copy has it
+        mends: New(Bool, False)     # the storage repairs it if another copy has it
 
 
 @request(code=81, route='ctl -> admin, admin -> master')
 class Check:
-    """Compare the copies of these rows, with min_tid <= tid <= max_tid, and repair what is wrong.
-    What comes of it is told by conditions and in the log."""
+    """Compare the copies of these partitions for min_tid <= tid <= max_tid, and repair any that are
+    wrong.  Results are reported as node conditions and in the log."""
     rows: List(CheckedRow)
     min_tid: Tid
     max_tid: Tid
@@ -1072,24 +1088,24 @@ class Check:
 
 @packet(code=91, route='storage -> master', since=2)
 class DiskFull:
-    """The sender has no space for what clients store: where others have what it has, it is to be
-    left behind."""
+    """The sender has no space for client writes.  The cluster should continue without it if its
+    data has other copies."""
 
 
 @packet(code=82, route='storage -> master')
 class FillProgress:
-    """How far the sender has come with what `Fill` told, from time to time."""
-    rows: Count                     # that are not copied yet
-    bytes: Count                    # copied since that began
-    done: Part                      # of all, as far as it can tell
+    """Periodic progress of the replication that `Fill` requested."""
+    rows: Count                     # partitions not replicated yet
+    bytes: Count                    # copied since replication began
+    done: Part                      # estimated share of the total
 
 
 @request(code=85, route='client -> master', writes=True)
 class OrderPack:
-    """Remove from the history what is not needed to read it as of `tid` or later, and objects that
-    were collected by a transaction up to `collected`: nothing up to then refers to them.  Answered
-    when all storages that are there have done so.  It may be said again, to another primary as
-    well; refused while another pack runs."""
+    """Remove revisions that are not needed to read the database as of `tid` or later, and
+    unreachable objects that a transaction up to `collected` garbage-collected.  Answered once all
+    connected storages have finished.  The request may be repeated, even to another primary; it is
+    refused while a different pack is running."""
     tid: Tid
     collected: Tid
 
@@ -1099,22 +1115,22 @@ class OrderPack:
 
 @packet(code=86, route='master -> client')
 class PackAdvanced:
-    """How far the pack has come that the receiver has ordered, from time to time."""
+    """Periodic progress of the pack that the receiver requested."""
     done: Part
     removed: Count                  # revisions, each copy counted
 
 
 @packet(code=87, route='storage -> master')
 class PackProgress:
-    """How far the sender has come with this pack, from time to time, and at its end."""
+    """The sender's progress with this pack; sent periodically and on completion."""
     pack: Pack
-    done: Part                      # 1000: all that can be read there is packed
-    removed: Count                  # revisions, since that began
+    done: Part                      # 1000: everything readable there is packed
+    removed: Count                  # revisions, since the pack began
 
 
 @request(code=88, route='ctl -> admin, admin -> master, master -> storage')
 class Shrink:
-    """Give back to the file system what a database does not use, in the background."""
+    """Return unused database space to the file system, in the background."""
 
     class Answer:
         message: Text
@@ -1122,7 +1138,7 @@ class Shrink:
 
 @request(code=89, route='ctl -> admin, admin -> master, client -> master', since=2, writes=True)
 class SetPackGc:
-    """Whether packs remove objects that nothing refers to, where who orders one does not say."""
+    """Set whether packs remove unreachable objects when the request does not specify it."""
     collects: Bool
 
     class Answer:
@@ -1131,11 +1147,11 @@ class SetPackGc:
 
 @request(code=84, route='master -> storage')
 class RemoveAbove:
-    """What was committed above `tid` up to `last`, if that is higher, is not in the history any
-    more: the receiver is of this one now.  Durable before the answer."""
+    """Remove the transactions above `tid` and up to `last`, if `last` is higher, and switch to the
+    timeline `history`.  Durable before the answer."""
     history: Uuid
     tid: Tid
     last: Tid
 
     class Answer:
-        last_tid: Tid               # the highest there is now
+        last_tid: Tid               # the highest remaining tid

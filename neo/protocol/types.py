@@ -289,20 +289,22 @@ class NodeKind(IntEnum):
 
 
 class NodeState(IntEnum):
-    """PENDING: running and not in the table yet; UNKNOWN: known by the table, never seen."""
+    """PENDING: running, but not in the partition table yet.  UNKNOWN: in the table, but never
+    seen."""
     RUNNING, DOWN, PENDING, UNKNOWN = range(4)
 
 
 class Protection(IntEnum):
-    """Who may connect to a node.  OPEN: everybody who reaches it, as far as it knows; TRUSTED: only
-    its own machine can, or the operator says that whoever can may; ACCEPTS and CONNECTS: with and
-    without TLS, while that is changed, and CONNECTS uses it itself; UNKNOWN: it did not say."""
+    """Who may connect to a node.  OPEN: anyone who can reach it, as far as it knows.  TRUSTED: only
+    its own machine can reach it, or the operator trusts all that can.  ACCEPTS and CONNECTS: with
+    or without TLS, while TLS is being enabled; with CONNECTS, its own connections use TLS.
+    UNKNOWN: not reported."""
     UNKNOWN, OPEN, TRUSTED, SECRET, ACCEPTS, CONNECTS, TLS = range(7)
 
 
 class Reach(IntEnum):
-    """PARTIAL: some peers cannot reach a node that runs; BLOCKING: so most applications cannot
-    commit."""
+    """PARTIAL: some peers cannot reach a running node.  BLOCKING: as a result, most applications
+    cannot commit."""
     OK, PARTIAL, BLOCKING = range(3)
 
 
@@ -315,28 +317,28 @@ class ClusterState(IntEnum):
 
 
 class Encoding(IntEnum):
-    """What the stored bytes of a revision are: its data, as they are or compressed; BLOB: a list of
-    the objects that hold the parts of a blob, and its data; CHUNK: one of these parts.  A deletion
-    has none: it is PLAIN, or COLLECTED if a pack has found that nothing refers to the object."""
+    """The format of a stored revision: its data, plain or compressed; BLOB: a list of the objects
+    that hold the chunks of a blob, plus its data; CHUNK: one of those chunks.  A deletion has no
+    bytes, and is PLAIN, or COLLECTED if a pack found the object unreachable."""
     PLAIN, ZLIB, ZSTD, BLOB, CHUNK, COLLECTED = range(6)
 
 
-# The encoding of a deletion that stands, in a follower, for what a pack has removed upstream.
+# The encoding of a deletion that stands, in a standby, for what a pack has removed upstream.
 REMOVED_BY_PACK = Encoding.CHUNK
 
 
 class ErrorCode(IntEnum):
     """Why a request was refused; the client maps these to exceptions."""
-    PROTOCOL = 0        # what was sent makes no sense; the connection is closed
+    PROTOCOL = 0        # the packet is invalid; the connection is closed
     NOT_READY = 1       # try again a little later, or elsewhere
-    REFUSED = 2         # will not be done; the message says why
+    REFUSED = 2         # refused outright; the message says why
     NO_OBJECT = 3       # no such object
-    NO_REVISION = 4     # the object exists, and has no revision that was asked for
+    NO_REVISION = 4     # the object exists, but not the requested revision
     NOT_HERE = 5        # this storage has no readable cell for it
     UNKNOWN_TTID = 6    # the transaction is not, or no longer, known here
-    RETRY = 7           # the transaction can't be committed as it was routed; begin it again
-    BROKEN_DATA = 8     # stored data do not match their checksum
-    FULL = 9            # below the reserve of free space
+    RETRY = 7           # the transaction cannot be committed as routed; begin it again
+    BROKEN_DATA = 8     # stored data does not match its checksum
+    FULL = 9            # free space is below the reserve
     READ_ONLY = 10
     ANOTHER_CLUSTER = 11
     VERSION = 12        # no protocol version in common
@@ -353,36 +355,36 @@ EncodingType = Enum(Encoding)
 ErrorCodeType = Enum(ErrorCode)
 
 # -- nodes and the partition table ------------------------------------------------------------
-TableKey = Struct('TableKey', """The order of two tables: of a later primary, or later of the same
-one.""", term=Term, ptid=Count)
+TableKey = Struct('TableKey', """Orders partition tables: by term, then by version within the
+term.""", term=Term, ptid=Count)
 Cell = Struct('Cell', storage=StorageId, state=CellStateType)
-Cut = Struct('Cut', """A truncation or a forced start: the cluster goes from the history `former` to
-`history`, which has nothing above `tid` of what was committed before, up to `last`.  A start was
-forced with the storages and masters of the identities `kept`, and without all others.  What was
-removed may come back with its tids if there is a `term`, that of the primary which has removed it;
-`packed` is the tid of the last pack before.""",
+Cut = Struct('Cut', """A branch point: a truncation or a forced start.  The cluster moves from the
+timeline `former` to `history`, which omits the earlier commits above `tid` and up to `last`.  A
+forced start kept only the storages and masters whose identities are in `kept`.  If `term` is set
+(that of the primary that removed them), the removed transactions may return with their tids.
+`packed` is the tid of the last pack before the branch point.""",
              former=Uuid, history=Uuid, tid=Tid, last=Tid, kept=List(Uuid, limits.MAX_NODES),
              term=New(Term, 0), packed=New(Tid, 0))
-Pack = Struct('Pack', """What goes from the history: what is not needed to read it as of `tid` or
-later, and objects that were collected by a transaction up to `collected`.  When it was ordered,
-`last` was the last transaction.  With `tid` 0 it removes no revision: the history was packed up to
-`last` before it was copied here.""", tid=Tid, last=Tid, collected=Tid)
+Pack = Struct('Pack', """A pack removes revisions that are not needed to read the database as of
+`tid` or later, and objects garbage-collected by a transaction up to `collected`.  `last` was the
+last transaction when it was requested.  With `tid` 0 it removes no revision: the history was packed
+up to `last` before it was copied here.""", tid=Tid, last=Tid, collected=Tid)
 NO_PACK = Pack(0, 0, 0)
-Dispute = Struct('Dispute', """Copies of a row that are to be compared, in what was committed from
-tid `first` to `last`: that of `right` is right, as the operator says, and stays until then.  None:
-they differ, nobody knows which one is right, and all stay.""",
+Dispute = Struct('Dispute', """A partition whose copies must be compared from tid `first` to `last`.
+The copy on `right` is authoritative, by the operator's decision, and is kept until then.  With
+None, the copies differ, the correct one is unknown, and all are kept.""",
                  row=Count, right=Optional(StorageId), first=Tid, last=Tid)
-Upstream = Struct('Upstream', """The cluster that this one follows, and the `history` of it that was
-copied.  What is above `whole`, if that is given, lacks what a pack has removed there, and is not
-shown yet.  Once following has `ended`, that is the history with which this cluster went on, and
-`whole` the last transaction that it had copied.""",
+Upstream = Struct('Upstream', """The upstream cluster of this standby, and the timeline (`history`)
+that was replicated.  If `whole` is set, later transactions lack what an upstream pack removed, and
+are not visible yet.  After promotion, `ended` is the timeline on which this cluster continued, and
+`whole` is the last transaction that it replicated.""",
                   cluster=Name, cluster_id=Uuid, history=Uuid, whole=Optional(Tid),
                   ended=Optional(Uuid))
-Table = Struct('Table', """`masters` are those with a durable state: they vote, as storages with a
-readable cell do.  `cuts` are those of its history, the last one last.  Nothing up to `packed` may
-be undone any more; `last_pack` is what storages carry out.  Those that are `leaving` give their
-rows to others, and then leave the cluster.  The `drained` among them stay there without rows.
-`restoring`: a restore has begun, and has not finished.""",
+Table = Struct('Table', """The partition table.  `masters` lists those with a state file: they vote,
+as do storages with a readable cell.  `cuts` lists the branch points, oldest first.  Nothing up to
+`packed` can be undone; `last_pack` is the pack that storages carry out.  Storages in `leaving` hand
+their partitions to others and then leave the cluster, except the `drained` ones, which stay without
+partitions.  `restoring` means that a restore is unfinished.""",
                term=Term, ptid=Count, replicas=_integer('Replicas', limits.MAX_REPLICAS),
                rows=List(List(Cell, limits.MAX_CELLS), limits.MAX_PARTITIONS),
                masters=List(MasterId, limits.MAX_MASTERS), cuts=List(Cut, limits.MAX_CUTS),
@@ -392,123 +394,121 @@ rows to others, and then leave the cluster.  The `drained` among them stay there
                drained=New(List(StorageId, limits.MAX_NODES), ()),
                upstream=New(Optional(Upstream), None), restoring=New(Bool, False, since=3))
 Rows = List(Count, limits.MAX_PARTITIONS)       # of a partition table
-Member = Struct('Member', """Which storage or master has an id: it is known by its identity before
-it knows its id itself.  By its last name and address, people know it while it is away.  Storages
-that were not `added` have no part in the cluster yet.""",
+Member = Struct('Member', """Maps an id to a storage or master, which is recognized by its identity
+before it learns its id.  Its last name and address identify it to operators while it is down.  A
+storage that was not `added` is not part of the cluster yet.""",
                 id=VoterId, identity=Uuid, name=Label, address=Optional(Address), added=Bool)
 DiskShortage = Struct('DiskShortage', """A storage's disk is `full`, or nearly so.  `text` is the
 part of its condition that reports this.""", full=Bool, text=Text)
-NodeInfo = Struct('NodeInfo', """`topology` is the machine of a storage that is there, `condition`
-says in words what is wrong with the node, if anything is, and `database` with what a storage keeps
-its data.  In the rows `broken` it lacks some records, until they are mended.  The `identity` of a
-client is told to storages only: who knows it is that client.  Unless `reach` is OK, the first part
-of `condition` says who cannot reach the node.""",
+NodeInfo = Struct('NodeInfo', """`topology` is the failure domain of a connected storage,
+`condition` describes the node's problem, if any, and `database` names a storage's backend.  The
+partitions in `broken` lack some records until they are repaired.  A client's `identity` acts as its
+credential, and is sent only to storages.  Unless `reach` is OK, `condition` begins with the peers
+that cannot reach the node.""",
                   id=NodeId, kind=NodeKindType, address=Optional(Address),
                   state=NodeStateType, name=Label, topology=Machine, condition=Text,
                   database=Database, broken=New(Rows, ()), protection=New(ProtectionType, 0),
                   identity=New(Optional(Uuid), None), reach=New(ReachType, 0, since=3),
                   disk=New(Optional(DiskShortage), None, since=3))
 Unreached = Struct('Unreached', storage=StorageId, reason=Text)
-Filling = Struct('Filling', """A storage that fills rows: bytes copied by now, and seconds that it
-still takes (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Optional(Count))
-Packing = Struct('Packing', """How far a storage has come with the last pack: thousandths of what it
-has, 1000 once that has ended, how many revisions it has removed, and seconds that it still takes
-(None: not known yet).""",
+Filling = Struct('Filling', """Replication progress of a storage: bytes copied, and seconds
+remaining (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Optional(Count))
+Packing = Struct('Packing', """Progress of the last pack on a storage: thousandths done (1000 once
+finished), revisions removed, and seconds remaining (None: not known yet).""",
                  storage=NodeId, done=Part, removed=Count, seconds=New(Optional(Count), None))
-Backup = Struct('Backup', """A backup has all up to `tid`, which was the last transaction at that
-`time`.""", tid=Tid, time=Time)
-BackupAge = Struct('BackupAge', """The `last` backup, if any is known, is so many `seconds` old.  An
-admin node adds how many are the `most` (0: no limit).""",
+Backup = Struct('Backup', """A backup that is complete up to `tid`, which was the last transaction
+at `time`.""", tid=Tid, time=Time)
+BackupAge = Struct('BackupAge', """The `last` backup, if one is known, and its age in `seconds`.  An
+admin node adds the maximum age, `most` (0: no limit).""",
                    last=Optional(Backup), seconds=Count, most=Count)
-Lag = Struct('Lag', """How far a cluster is behind the one that it follows: it has all that was
-committed so many `milliseconds` ago, and lacks so many `transactions`, or `more` (None: not known).
-`trouble` is why it can't go on.""",
+Lag = Struct('Lag', """Replication lag of a standby: it has everything committed until
+`milliseconds` ago, and lacks `transactions`, or `more` (None: unknown).  `trouble` says why it
+cannot continue.""",
              milliseconds=Optional(Count), transactions=Optional(Count), more=Bool, trouble=Text)
 # Seconds: 1, 1.5, 2, 3, 5 and 7 times each power of ten, from 0.1 ms to 70 s.
 BOUNDS = tuple([float('%se%d' % (factor, power)) for power in range(-4, 2)
                 for factor in ('1', '1.5', '2', '3', '5', '7')])
-Durations = Struct('Durations', """How long something took: how often it was not above each of 0.1,
-0.15, 0.2, 0.3, 0.5, 0.7, 1… ms, up to 70 s, and above the one before, then how often it was more;
-and the sum of all.""", counts=List(Count, len(BOUNDS) + 1), microseconds=Count)
-StorageActivity = Struct('StorageActivity', """What a storage has done since it joined: objects that
-it gave to clients, their bytes, and how long the primary has waited for it to make commits
-durable.""", storage=StorageId, objects=Count, bytes=Count, commits=Durations)
-Vitals = Struct('Vitals', """The process of a daemon: microseconds since it began and those of a
-processor that it has used, and its bytes of memory.  Of a storage that can see its disk: the bytes
-that can still be written, and the size of the disk.""",
+Durations = Struct('Durations', """A histogram of durations, and their sum.  The buckets have the
+upper bounds 0.1, 0.15, 0.2, 0.3, 0.5, 0.7, 1… ms, up to 70 s; a last bucket counts anything
+longer.""", counts=List(Count, len(BOUNDS) + 1), microseconds=Count)
+StorageActivity = Struct('StorageActivity', """Activity of a storage since it joined: objects and
+bytes served to clients, and how long the primary waited for it to make commits durable.""",
+                         storage=StorageId, objects=Count, bytes=Count, commits=Durations)
+Vitals = Struct('Vitals', """Process statistics of a daemon: uptime and CPU time in microseconds,
+and memory in bytes.  A storage that can see its disk adds the available and total bytes.""",
                 node=Optional(NodeId), release=Label, uptime=Count, processor=Count, memory=Count,
                 disk_free=Optional(Count), disk_size=Optional(Count))
-Spent = Struct('Spent', """Microseconds that a request took in a storage: waiting for the `lock` of
-another transaction, reading and writing in the database (`disk`), and for the commit of that
-(`fsync`).  An answer has none if all that was next to nothing.""",
+Spent = Struct('Spent', """Microseconds that a request spent on a storage: waiting for another
+transaction's `lock`, reading and writing the database (`disk`), and committing (`fsync`).  Omitted
+from an answer if negligible.""",
                lock=Count, disk=Count, fsync=Count)
-SlowOperation = Struct('SlowOperation', """A commit, or the read of object `oid`, for which an
-application has waited for long.  `client` is whose, as the primary says, and `where` in words what
-took the time.""",
+SlowOperation = Struct('SlowOperation', """A slow commit, or a slow read of `oid`.  `client` is set
+by the primary, and `where` describes what took the time.""",
                        time=Time, client=Label, microseconds=Count, oid=Optional(Oid),
                        class_name=Label, user=Label, description=Label, where=Label)
-Conflicts = Struct('Conflicts', """Of an object, or of a whole class if `oid` is None: how many were
-`met`, by how many a transaction has `failed`, and how long commits took to learn of them.""",
+Conflicts = Struct('Conflicts', """Conflicts on an object, or on a whole class if `oid` is None: how
+many occurred (`met`), how many made a transaction fail (`failed`), and how long commits took to
+detect them.""",
                    oid=Optional(Oid), class_name=Label, met=Count, failed=Count,
                    microseconds=Count)
 
 # -- objects and transactions -----------------------------------------------------------------
-Record = Struct('Record', """A revision on its way to a storage.  `base` is the tid it was made from
-(0: a new object; None: whatever is there, for imports).  `tid` is imposed, or None for that of the
-transaction.  Without data it is a deletion, or the same data as at `data_tid` (undo).""",
+Record = Struct('Record', """A revision sent to a storage.  `base` is the tid that it is based on
+(0: a new object; None: unchecked, for imports).  `tid` is imposed, or None for the transaction's
+tid.  Without data, it is a deletion or a back-pointer to `data_tid` (undo).""",
                 oid=Oid, base=Optional(Tid), tid=Optional(Tid), encoding=EncodingType,
                 checksum=Checksum, data=Optional(Data), data_tid=Optional(Tid))
-StoredRecord = Struct('StoredRecord', """A revision as it is stored.""",
+StoredRecord = Struct('StoredRecord', """A stored revision.""",
                       oid=Oid, tid=Tid, encoding=EncodingType, checksum=Checksum,
                       data=Optional(Data), data_tid=Optional(Tid))
-Metadata = Struct('Metadata', """What describes a transaction, on its way to a storage; `tid` as in
-Record.  `status` is what ZODB calls it: ' ' or 'p'.  The extension is ZODB's raw bytes.  `oids` are
-those it wrote, in the order of their stores.""",
+Metadata = Struct('Metadata', """Transaction metadata sent to a storage; `tid` is as in Record.
+`status` is the ZODB status, ' ' or 'p', and `extension` is ZODB's raw bytes.  `oids` lists the
+objects written, in store order.""",
                   tid=Optional(Tid), status=Status, user=Bytes, description=Bytes, extension=Bytes,
                   oids=List(Oid))
-StoredMetadata = Struct('StoredMetadata', """The same as it is stored.""",
+StoredMetadata = Struct('StoredMetadata', """Stored transaction metadata.""",
                         tid=Tid, ttid=Ttid, status=Status, user=Bytes, description=Bytes,
                         extension=Bytes, oids=List(Oid))
 Loaded = Struct('Loaded', """The last revision of an object below some tid, as in the answer to
 Load.""", oid=Oid, tid=Tid, next_tid=Optional(Tid), encoding=EncodingType, checksum=Checksum,
                 data=Data)
-ObjectSerial = Struct('ObjectSerial', """An object, and the tid of its revision that is meant.""",
+ObjectSerial = Struct('ObjectSerial', """An object, and the tid of one of its revisions.""",
                       oid=Oid, serial=Tid)
-Revision = Struct('Revision', """One entry of the history of an object; `size` in bytes as
-stored.""", tid=Tid, size=Count)
-Undone = Struct('Undone', """What undoing a transaction means for an object that it wrote: the tid
-of the `current` revision, whether that has the `same` data, and the tid of the revision `before`,
-which would be restored (None: there was none, or a deletion).""",
+Revision = Struct('Revision', """An entry in an object's history; `size` is the stored size in
+bytes.""", tid=Tid, size=Count)
+Undone = Struct('Undone', """The effect of an undo on one object: the tid of its `current` revision,
+whether that has the `same` data as the undone one, and the tid of the revision `before`, which
+would be restored (None: there was none, or it was a deletion).""",
                 oid=Oid, current=Tid, same=Bool, before=Optional(Tid))
-RecordPosition = Struct('RecordPosition', """Where an iteration goes on: after this oid within this
-tid, or with its first record.""", tid=Tid, after_oid=Optional(Oid))
+RecordPosition = Struct('RecordPosition', """Where an iteration resumes within `tid`: after this oid
+or, with None, at the first record.""", tid=Tid, after_oid=Optional(Oid))
 
 RecordPosition.place = property(
     lambda self: (self.tid, -1 if self.after_oid is None else self.after_oid),
     doc='The highest (tid, oid) that is not behind it, for comparisons.')
-RowCopy = Struct('RowCopy', """What a storage has of a row.""", row=Count, storage=StorageId)
-CheckedRow = Struct('CheckedRow', """Copies to be compared: of a row (None: of all), and the storage
-whose copy is right (None: most of them are).""", row=Optional(Count), reference=Optional(NodeId))
+RowCopy = Struct('RowCopy', """One storage's copy of a partition.""", row=Count, storage=StorageId)
+CheckedRow = Struct('CheckedRow', """A partition to check (None: all), and the storage whose copy is
+authoritative (None: the majority decides).""", row=Optional(Count), reference=Optional(NodeId))
 
 # -- commits and recovery ---------------------------------------------------------------------
-Ballot = Struct('Ballot', """A storage that voted, and the session of it in which it did.""",
+Ballot = Struct('Ballot', """A storage that voted, and its session at the time.""",
                 storage=NodeId, session=Session)
-Imported = Struct('Imported', """One transaction of an import: its imposed tid, and what it
-wrote.""", tid=Tid, oids=List(Oid))
-Unfinished = Struct('Unfinished', """A transaction that a storage has voted (without a tid), or
-locked and not unlocked: `first` to `tid` are its tids, several for an import, `rows` the rows of
-the table in which it wrote objects or metadata, in any storage.""",
+Imported = Struct('Imported', """One transaction of an import: its imposed tid, and the objects that
+it wrote.""", tid=Tid, oids=List(Oid))
+Unfinished = Struct('Unfinished', """An in-doubt transaction on a storage: voted (without a tid), or
+locked but not unlocked.  Its tids are `first` to `tid` (several for an import).  `rows` lists the
+partitions in which it wrote objects or metadata, on any storage.""",
                     ttid=Ttid, first=Optional(Tid), tid=Optional(Tid), rows=Rows)
-Span = Struct('Span', """Where the records of a transaction are, if they are there: `first` to `tid`
-are its tids, both included.""", ttid=Ttid, first=Tid, tid=Tid)
-RowTid = Struct('RowTid', """A row of the table, and the highest tid that is known to have been told
-to somebody of those that wrote in it.""", row=Count, tid=Tid)
-Origin = Struct('Origin', """What a storage has of a row with tids from `since` to `upto` it has
-copied from another one, wholly or in part.""", row=Count, storage=StorageId, since=Tid, upto=Tid)
-Copies = Struct('Copies', """What a storage has.  A row that it can read by the table in force there
-has everything up to `complete`, one that is being filled up to its tid in `filled`.  Of the rows it
-`lacks` it has no more than that, whatever it was told of them.  Rows that were found wrong have
-everything but that up to their tid in `doubted`.""",
+Span = Struct('Span', """Where to look for a transaction's records: its tids are `first` to `tid`,
+inclusive.""", ttid=Ttid, first=Tid, tid=Tid)
+RowTid = Struct('RowTid', """A commit watermark: a partition, and the highest tid written in it that
+is known to have been acknowledged.""", row=Count, tid=Tid)
+Origin = Struct('Origin', """A storage replicated all or part of a partition's tids from `since` to
+`upto` from this `storage`.""", row=Count, storage=StorageId, since=Tid, upto=Tid)
+Copies = Struct('Copies', """What a storage holds.  A partition that is readable according to its
+committed table has everything up to `complete`; one that is catching up, up to its tid in `filled`.
+Partitions in `lacks` have no more than that, whatever their watermarks say.  Partitions that were
+found wrong have everything else up to their tid in `doubted`.""",
                 complete=Tid, filled=List(RowTid, limits.MAX_PARTITIONS),
                 lacks=List(Count, limits.MAX_PARTITIONS),
                 doubted=New(List(RowTid, limits.MAX_PARTITIONS), ()))

@@ -194,7 +194,7 @@ def test_new_files_are_read(folder: Path, tmp_path: Path) -> None:
 
     put('ours')
     with running(Echo(), files(tmp_path, 'node')) as (address, _):
-        assert 'refused' in end(address)
+        assert 'rejected' in end(address)
         (tmp_path / 'node.key').write_bytes(b'')
         assert 'refused' in end(address)
         put('theirs')

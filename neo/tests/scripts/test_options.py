@@ -103,12 +103,12 @@ def test_command_line(daemon, arguments, key, value):
     (MASTER, ['-r', '-1'], "--replicas: '-1' is not a number from 0 to 15"),
     (MASTER, ['-p', '0'], 'from 1 to 10000'),
     (MASTER, ['-A', 'x'], 'from 1 to'),
-    (STORAGE, ['-e', 'Aria'], "--engine: 'Aria' is none of InnoDB, RocksDB"),
+    (STORAGE, ['-e', 'Aria'], "--engine: 'Aria' is not one of InnoDB, RocksDB"),
     (STORAGE, ['-w', '-5'], "--wait: '-5' is not a number of seconds"),
-    (STORAGE, ['-a', 'Oracle'], "--adapter: 'Oracle' is none of SQLite, MySQL"),
+    (STORAGE, ['-a', 'Oracle'], "--adapter: 'Oracle' is not one of SQLite, MySQL"),
     (ADMIN, ['--http', 'h:70000'], '--http: '),
     (ADMIN, ['--alert-email', 'day@a.example;night@a.example'], 'separated by commas'),
-    (ADMIN, ['--alert-email', 'day@'], "'day@' is no mail address"),
+    (ADMIN, ['--alert-email', 'day@'], "'day@' is not an email address"),
     (STORAGE, ['--fill-rate', '-1'], "--fill-rate: '-1' is not a number of megabytes"),
     (STORAGE, ['--fill-rate', 'fast'], "--fill-rate: 'fast' is not a number of megabytes"),
     (STORAGE, ['--background-share', '0'], "'0' is not a number from 1 to 100"),
@@ -179,11 +179,11 @@ def test_a_percent_sign_is_a_percent_sign(conf):
     ('[storage]\nreplicas=1\n', "[storage] has the unknown key 'replicas'"),
     ('[storage]\nreset=yes\n', "[storage] has the unknown key 'reset'"),
     ('[storage]\nverbose=perhaps\n', "[storage] verbose: 'perhaps' is neither yes nor no"),
-    ('[storage]\nengine=Aria\n', "[storage] engine: 'Aria' is none of InnoDB, RocksDB"),
+    ('[storage]\nengine=Aria\n', "[storage] engine: 'Aria' is not one of InnoDB, RocksDB"),
     ('[DEFAULT]\nverbose=perhaps\n[storage]\n', "[DEFAULT] verbose: 'perhaps' is neither"),
     ('cluster = a\n', 'x.conf: line 1 is before the first section'),
     ('[storage]\ncluster a\n', 'x.conf: line 2 is not of the form "key = value"'),
-    ('[storage]\ncluster=a\ncluster=b\n', 'x.conf: line 3: [storage] has cluster twice'),
+    ('[storage]\ncluster=a\ncluster=b\n', 'x.conf: line 3: [storage] sets cluster twice'),
     ('[storage]\ncluster=a\n[storage]\n', 'x.conf: line 3: [storage] appears twice'),
 ])
 def test_a_bad_file_is_named_with_section_and_key(conf, text, said):
@@ -201,7 +201,7 @@ def test_files_and_sections_that_are_not_there(conf, tmp_path):
         'none: No such file or directory')
     assert 'Is a directory' in refused(STORAGE, '-f', str(tmp_path))
     assert refused(STORAGE, '-f', conf('[a]\n'), '-s', 'b').endswith(
-        'there is no section [b]; there are: a')
+        'there is no section [b]; available sections: a')
     assert refused(STORAGE, '-f', conf('[storage_1]\n[storage_2]\n')).endswith(
         'there is no section [storage]: choose one with --section: storage_1, storage_2')
     assert 'secret' not in refused(STORAGE, '-f', conf('database = neo:secret@neo\n'))
@@ -441,7 +441,7 @@ def test_several_masters():
 # -- --check-config -----------------------------------------------------------------------------
 @pytest.mark.parametrize('arguments, said', [
     (['-l', 'no/where/x.log'], '--logfile: there is no directory no/where'),
-    (['-l', '/'], '--logfile: / is a folder'),
+    (['-l', '/'], '--logfile: / is a directory'),
     (['-m', 'no-such-host.invalid:1'], '--masters: no-such-host.invalid:1: '),
     (['-b', 'no-such-host.invalid:1'], 'cannot listen on no-such-host.invalid:1: '),
     (['-b', '192.0.2.1:1000'], 'cannot listen on 192.0.2.1:1000: Cannot assign'),
