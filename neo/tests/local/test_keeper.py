@@ -97,8 +97,8 @@ def test_one_that_fails_again_and_again(world):
         world.storage.status = 1
         assert world.look()
     world.storage.status = 1
-    with pytest.raises(ClusterError, match='storage1 exited 5 times within a minute, most last'
-                       ' time with status 1:\nthe disk is full'):
+    with pytest.raises(ClusterError, match='storage1 exited 5 times within a minute, most'
+                       ' recently with status 1:\nthe disk is full'):
         world.look()
 
 

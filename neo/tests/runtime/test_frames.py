@@ -135,7 +135,7 @@ def test_an_answer_that_is_too_large_is_an_error_for_that_request(kind):
         assert error.error == ErrorCode.REFUSED
         assert 'ListRecords.Answer of ' in error.message and 'above the limit' in error.message
         assert len(peer.ask(Load(2, 1)).records) == 2
-        assert loop._logs[-1] == (logging.CRITICAL, 'a packet can\'t be sent: ' + error.message)
+        assert loop._logs[-1] == (logging.CRITICAL, 'a packet cannot be sent: ' + error.message)
 
 
 def test_a_request_that_is_too_large_is_refused_to_who_asks():

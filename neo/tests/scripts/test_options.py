@@ -410,7 +410,7 @@ def test_a_database_by_default():
     (['-a', 'MySQL', '-d', 'db@/'], 'expected [USER[:PASSWORD]@]DATABASE'),
     (['-d', 'x.sqlite', '-e', 'InnoDB'], 'SQLite has no choice of engines'),
     (['-d', 'file:x?nonsense=1'], "'file:x?nonsense=1': unknown key 'nonsense'"),
-    (['-d', 'no/where/x.sqlite'], 'there is no directory'),
+    (['-d', 'no/where/x.sqlite'], 'there is no folder'),
     (['-d', __file__], 'is not a database of NEO'),
 ])
 def test_what_neostorage_refuses(arguments, said):
