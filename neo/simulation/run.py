@@ -491,8 +491,8 @@ class Run:
     def _moved(self):
         """{storage: rows} that it has no cell of any more, and something is left of."""
         nodes = {name: self.sim.world.node(name) for name in self.sim.storage_names}
-        return {name: node.moved_rows.rows for name, node in nodes.items()
-                if node is not None and node.moved_rows.rows}
+        return {name: node.state.leftovers for name, node in nodes.items()
+                if node is not None and node.state.leftovers}
 
     def _judge(self):
         self.past = self.sim.past()

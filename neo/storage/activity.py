@@ -1,27 +1,30 @@
-"""What a storage gives to clients, as the primary is told."""
+"""Counts of the reads that a storage serves, for the primary."""
 from collections.abc import Collection
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ..cluster.activity import NONE
-from ..cluster.node import handles
+from ..cluster.node import Peer, handles
 from ..protocol.packets import TellActivity
 from ..protocol.types import Loaded, NodeKind
 
+if TYPE_CHECKING:
+    from .node import Storage
+
 
 class Activity:
-    """Since a primary has asked last."""
+    """The counts since the primary last asked."""
 
     __slots__ = 'objects', 'bytes'
 
     def __init__(self) -> None:
         self.objects = self.bytes = 0
 
-    def add(self, data: bytes, around: Collection[Loaded]) -> None:
-        """An object, and those that come along."""
+    def add(self, data: bytes, ahead: Collection[Loaded]) -> None:
+        """Count an object and its read-ahead."""
         self.objects += 1
         self.bytes += len(data)
-        if around:
-            self.add_some(around)
+        if ahead:
+            self.add_some(ahead)
 
     def add_some(self, loaded: Collection[Loaded]) -> None:
         self.objects += len(loaded)
@@ -29,7 +32,7 @@ class Activity:
 
 
 @handles(TellActivity, sender=NodeKind.MASTER)
-def tell_activity(node: Any, peer: Any, packet: TellActivity, request_id: int) -> None:
+def report_activity(node: 'Storage', peer: Peer, packet: TellActivity, request_id: int) -> None:
     done, node.activity = node.activity, Activity()
     node.answer(peer, request_id, TellActivity.Answer(
         NONE, NONE, 0, 0, done.objects, done.bytes, ()))

@@ -5,24 +5,15 @@ from ..cluster.node import Refused
 from ..protocol.limits import MAX_MESSAGE
 from ..protocol.packets import ConditionChanged
 from ..protocol.types import DiskShortage, ErrorCode, Protection
-from .engine.interface import BrokenData
 
 PLACES = 1000                   # so many broken places are told apart
 BROKEN = 'broken data'          # condition
 
 
-def look(node, method, *args):
-    """Ask the engine; what is broken is an answer."""
-    try:
-        return method(*args)
-    except BrokenData as error:
-        raise node.conditions.broken(error) from error
-
-
 class Conditions:
 
-    def __init__(self, node):
-        self._node = node
+    def __init__(self, node, masters, damage):
+        self._node, self._masters, self._damage = node, masters, damage
         self._disk = None           # a DiskShortage
         self._texts = {}            # what is wrong -> in words
         # message -> position, or None.  What was broken before is not looked for again.
@@ -51,18 +42,19 @@ class Conditions:
     def tell(self):
         """To each master what it does not know yet."""
         node = self._node
-        told = self.text, node.mending.rows(), node.mending.without(), node.protection, self._disk
-        for link in node.masters.joined():
+        told = (self.text, self._damage.partitions(), self._damage.useless_copies(),
+                node.protection, self._disk)
+        for link in self._masters.joined():
             if told != (link.told or ('', (), (), Protection.UNKNOWN, None)):
                 link.told = told
                 node.send(link.peer, ConditionChanged(*told))
 
     def broken(self, error):
         """Something in the database is broken (a BrokenData): returns what to answer."""
-        message, mending = str(error), self._node.mending
-        is_named = error.position in mending.places
+        message, damage = str(error), self._damage
+        is_named = error.position in damage.places
         if not is_named:
-            mending.found(error.position)       # maybe there is room for it by now
+            damage.found(error.position)        # maybe there is room for it by now
         if message not in self._broken and len(self._broken) < PLACES:
             self._broken[message] = error.position
             self._tell_broken()
@@ -79,17 +71,17 @@ class Conditions:
         return 'broken data%s: %s' % (' in %d places, the last one' % count if count > 1 else '',
                                       next(reversed(self._broken)))
 
-    def filled(self, partitions, rows):
+    def filled(self, rows):
         """These have been copied from elsewhere."""
-        named = self._node.mending.places
+        named = self._damage.places
         self._keep({message: position for message, position in self._broken.items()
                     if position is None or position in named
-                    or row_of(position, partitions) not in rows})
+                    or self._damage.partition(position) not in rows})
 
     def mended(self, place):
         """This one is whole.  If nothing else is named, what could not be named is said again when
         it is met again."""
-        others = self._node.mending.places
+        others = self._damage.places
         self._keep({message: position for message, position in self._broken.items()
                     if position != place and (position is not None or others)})
 
@@ -102,9 +94,3 @@ class Conditions:
 def broken_text(tid, oid):
     return ('the metadata of transaction %#x are broken' % tid if oid is None
             else 'object %#x is broken at %#x' % (oid, tid))
-
-
-def row_of(position, partitions):
-    """Of a record, or of metadata."""
-    tid, oid = position
-    return (tid if oid is None else oid) % partitions

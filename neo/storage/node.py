@@ -1,6 +1,6 @@
 """The storage: its connections, and in which phase it is."""
 from ..cluster import vitals
-from ..cluster.node import Node, handler_table
+from ..cluster.node import handler_table
 from ..cluster.partition_table import FORGETS, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify, Load
@@ -8,90 +8,88 @@ from ..protocol.types import ClusterState, NodeKind
 from . import (activity, backups, masters, reads, serve_clients, serve_master, shrinking,
                truncation, undo)
 from .activity import Activity
+from .base import CLEAN, COMMIT, StorageBase
 from .commit.preparing import PREPARE, Preparing
-from .commit.reservations import Reservations
+from .commit.reservations import UNCLAIMED, Reservations
 from .commit.silent_clients import SILENCE, Silence
 from .commit.transactions import Transactions
 from .conditions import Conditions
-from .engine.interface import COMMIT_ABOVE, LARGE_COMMIT, BrokenData
+from .engine.interface import LARGE_COMMIT, BrokenData
 from .full_disk import SPACE, Space
 from .masters import Masters
 from .pack_slices import PACK, PackSlices
-from .replication import digests, links, replicator
+from .replication import digests, links
 from .replication.blind_writes import BLIND, Blind
-from .replication.cleanup import LEFTOVERS, MovedRows
-from .replication.repair import MEND, Mending
+from .replication.cleanup import LEFTOVERS, Cleanup
+from .replication.damage import REPAIR, Damage
+from .replication.origins import Origins
+from .replication.repair import Repair
 from .replication.replicator import FILL, Filling
-from .replication.throttle import SCAN, Lending
-from .serve_master import CLEAN
-from .state import State
+from .replication.sources import Sources
+from .replication.throttle import SCAN, Throttle
+from .replication.watermarks import Cells
 from .stopwatch import Stopwatch
 
-COMMIT = 'commit'               # timer
 CHECKPOINT = 'checkpoint'       # timer
 RETIREMENT = 'retirement'       # timer
-ACTIVE = 0.2                    # a client that was heard within so many seconds is active
 
 
-class Storage(Node):
+class Storage(StorageBase):
     """Keeps what its primary tells it to, in `engine`, and serves the clients it announces.
 
-    Raises EngineError if the database is not one of this cluster.  The phase is RUNNING while it
-    serves clients, else RECOVERING.
+    Raises EngineError if the database is not one of this cluster.
     """
-
-    kind = NodeKind.STORAGE
 
     def __init__(self, rnd, engine, cluster, masters, address, name='',
                  amounts=limits.AMOUNTS, fill_rate=0, topology=None,
                  background_share=limits.SLICE_SHARE):
-        super().__init__(rnd)
-        self.engine = engine
-        self.amounts = amounts
-        self.state = State(engine, cluster, self.identity, self.log)
-        self.identity = self.state.identity
-        self.cluster = cluster
-        self.masters = Masters(masters)
-        self.address, self.name = address, name
-        self.topology = topology or address[0][:limits.MAX_MACHINE]
-        self.phase = ClusterState.RECOVERING
-        self.id = self.state.id         # as the primary calls it
-        self.master = None              # Peer of the one that was promised the highest term …
-        self.term = None                # … on this connection
-        self.session = 0                # number of this joining of that one
+        super().__init__(rnd, engine, cluster, amounts,
+                         topology or address[0][:limits.MAX_MACHINE], fill_rate)
+        self.address, self.name, self.background_share = address, name, background_share
         self.belonged = False           # it was in the cluster since this process began
         self.written = {}               # key -> WriteTable: of this term, not in force yet
-        self.table = None               # PartitionTable in force
-        self.partitions = self.state.partitions
-        self.readable = frozenset()     # rows with a readable cell here
         # Rows that were here: clients who have not heard yet that they are not may write to them.
         self.retired = frozenset()
-        self.writable = frozenset()     # the readable ones, those that are being filled, and these
-        self.transactions = Transactions(engine, amounts)
-        self.reservations = Reservations(self)
-        self.preparing = Preparing(self)
-        self.conditions = Conditions(self)
-        self.space = Space(self)
-        self.silence = Silence(self)
-        self.fill_rate = fill_rate      # bytes per second, or 0
-        self.background_share = background_share
-        self.filling = Filling(self)
-        self.lending = Lending()
-        self.scans = Lending(SCAN, background_share)
-        self.blind = Blind(self)
-        self.compared = digests.Compared(self)
-        self.mending = Mending(self)
-        self.moved_rows = MovedRows(self)
-        self.packing = PackSlices(self)
-        self.activity = Activity()
-        self.stopwatch = Stopwatch(self)
-        self.clients = {}               # id -> Client: those announced
         self.last_announced = 0         # number of the last client announced in this term
-        # Reads that wait for a transaction: ttid -> [(Peer, packet, request id)].
-        self.parked = {}
-        self._commit_set = False        # the timer
         self.draining = False           # the cluster is about to stop: no transactions begin
         self.drain_request = None       # request id of Drain, until it is answered
+
+        # Each part gets the earlier parts that it needs, and reaches later ones by a callback.
+        self.masters = Masters(masters)
+        self.activity = Activity()
+        self.stopwatch = Stopwatch(self)
+        damage = self.damage = Damage(self)
+        conditions = self.conditions = Conditions(self, self.masters, damage)
+
+        # Commits.
+        transactions = self.transactions = Transactions(engine, amounts)
+        self.reservations = Reservations(self, transactions, release=self._release,
+                                         on_expiry=lambda: serve_clients.tell(self))
+        self.preparing = Preparing(self, transactions)
+        self.silence = Silence(self, transactions)
+
+        # Copies.
+        cells, origins = self.cells, self.origins = Cells(self), Origins(self)
+        self.links = links.Links(on_connected=lambda: self.filling.go_on(self))
+        self.space = Space(self, transactions, conditions, cells, on_room=self._has_room)
+        self.packing = PackSlices(self, transactions, damage, conditions, cells, self.space,
+                                  on_packed=lambda: self.filling.tell(self))
+        self.repair = Repair(self, transactions, damage, conditions, cells, origins, self.links,
+                             self.packing, on_change=lambda: self.filling.tell(self))
+        self.blind = Blind(self, transactions, cells, self.silence)
+        self.filling = Filling(transactions, damage, conditions, cells, origins, self.packing,
+                               self.repair, self.blind, Sources(self, self.links, self.space))
+        self.cleanup = Cleanup(self, transactions, conditions)
+        self.compared = digests.Compared(self)
+        self.throttle, self.scans = Throttle(), Throttle(SCAN, background_share)
+
+    def _release(self, client, ttids):
+        serve_clients.end_transactions(self, client, ttids)
+        serve_clients.tell(self)
+
+    def _has_room(self):
+        self.filling.go_on(self)
+        serve_clients.tell(self)
 
     # -- the connection to the master -------------------------------------------------------
     def starting(self):
@@ -103,11 +101,11 @@ class Storage(Node):
         if self.engine.changed:
             self.lazily()
         self.tidy()
-        self.space.look()
+        self.space.refresh()
         self.masters.connect(self)
 
     def connected(self, peer):
-        if self.filling.sources.links.connected(self, peer):
+        if self.links.connected(self, peer):
             return
         peer.kind, peer.data = NodeKind.MASTER, self.masters.link_to(peer.address)
         if peer.data is None:           # it is known by another name meanwhile
@@ -122,7 +120,7 @@ class Storage(Node):
             self.engine.description[:limits.MAX_DATABASE]))
 
     def connect_failed(self, address, reason):
-        if not self.filling.sources.links.connect_failed(self, address, reason):
+        if not self.links.connect_failed(self, address, reason):
             link = self.masters.link_to(address)
             if link is not None:
                 link.seek.failed(self, reason)
@@ -161,7 +159,7 @@ class Storage(Node):
         elif peer.kind == NodeKind.CLIENT:
             serve_clients.disconnected(self, peer)
         elif peer.kind == NodeKind.STORAGE:
-            self.filling.sources.links.lost(self, peer, reason)
+            self.links.lost(self, peer, reason)
 
     def patience(self, peer):
         if peer.kind == NodeKind.MASTER:
@@ -170,7 +168,7 @@ class Storage(Node):
 
     def silent(self, peer):
         if peer.kind == NodeKind.CLIENT:
-            self.silence.look()
+            self.silence.check()
 
     # -- phases -------------------------------------------------------------------------------
     def use_table(self, table):
@@ -198,11 +196,11 @@ class Storage(Node):
         self.last_announced = 0
         self.parked = {}
         self.filling.stop(self)
-        self.lending.stop()
+        self.throttle.stop()
         self.scans.stop()
         self.blind.stop()
-        self.mending.stop()
-        self.moved_rows.stop()
+        self.repair.stop()
+        self.cleanup.stop()
         self.packing.stop()
         self.preparing.stop()
         self.draining, self.drain_request = False, None
@@ -244,25 +242,13 @@ class Storage(Node):
         return super().waits(peer) and (
             self.phase != ClusterState.RUNNING or self.now - peer.since <= limits.PEER_TIMEOUT)
 
-    def has_active_clients(self):
-        """Is there anybody to whom time has to be left?"""
-        return any(client.peer is not None and self.now - client.peer.heard < ACTIVE
-                   and not client.in_background for client in self.clients.values())
-
-    # -- timers and durability ------------------------------------------------------------------
-    def lazily(self, most=COMMIT_ABOVE):
-        """The engine was changed, and nobody waits for that to be durable, unless more than `most`
-        bytes do."""
-        if self.engine.uncommitted > most:
-            self.durable()
-        elif not self._commit_set:
-            self._commit_set = True
-            self.set_timer(COMMIT, self.now + limits.LAZY_COMMIT)
-
-    def tidy(self):
-        """Remove what was dropped, in slices."""
-        if self.engine.needs_cleaning:
-            self.want_slices(CLEAN)
+    # -- the engine, slices and timers ----------------------------------------------------------
+    def query(self, method, *args):
+        """Call a method of the engine; corrupt data raises Refused."""
+        try:
+            return method(*args)
+        except BrokenData as error:
+            raise self.conditions.broken(error) from error
 
     def commit(self):
         self.stopwatch.commit()
@@ -275,11 +261,12 @@ class Storage(Node):
         if name == PREPARE:
             self.preparing.slice(amount)
         elif name == LEFTOVERS:
-            self.moved_rows.slice(amount)
+            self.cleanup.slice(amount)
         elif name == PACK:
             self.packing.slice(amount)
         elif name == BLIND:
-            self.blind.slice(amount)
+            if self.blind.slice(amount):
+                serve_clients.tell(self)
         elif name == shrinking.SHRINK:
             shrinking.slice(self, amount)
         elif name == CLEAN:
@@ -305,21 +292,25 @@ class Storage(Node):
         elif name == CHECKPOINT:
             self.engine.checkpoint()
         elif name == SPACE:
-            self.space.look()
+            self.space.refresh()
         elif name == LEFTOVERS:
-            self.moved_rows.timer()
+            self.cleanup.next_pass()
         elif name == RETIREMENT:
             self.writable -= self.retired
             self.retired = frozenset()
         elif name == FILL:
             self.filling.timer(self)
-        elif name == MEND:
-            self.mending.timer()
+        elif name == REPAIR:
+            self.repair.timer()
         elif name == digests.COMPARED:
             self.compared.timer()
+        elif name == BLIND:
+            self.blind.timer()
+        elif name == UNCLAIMED:
+            self.reservations.expire()
         elif name == SILENCE:
-            self.silence.look()
+            self.silence.check()
 
     handlers = handler_table(
-        activity, backups, digests, replicator, links, masters, reads, serve_clients, serve_master,
-        shrinking, truncation, undo, vitals)
+        activity, backups, digests, links, masters, reads, serve_clients, serve_master, shrinking,
+        truncation, undo, vitals)

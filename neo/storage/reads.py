@@ -6,8 +6,7 @@ from ..protocol.packets import (CopyHistory, ListObjects, ListRecords, ListTrans
                                 LoadSome, Measure, ObjectHistory, RowsTold)
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, NodeKind, RecordPosition,
                               RowTid)
-from .read_ahead import neighbours, neighbours_of_some, told_at_once
-from .conditions import look
+from .read_ahead import available, neighbours, neighbours_of_some
 from .engine.interface import BrokenData
 from .serve_clients import park
 
@@ -55,9 +54,9 @@ def load_at_once(node, packet):
 def revision(node, packet):
     """The answer to a Load that needs not wait; raises Refused."""
     oid = packet.oid
-    found = look(node, node.engine.load, oid, packet.before)
+    found = node.query(node.engine.load, oid, packet.before)
     if found is None:
-        if look(node, node.engine.current, oid) is None:
+        if node.query(node.engine.current, oid) is None:
             raise Refused(ErrorCode.NO_OBJECT, 'no object %#x' % oid)
         raise Refused(ErrorCode.NO_REVISION, 'object %#x has no revision before %#x'
                       % (oid, packet.before))
@@ -81,8 +80,8 @@ def load_some(node, peer, packet, request_id):
     while looked_at < len(oids) and size < node.amounts.chunk:
         part = oids[looked_at:looked_at + LOOKED_UP]
         looked_at += len(part)
-        found = told_at_once(node, [oid for oid in part if oid % node.partitions in node.readable],
-                             packet.before)
+        found = available(node, [oid for oid in part if oid % node.partitions in node.readable],
+                          packet.before)
         records += found
         size += sum([len(it.data) for it in found])
     if len(records) < packet.around:
@@ -95,9 +94,9 @@ def load_some(node, peer, packet, request_id):
 def object_history(node, peer, packet, request_id):
     if must_wait(node, peer, packet, request_id):
         return
-    revisions = look(node, node.engine.history, packet.oid, packet.before,
+    revisions = node.query(node.engine.history, packet.oid, packet.before,
                      min(packet.limit, node.amounts.chunk_rows))
-    if not revisions and look(node, node.engine.current, packet.oid) is None:
+    if not revisions and node.query(node.engine.current, packet.oid) is None:
         raise Refused(ErrorCode.NO_OBJECT, 'no object %#x' % packet.oid)
     node.answer(peer, request_id, ObjectHistory.Answer(packet.oid, revisions))
 
@@ -143,11 +142,11 @@ def check_packed(node, packet):
 
 @handles(ListTransactions, sender=(CLIENT, STORAGE), phase=RUNNING)
 def list_transactions(node, peer, packet, request_id):
-    if peer.kind == STORAGE and node.lending.must_wait(node, peer, packet, request_id):
+    if peer.kind == STORAGE and node.throttle.must_wait(node, peer, packet, request_id):
         return
     if range_must_wait(node, peer, packet, packet.stop, request_id):
         return
-    origins = node.filling.origins.of(packet.rows) if peer.kind == STORAGE else ()
+    origins = node.origins.of(packet.rows) if peer.kind == STORAGE else ()
     try:
         transactions, next = node.engine.transactions(
             packet.start, packet.stop, node.partitions, packet.rows,
@@ -173,7 +172,7 @@ def list_transactions(node, peer, packet, request_id):
 def list_records(node, peer, packet, request_id):
     if peer.kind == STORAGE:
         check_packed(node, packet)
-        if node.lending.must_wait(node, peer, packet, request_id):
+        if node.throttle.must_wait(node, peer, packet, request_id):
             return
     elif scan_must_wait(node, peer, packet, request_id):
         return
@@ -202,10 +201,10 @@ def copy_history(node, peer, packet, request_id):
         return
     part = packet.stop, node.partitions, packet.rows, *chunk_for(node, peer)
     if packet.metadata:
-        answer = ListTransactions.Answer(*look(node, node.engine.transactions, packet.start, *part))
+        answer = ListTransactions.Answer(*node.query(node.engine.transactions, packet.start, *part))
     else:
-        answer = ListRecords.Answer(*look(
-            node, node.engine.records, packet.start, packet.after_oid, *part))
+        answer = ListRecords.Answer(*node.query(
+            node.engine.records, packet.start, packet.after_oid, *part))
     node.answer(peer, request_id, CopyHistory.Answer(deflated(answer)))
 
 
@@ -215,8 +214,8 @@ def list_objects(node, peer, packet, request_id):
             node, peer, packet, packet.before, request_id):
         return
     rows, size = small_chunk_for(node, peer)
-    node.answer(peer, request_id, ListObjects.Answer(*look(
-        node, node.engine.objects, packet.start, packet.before, node.partitions, packet.rows,
+    node.answer(peer, request_id, ListObjects.Answer(*node.query(
+        node.engine.objects, packet.start, packet.before, node.partitions, packet.rows,
         rows, size)))
 
 
@@ -231,4 +230,4 @@ def rows_told(node, peer, packet, request_id):
 
 @handles(Measure, sender=CLIENT, phase=RUNNING)
 def measure(node, peer, packet, request_id):
-    node.answer(peer, request_id, Measure.Answer(*look(node, node.engine.measure)))
+    node.answer(peer, request_id, Measure.Answer(*node.query(node.engine.measure)))

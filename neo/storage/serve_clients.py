@@ -6,32 +6,13 @@ from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, MayBeAhead, Store,
                                 Vote)
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
+from .base import Client
 from .commit import validation
 from .commit.transaction import OPEN, RESERVED, SUCCESSOR, VOTER, VOTING, WRITER
-from .read_ahead import told_at_once
+from .read_ahead import available
 
 CLIENT = NodeKind.CLIENT
 RUNNING = ClusterState.RUNNING
-
-
-class Client:
-    """A client that the primary has announced; the `data` of its Peer."""
-
-    __slots__ = ('id', 'identity', 'peer', 'transactions', 'locked', 'described', 'parked',
-                 'reported', 'may_be_ahead', 'in_background', 'reserves')
-
-    def __init__(self, id, identity):
-        self.id = id
-        self.identity = identity    # of its process
-        self.peer = None            # while it is connected
-        self.transactions = {}      # ttid -> Transaction
-        self.locked = 0             # objects that these have locked, or wait for …
-        self.described = 0          # … and bytes of the metadata of their votes
-        self.parked = 0             # reads that wait
-        self.reported = False       # as silent, to the primary
-        self.may_be_ahead = False   # what it imports: see MayBeAhead
-        self.in_background = False  # its last scan was: no time has to be left to it
-        self.reserves = False       # the locks of its votes outlast the primary
 
 
 def number(id):
@@ -41,7 +22,7 @@ def number(id):
 # -- who may come ---------------------------------------------------------------------------
 def identify(node, peer, packet, request_id):
     if packet.kind == NodeKind.STORAGE:
-        node.filling.sources.links.identify(node, peer, packet, request_id)
+        node.links.identify(node, peer, packet, request_id)
         return
     if packet.kind != CLIENT:
         raise Refused(ErrorCode.REFUSED, 'a storage serves clients and storages only')
@@ -83,7 +64,7 @@ def admit(node, peer, packet, request_id):
     node.answer(peer, request_id, Identify.Answer(
         node.id, client.id, state.cluster_id, state.history, node.term, node.session, 0,
         state.partitions))
-    node.reservations.admitted(client)
+    node.reservations.admitted(client, peer)
     return True
 
 
@@ -113,7 +94,7 @@ def removed(node, id):
     if client.peer is not None:
         peer = client.peer
         node.close(peer)
-        drop_parked(node, peer)
+        node.drop_parked(peer)
         client.peer = None
     forget(node, [txn for txn in client.transactions.values() if txn.tid is None])
 
@@ -122,7 +103,7 @@ def disconnected(node, peer):
     """What it voted is kept until it says more, or is gone."""
     client = peer.data
     client.peer = None
-    drop_parked(node, peer)
+    node.drop_parked(peer)
     forget(node, [txn for txn in client.transactions.values()
                   if txn.state in (OPEN, VOTING)])
     tell(node)
@@ -154,14 +135,6 @@ def unpark(node, ttid):
     for peer, packet, request_id in node.parked.pop(ttid, ()):
         peer.data.parked -= 1
         node.take_later(peer, packet, request_id)
-
-
-def drop_parked(node, peer):
-    for ttid, parked in list(node.parked.items()):
-        node.parked[ttid] = kept = [request for request in parked if request[0] is not peer]
-        if not kept:
-            del node.parked[ttid]
-    peer.data.parked = 0
 
 
 # -- transactions -----------------------------------------------------------------------------
@@ -250,7 +223,7 @@ def end_transactions(node, client, ttids):
 def tell(node):
     """Send to clients what became of locks, conflicts and votes."""
     transactions = node.transactions
-    if node.filling.copied:
+    if node.cells.copied:
         node.filling.tell(node)
     if transactions.locks.contended:
         node.silence.watch()
@@ -263,7 +236,7 @@ def tell(node):
         conflicts, transactions.conflicts = transactions.conflicts, {}
         for txn, found in conflicts.items():
             if txn.client.peer is not None:
-                node.send(txn.client.peer, Conflict(txn.ttid, txn.round, found, told_at_once(
+                node.send(txn.client.peer, Conflict(txn.ttid, txn.round, found, available(
                     node, [oid for oid, _ in found[:limits.AROUND]], MAX_ID), txn.behind,
                     _spent(node, txn)))
     if transactions.votes:

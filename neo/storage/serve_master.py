@@ -10,7 +10,7 @@ from ..cluster.quorum import grants_term
 from ..cluster.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Drain, DropLocked,
-                                Error, FindTransactions, Identify, Leave, Lock, NodesChanged,
+                                Error, Fill, FindTransactions, Identify, Leave, Lock, NodesChanged,
                                 RemoveAbove, RequestTerm, ReserveOids, Settle, TableChanged,
                                 TableInForce, Unlock, WhatBecameOf, WriteTable)
 from ..protocol.types import (MAX_OID, MAX_TID, ClusterState, ErrorCode, NodeKind, NodeState,
@@ -18,9 +18,6 @@ from ..protocol.types import (MAX_OID, MAX_TID, ClusterState, ErrorCode, NodeKin
 from . import backups, serve_clients, truncation
 from .commit import validation
 from .commit.transaction import LOCKED, RESERVED, VOTED
-from .conditions import look
-
-CLEAN = 'clean'                 # name of background work: what was dropped
 
 MASTER = NodeKind.MASTER
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
@@ -85,7 +82,7 @@ def request_term(node, peer, packet, request_id):
         state.put(term=packet.term, candidate=packet.candidate)
         node.obey(peer, packet.term)
         node.log('following %s as primary, in term %d', peer, packet.term)
-        backups.tell(node, peer)
+        backups.report(node, peer)
         serve_clients.admit_waiting(node)
     else:
         node.log('%s is refused term %d: this storage has promised term %d to another master', peer,
@@ -96,8 +93,7 @@ def request_term(node, peer, packet, request_id):
         granted, state.term, state.table, state.in_force, state.members, engine.last_tid(),
         max(state.next_oid(), node.transactions.next_oid()), node.transactions.unfinished(),
         [RowTid(*told) for told in engine.told()], float(node.now),
-        state.history if state.is_member else None, node.filling.cells.have(node),
-        node.mending.broken()))
+        state.history if state.is_member else None, node.cells.copies(), node.damage.positions()))
 
 
 @handles(WriteTable, sender=MASTER)
@@ -128,7 +124,7 @@ def write_table(node, peer, packet, request_id):
     state.put(cluster_id=packet.cluster_id, id=node.id, partitions=packet.partitions, table=table,
               members=packet.members)
     node.written[key] = packet
-    node.filling.cells.table_written(node, table)
+    node.cells.table_written(table)
     node.masters.elected()
     node.durable()
     node.answer(peer, request_id, WriteTable.Answer(key))
@@ -168,8 +164,8 @@ def put_in_force(node, written):
     if before is not None:
         tell_changes(node, before, node.table)
     node.filling.table_in_force(node, before, node.table)
-    node.packing.table_in_force(node.table)
-    node.moved_rows.table_in_force(before, node.table)
+    node.packing.table_committed(node.table)
+    node.cleanup.table_committed(before, node.table)
 
 
 def tell_changes(node, before, after):
@@ -178,7 +174,7 @@ def tell_changes(node, before, after):
     if forced(after.cuts) - forced(before.cuts):
         node.log('the start of the cluster was forced, without the nodes that were missing',
                  level=logging.WARNING)
-    moves = changes_text(id, before, after, removed=False)      # see MovedRows
+    moves = changes_text(id, before, after, removed=False)      # see Cleanup
     if moves:
         node.log('the partition table has changed: %s', moves)
     elif id in before.out_of_date and id not in after.out_of_date:
@@ -204,7 +200,7 @@ def settle(node, peer, packet, request_id):
         if kept.first is None or kept.tid is None or not kept.first <= kept.tid <= MAX_TID:
             raise Refused(ErrorCode.REFUSED, '%r can\'t be kept' % (kept,))
     transactions = node.transactions
-    if transactions.kept and node.preparing.busy:
+    if transactions.kept and node.preparing.queue:
         raise Refused(ErrorCode.NOT_READY, 'unfinished transactions are being settled already')
     node.reservations.committed([kept.ttid for kept in packet.keep])
     left = transactions.settle(packet.keep, node.state.partitions)
@@ -240,7 +236,7 @@ def find_transactions(node, peer, packet, request_id):
     node.answer(peer, request_id, FindTransactions.Answer([
         span.ttid for span in packet.transactions
         if span.ttid not in locked and (
-            span.tid in told or look(node, engine.find, span.first, span.tid))]))
+            span.tid in told or node.query(engine.find, span.first, span.tid))]))
 
 
 @handles(RemoveAbove, sender=MASTER, phase=RECOVERING)
@@ -250,14 +246,14 @@ def remove_above(node, peer, packet, request_id):
         raise Refused(ErrorCode.REFUSED, 'unfinished transactions have to be settled first')
     if node.table is None:
         raise Refused(ErrorCode.REFUSED, 'there is no table that tells what was removed')
-    truncation.forget_told(node)
+    truncation.lower_watermarks(node)
     # Oids of what is removed are not given again.
     node.state.put(history=packet.history, oid_mark=node.state.next_oid())
     if packet.tid < packet.last:
         node.log('removing %s', 'transactions after ' + tid_text(packet.tid) if packet.tid
                  else 'all transactions', level=logging.WARNING)
         node.engine.truncate(packet.tid + 1, packet.last)
-        node.filling.cells.lower_to(packet.tid)
+        node.cells.lower_to(packet.tid)
         node.transactions.refresh()
         node.tidy()
     node.durable()
@@ -304,11 +300,11 @@ def cluster_state_changed(node, peer, packet, request_id):
             node.filling.serves(node)
             node.phase = RUNNING
             node.conditions.tell()      # what other copies lack is to be asked anew
-            node.filling.origins.tell(node.readable)
+            node.origins.report(node.readable)
             node.log('serving' if belongs
                      else 'waiting to be added to the cluster: neoctl add %s' % node.id)
-            node.moved_rows.begin()
-            node.packing.go_on()
+            node.cleanup.begin()
+            node.packing.resume()
             serve_clients.admit_waiting(node)
     elif packet.state == ClusterState.VERIFYING:
         node.masters.elected()
@@ -337,13 +333,24 @@ def nodes_changed(node, peer, packet, request_id):
         if info.kind == NodeKind.CLIENT and info.state == NodeState.RUNNING:
             serve_clients.announced(node, info.id, info.identity)
         elif info.kind == NodeKind.STORAGE:
-            node.filling.sources.links.announced(node, info)
+            node.links.announced(node, info)
     for id in packet.removed:
         if id[0] == LETTERS[NodeKind.CLIENT]:
             serve_clients.removed(node, id)
         elif id[0] == LETTERS[NodeKind.STORAGE]:
-            node.filling.sources.links.removed(node, id)
+            node.links.removed(node, id)
     serve_clients.admit_waiting(node)
+    serve_clients.tell(node)
+
+
+@handles(Fill, sender=MASTER, phase=RUNNING)
+def fill(node, peer, packet, request_id):
+    if packet.upto > MAX_TID:           # what is asked of others ends behind it
+        raise ProtocolError('no transaction is %#x' % packet.upto)
+    if packet.oid_mark > node.state.oid_mark:
+        node.state.put(oid_mark=packet.oid_mark)
+        node.lazily()
+    node.filling.take(node, packet)
     serve_clients.tell(node)
 
 
@@ -421,5 +428,5 @@ def what_became_of(node, peer, packet, request_id):
     tid = None if txn is None else txn.tid
     if tid is None:
         # A client may have begun again what is in the history.
-        tid = look(node, node.engine.tid_of, packet.ttid)
+        tid = node.query(node.engine.tid_of, packet.ttid)
     node.answer(peer, request_id, WhatBecameOf.Answer(packet.ttid, tid))

@@ -1,5 +1,7 @@
 """What a storage remembers for life, as named values of its engine (docs/architecture.md, "Cluster
 recovery")."""
+from typing import Any
+
 from ..cluster.downgrade import going_back_text, obstacles_in, of_stored, oldest_reader, stored
 from ..cluster.partition_table import of_first_version
 from ..protocol.types import NO_PACK, Member, TableKey
@@ -62,6 +64,24 @@ class State:
     }
 
     format: int
+    identity: bytes
+    id: str | None
+    history: bytes
+    partitions: int
+    leftovers: tuple[int, ...]
+    corrupted: tuple[int, ...]
+    unnamed: tuple[int, ...]
+    claimed: tuple[int, ...]
+    passed: tuple[int, ...]
+    doubted: tuple[tuple[int, int], ...]
+    broken: Any
+    origins: Any
+    packed: Any
+    packing: Any
+    marked: Any
+    unmarked: Any
+    cells_packed: Any
+    cells: Any
 
     def __init__(self, engine, cluster, identity, log=lambda text: None):
         self._engine, self._log = engine, log

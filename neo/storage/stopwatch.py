@@ -1,36 +1,34 @@
-"""Where the time of a request went in this storage: told with its answer, if it was long, so that a
-client can say why it has waited.  Nothing is measured where the node has no `meter`."""
-from typing import Any
-
+"""Where a slow request spent its time in this storage.  The answer carries that, so that the client
+can explain the wait.  Nothing is measured on a node without a `meter`."""
 from ..cluster.activity import Histogram
 from ..protocol.packets import Lock
 from ..protocol.types import Spent
+from .base import StorageBase
 
-NOTABLE = 0.005                 # seconds: less is not told
+NOTABLE = 0.005                 # seconds: less is not reported
 
 
 class Stopwatch:
 
     __slots__ = '_node', '_locks', 'syncs'
 
-    def __init__(self, node: Any) -> None:
+    def __init__(self, node: StorageBase) -> None:
         self._node = node
         self._locks: list[tuple[Lock.Answer, float]] = []   # of this turn, and when each was asked
         self.syncs = Histogram()        # how long the commits of the engine took
 
     def spent(self, for_locks: float = 0.0) -> Spent | None:
-        """Of what is answered now, and has waited so many seconds for the locks of others."""
+        """Return the times of the current request, which waited `for_locks` seconds."""
         node = self._node
         worked = 0.0 if node.meter is None else node.meter.now() - node.now
         return None if worked + for_locks < NOTABLE else _spent(for_locks, worked, 0.0)
 
     def complete(self, answer: Lock.Answer, asked: float) -> None:
-        """This answer waits for the commit of this turn, and is to say how long that took."""
+        """Add the duration of this turn's commit to the answer, once it is known."""
         if self._node.meter is not None:
             self._locks.append((answer, asked))
 
     def commit(self) -> None:
-        """… of the engine."""
         meter = self._node.meter
         if meter is None:
             self._node.engine.commit()

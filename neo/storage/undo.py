@@ -3,7 +3,6 @@ from ..cluster.ids import without_chunks
 from ..cluster.node import Refused, handles
 from ..protocol.packets import FindEarlier, PrepareUndo
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind, Undone
-from .conditions import look
 from .reads import not_readable
 from .serve_clients import park
 
@@ -23,8 +22,8 @@ def prepare_undo(node, peer, packet, request_id):
             if ttid is not None:
                 park(node, peer, packet, request_id, ttid)
                 return
-    node.answer(peer, request_id, PrepareUndo.Answer(packet.tid, look(
-        node, undone, node.engine, transactions.current, packet.oids, packet.tid)))
+    node.answer(peer, request_id, PrepareUndo.Answer(packet.tid, node.query(
+        undone, node.engine, transactions.current, packet.oids, packet.tid)))
 
 
 def undone(engine, current, oids, tid):
@@ -54,4 +53,4 @@ def _are_same(engine, oids, tid):
 def find_earlier(node, peer, packet, request_id):
     count = max(1, min(packet.count, node.amounts.chunk_rows))
     node.answer(peer, request_id, FindEarlier.Answer(
-        look(node, node.engine.earlier, packet.before, count)))
+        node.query(node.engine.earlier, packet.before, count)))

@@ -8,6 +8,9 @@ from random import Random
 import pytest
 
 from neo.cluster.node import Node
+from neo.protocol.limits import AMOUNTS
+from neo.storage.base import StorageBase
+from neo.storage.engine.memory import MemoryEngine
 
 ROOT = Path(__file__).parents[1]                    # of the package
 
@@ -51,6 +54,10 @@ ENGINES = 'neo.storage.engine'
 # without whom.
 KNOW_ALL_PARTS = {'neo.master.node', 'neo.master.serving.parts', 'neo.master.admission',
                   'neo.master.disconnections'}
+# The same for the storage: its node, and the modules of handlers and their helpers.
+STORAGE_HANDLERS = {'neo.storage.' + name for name in (
+    'node', 'serve_master', 'serve_clients', 'reads', 'read_ahead', 'undo', 'shrinking',
+    'commit.validation', 'replication.digests')}
 
 
 def modules():
@@ -122,19 +129,20 @@ def test_it_would_be_noticed(tmp_path):
     assert not list(faults(path, 'neo.simulation.good'))
 
 
-def taken_from_the_node(tree):
+def taken_from_the_node(tree, base=None):
     """What is taken from a node, (line, name), beyond what all nodes have.  Who is called as a
     handler, `(master, peer, packet, request id)`, may take parts, and so what it defines."""
-    common = {*dir(Node), *vars(Node(Random()))}
+    common = dir(base or Node(Random()))
+    holders = ('node',) if base else ('node', 'master')     # a storage's `master` is a Peer
 
     def visit(item):
-        if isinstance(item, ast.FunctionDef) and [it.arg for it in item.args.args][:2] == [
-                'master', 'peer'] and len(item.args.args) == 4:
+        if isinstance(item, ast.FunctionDef) and len(item.args.args) == 4 and [
+                it.arg for it in item.args.args[:2]] == [holders[-1], 'peer']:
             return
         if isinstance(item, ast.Attribute) and item.attr not in common:
             holder = item.value
             name = holder.id if isinstance(holder, ast.Name) else getattr(holder, 'attr', '')
-            if name.strip('_') in ('node', 'master'):
+            if name.strip('_') in holders:
                 yield item.lineno, item.attr
         for child in ast.iter_child_nodes(item):
             yield from visit(child)
@@ -148,6 +156,23 @@ def test_parts_of_the_master_are_given_what_they_need():
              for path, module in modules()
              if within(module, ['neo.master']) and module not in KNOW_ALL_PARTS
              for line, name in taken_from_the_node(ast.parse(path.read_text()))]
+    assert not found, '\n'.join(found)
+
+
+def test_parts_of_the_storage_are_given_what_they_need():
+    """Nor does a part reach the others through a handler's helper, by passing it the node."""
+    base, found = StorageBase(Random(), MemoryEngine(), 'test', AMOUNTS, 'here', 0), []
+    for path, module in modules():
+        if within(module, ['neo.storage']) and module != 'neo.storage.node':
+            tree = ast.parse(path.read_text())
+            if module in STORAGE_HANDLERS:
+                tree.body = [item for item in tree.body if isinstance(item, ast.ClassDef)]
+            else:
+                found += ['%s:%d imports %s' % (module, line, name)
+                          for line, name in imports(path, module)
+                          if within(name, STORAGE_HANDLERS - {'neo.storage.node'})]
+            found += ['%s:%d takes `%s` from the node: pass it to this part in neo/storage/node.py'
+                      % (module, line, name) for line, name in taken_from_the_node(tree, base)]
     assert not found, '\n'.join(found)
 
 

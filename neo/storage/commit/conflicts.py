@@ -1,13 +1,13 @@
-"""What is a conflict: the current revision of an object is another one than that which a
-transaction was made from, or has checked.
-
-Which one is current is known here without asking the engine each time."""
+"""What a conflict is: an object's current revision differs from the one that a transaction has
+modified or checked.  Current tids are cached, so that the engine is not asked each time."""
 from collections import OrderedDict
+from collections.abc import Iterable
 
 from ...cluster.ids import without_chunks
 from ...protocol import limits
 from ...protocol.types import CHUNKS
-from ..engine.interface import BrokenData
+from ..engine.interface import BrokenData, Engine
+from .transaction import Transaction
 
 
 class CurrentTids:
@@ -17,13 +17,12 @@ class CurrentTids:
     which are written once, are not kept.
     """
 
-    def __init__(self, engine, size=limits.CURRENT_TIDS):
-        self._engine = engine
-        self._size = size
-        self._tids = OrderedDict()
+    def __init__(self, engine: Engine, size: int = limits.CURRENT_TIDS) -> None:
+        self._engine, self._size = engine, size
+        self._tids: OrderedDict[int, int] = OrderedDict()
         self._last_oid = engine.last_oid()
 
-    def __getitem__(self, oid):
+    def __getitem__(self, oid: int) -> int:
         tid = self._tids.get(oid)
         if tid is not None:
             self._tids.move_to_end(oid)
@@ -34,8 +33,8 @@ class CurrentTids:
         self._shrink()
         return tid
 
-    def in_conflict(self, txn, oid):
-        """The tid that is current and should not be, or None."""
+    def in_conflict(self, txn: Transaction, oid: int) -> int | None:
+        """Return the current tid if the transaction expects another one."""
         base, checked = txn.writes.get(oid), txn.checks.get(oid)
         if base is not None or checked is not None:
             current = self[oid]
@@ -43,19 +42,19 @@ class CurrentTids:
                 return current
         return None
 
-    def look_up(self, oids):
-        """They will be needed: those that are not known are asked for together."""
+    def look_up(self, oids: Iterable[int]) -> None:
+        """Fetch the uncached tids of these objects in one query."""
         unknown = [oid for oid in oids if oid <= self._last_oid and oid not in self._tids]
         if len(unknown) > 1:
             try:
                 found = self._engine.currents(unknown)
             except BrokenData:
-                return                  # who asks for one learns whether it is that one
+                return                  # single lookups will show which object is corrupt
             self._tids.update((oid, tid or 0) for oid, tid in zip(unknown, found))
             self._shrink()
 
-    def changed(self, oids, tid):
-        """These have been written by `tid`; None: by several, so that they are asked for again."""
+    def changed(self, oids: Iterable[int], tid: int | None) -> None:
+        """Note that `tid` wrote these; with None, their tids have to be fetched again."""
         oids = without_chunks(oids)
         self._last_oid = max(self._last_oid, max(oids, default=-1))
         tids = self._tids
@@ -67,6 +66,6 @@ class CurrentTids:
                 tids.move_to_end(oid)
         self._shrink()
 
-    def _shrink(self):
+    def _shrink(self) -> None:
         while len(self._tids) > self._size:
             self._tids.popitem(last=False)

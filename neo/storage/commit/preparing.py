@@ -1,43 +1,41 @@
-"""Transactions that are too large to be locked in one turn: most of it is done before, in slices,
-while others are served.  Who gets the lock of an object is decided in locks.py."""
+"""Transactions that are too large to be locked in one turn: most of the work is done beforehand, in
+slices, while others are served.  Object locks are a different matter: see locks.py."""
 from collections import deque
+from collections.abc import Callable
 
 from ...protocol.limits import SLICE_FIRST
+from ..base import StorageBase
+from .transaction import Transaction
+from .transactions import Transactions
 
-PREPARE = 'prepare'             # name of this background work
+PREPARE = 'prepare'             # background work
 
 
 class Preparing:
 
-    def __init__(self, node):
-        self._node = node
-        self._queue = deque()       # (Transaction, what to do when it is prepared)
+    def __init__(self, node: StorageBase, transactions: Transactions) -> None:
+        self._node, self._transactions = node, transactions
+        self.queue: deque[tuple[Transaction, Callable[[Transaction], None]]] = deque()
 
-    @property
-    def busy(self):
-        return bool(self._queue)
-
-    def begin(self, txn, done):
-        """Call `done(txn)` once nothing is left to be prepared for its lock: at once, if that is
-        little."""
-        if self._node.transactions.prepare(txn, SLICE_FIRST):
+    def begin(self, txn: Transaction, done: Callable[[Transaction], None]) -> None:
+        """Call `done(txn)` once it is ready to be locked: at once, if it is small."""
+        if self._transactions.prepare(txn, SLICE_FIRST):
             done(txn)
         else:
             self._node.lazily()
-            self._queue.append((txn, done))
+            self.queue.append((txn, done))
             self._node.want_slices(PREPARE)
 
-    def slice(self, amount):
-        txn, done = self._queue[0]
-        if self._node.transactions.prepare(txn, amount):
-            self._queue.popleft()
+    def slice(self, amount: int) -> None:
+        txn, done = self.queue[0]
+        if self._transactions.prepare(txn, amount):
+            self.queue.popleft()
             done(txn)
         else:
             self._node.lazily()
-        if not self._queue:
+        if not self.queue:
             self._node.no_slices(PREPARE)
 
-    def stop(self):
-        """The primary that wanted it is gone."""
-        self._queue.clear()
+    def stop(self) -> None:
+        self.queue.clear()
         self._node.no_slices(PREPARE)

@@ -8,7 +8,6 @@ from ...cluster.node import Refused, refused
 from ...protocol.checksum import checksum
 from ...protocol.packets import Vote
 from ...protocol.types import CHUNKS, MAX_TID, ErrorCode
-from ..conditions import look
 from .transaction import OPEN, RESERVED
 
 
@@ -105,7 +104,7 @@ def _data_elsewhere(node, pointers):
             wanted.append((oid, data_tid + 1))
         elif data_tid >= tid:
             raise _no_data(oid, data_tid)
-    for (oid, stop), found in zip(wanted, look(node, node.engine.outlines, wanted)):
+    for (oid, stop), found in zip(wanted, node.query(node.engine.outlines, wanted)):
         if found is None or found.tid != stop - 1 or not found.has_data:
             raise _no_data(oid, stop - 1)
 

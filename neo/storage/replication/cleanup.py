@@ -1,102 +1,93 @@
-"""Rows that have moved to other storages: what is left of them here is removed, in slices.
+"""Partitions that have moved to other storages are removed here, in slices.
 
-Clients that have not heard of that table yet may go on with what they have begun, so that something
-more may come: that is removed later, when no more can.
+Clients that do not have the new table yet may continue their transactions, so more data may arrive.
+It is removed in later passes, until no more can arrive.
 """
 from ...cluster.formatting import rows_text
+from ...cluster.partition_table import PartitionTable
 from ...protocol.types import ClusterState
+from ..base import StorageBase
+from ..commit.transactions import Transactions
+from ..conditions import Conditions
 from ..engine.interface import BrokenData
 
-LEFTOVERS = 'leftovers'         # name of this background work, and timer
-WAIT = 5.0                      # seconds until what came meanwhile is removed
+LEFTOVERS = 'leftovers'         # background work, and timer
+WAIT = 5.0                      # seconds between two passes
 
 
-class MovedRows:
-    """Which rows these are is durable, how far they are removed is not."""
+class Cleanup:
+    """The partitions, `state.leftovers`, are durable; the progress is not."""
 
-    def __init__(self, node):
-        self._node = node
-        self._after = None              # (tid, oid): so far the records are removed; None: all are
-        self._start = None              # a tid: the same for metadata
-        self._next_tid = 0              # what came before it is removed by now, or by the end
-        self._open = None               # ttids that may still write there; None: others may as well
-        self._last = False              # is this time the last one?
+    def __init__(self, node: StorageBase, transactions: Transactions,
+                 conditions: Conditions) -> None:
+        self._node, self._state = node, node.state
+        self._transactions, self._conditions = transactions, conditions
+        self._after: tuple[int, int] | None = None      # last removed (tid, oid); None: all are
+        self._start: int | None = None          # a tid: the same for metadata
+        self._next_tid = 0                      # where the next pass begins
+        self._open: set[int] | None = None      # ttids that may still write there; None: any
+        self._last = False                      # is this the last pass?
 
-    @property
-    def rows(self):
-        return self._node.state.leftovers
-
-    def table_in_force(self, before, table):
-        """`before` is the former one, or None."""
-        id = self._node.id
-        had = [] if before is None else [row for row, cells in enumerate(before.rows)
-                                         if id in cells]
-        rows = tuple(sorted(row for row in {*self.rows, *had} if id not in table.rows[row]))
-        if rows != self.rows:
-            self._node.state.put(leftovers=rows)
+    def table_committed(self, before: PartitionTable | None, table: PartitionTable) -> None:
+        id, state = self._node.id, self._state
+        had = [] if before is None else [it for it, cells in enumerate(before.rows) if id in cells]
+        moved = tuple(sorted(it for it in {*state.leftovers, *had} if id not in table.rows[it]))
+        if moved != state.leftovers:
+            state.put(leftovers=moved)
             self._node.lazily()
             self.begin()
 
-    def begin(self):
-        """From the first transaction on."""
+    def begin(self) -> None:
+        """Start over from the first transaction."""
         self._next_tid, self._open = 0, None
         self.stop()
-        if self.rows and self._node.phase == ClusterState.RUNNING:
-            self._node.log('removing %s, which moved to other storages', rows_text(self.rows))
-            self.go_on()
+        if self._state.leftovers and self._node.phase == ClusterState.RUNNING:
+            self._node.log('removing %s, which moved to other storages',
+                           rows_text(self._state.leftovers))
+            self.next_pass()
 
-    def stop(self):
+    def stop(self) -> None:
         self._node.no_slices(LEFTOVERS)
 
-    def timer(self):
-        """It was set when what was left then had been removed; meanwhile there may be more rows."""
-        if LEFTOVERS not in self._node.background:
-            self.go_on()
-
-    def go_on(self):
-        """With what may have come since it was begun."""
-        node = self._node
-        if self.rows and node.phase == ClusterState.RUNNING:
-            self._last = not self._may_come()
+    def next_pass(self) -> None:
+        """Remove what arrived since the last pass, unless a new table has started one meanwhile."""
+        node, transactions = self._node, self._transactions
+        if (self._state.leftovers and node.phase == ClusterState.RUNNING
+                and LEFTOVERS not in node.background):
+            self._last = not self._may_be_written()
             self._after, self._start = (self._next_tid, -1), self._next_tid
-            transactions = node.transactions
             self._next_tid = min([transactions.last_tid + 1, *transactions.locked.values()])
             node.want_slices(LEFTOVERS)
 
-    def _may_come(self):
-        """May anybody still write there?"""
-        transactions = self._node.transactions
-        if not self._node.writable.isdisjoint(self.rows):
+    def _may_be_written(self) -> bool:
+        if not self._node.writable.isdisjoint(self._state.leftovers):
             self._open = None
             return True
-        there = {*transactions.by_ttid, *transactions.settled}
+        there = {*self._transactions.by_ttid, *self._transactions.settled}
         self._open = there if self._open is None else self._open & there
         return bool(self._open)
 
-    def slice(self, amount):
+    def slice(self, amount: int) -> None:
         node = self._node
+        part = node.partitions, self._state.leftovers, amount
         try:
-            self._remove(node.engine, node.partitions, amount)
+            if self._after is not None:
+                self._after = node.engine.remove_records(self._after, *part)
+            else:
+                self._start = node.engine.remove_transactions(self._start, *part)
         except BrokenData as error:
-            # It is in nobody's way: it can stay, for this process at least.
-            node.conditions.broken(error)
+            self._conditions.broken(error)      # the data is harmless, and stays until a restart
             self.stop()
         else:
             if self._start is None:
-                self._end()
+                self._end_pass()
         node.lazily()
 
-    def _remove(self, engine, partitions, amount):
-        if self._after is not None:
-            self._after = engine.remove_records(self._after, partitions, self.rows, amount)
-        else:
-            self._start = engine.remove_transactions(self._start, partitions, self.rows, amount)
-
-    def _end(self):
+    def _end_pass(self) -> None:
         node = self._node
         self.stop()
         if self._last:
-            node.log('%s removed', rows_text(self.rows))
-            node.state.put(leftovers=())
+            node.log('%s removed', rows_text(self._state.leftovers))
+            self._state.put(leftovers=())
         else:
             node.set_timer(LEFTOVERS, node.now + WAIT)

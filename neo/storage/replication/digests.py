@@ -52,14 +52,14 @@ def digest(node, peer, packet, request_id):
         answer = _broken(packet, error.position)
         if answer.broken:
             node.conditions.broken(error)
-            answer.mends = node.mending.found(error.position)
+            answer.mends = node.damage.found(error.position)
     node.answer(peer, request_id, answer)
 
 
 @handles(FoundEqual, sender=NodeKind.MASTER)
 def found_equal(node, peer, packet, request_id):
-    node.filling.origins.forget(packet.rows)
-    node.mending.compared(set(packet.rows))
+    node.origins.forget(packet.rows)
+    node.repair.compared(set(packet.rows))
 
 
 def _metadata(node, packet):

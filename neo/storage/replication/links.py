@@ -5,14 +5,13 @@ from ...cluster.node import Refused, check_announced, handles
 from ...protocol.limits import MAX_FAILURE
 from ...protocol.packets import Identify, ProbeStorage
 from ...protocol.types import ClusterState, ErrorCode, NodeKind, NodeState
-from .. import serve_clients
 
 
 class Link(Context):
     """The context of Identify."""
 
-    def __init__(self, id, address):
-        self.id, self.address = id, address
+    def __init__(self, links, id, address):
+        self._links, self.id, self.address = links, id, address
         self.peer = None                # once it has accepted this storage
         self.connecting = False
         self.again = 0.0                # not to be tried before
@@ -22,7 +21,7 @@ class Link(Context):
         self.wanted = False             # for more than a probe
 
     def answered(self, node, peer, answer):
-        if answer.id != self.id or node.filling.sources.links.known.get(self.id) is not self:
+        if answer.id != self.id or self._links.known.get(self.id) is not self:
             node.close(peer)
             self.failed(node, 'another node answers at its address')
             return
@@ -30,7 +29,7 @@ class Link(Context):
         self.peer, self.connecting, self.back_off = peer, False, BackOff()
         self.answer_probes(node, None)
         if self.wanted:
-            node.filling.go_on(node)
+            self._links.on_connected()
         else:                           # the next probe has to make a new connection
             node.close(peer)
             self.peer, self.trouble = None, 'not connected yet'
@@ -53,7 +52,8 @@ class Link(Context):
 
 class Links:
 
-    def __init__(self):
+    def __init__(self, on_connected):
+        self.on_connected = on_connected
         self.known = {}                 # id -> Link, of storages that run, as the primary says
         self._connecting = {}           # address -> Link for which it is tried, be it gone or not
 
@@ -63,7 +63,7 @@ class Links:
         if link is not None and (not runs or link.address != info.address):
             self.removed(node, info.id)
         if runs and info.id not in self.known and info.id != node.id:
-            self.known[info.id] = Link(info.id, info.address)
+            self.known[info.id] = Link(self, info.id, info.address)
             check_announced(self.known)
 
     def removed(self, node, id):
@@ -145,7 +145,7 @@ class Links:
         if isinstance(peer.data, Link):
             peer.data.failed(node, reason)
         elif peer.data is not None:
-            serve_clients.drop_parked(node, peer)
+            node.drop_parked(peer)
 
     # -- who copies from here -----------------------------------------------------------------
     def identify(self, node, peer, packet, request_id):
@@ -172,7 +172,7 @@ class Links:
 def probe_storage(node, peer, packet, request_id):
     if peer is not node.master:
         raise Refused(ErrorCode.NOT_READY, 'another master is the primary')
-    node.filling.sources.links.probe(node, packet.storage, peer, request_id)
+    node.links.probe(node, packet.storage, peer, request_id)
 
 
 class Reader:

@@ -1,66 +1,63 @@
-"""From which storages rows were copied, as long as it is not known that all copies are equal.
+"""From which storages partitions were replicated, until all copies are known to be equal.
 
-A copy is no witness for its source, nor for another copy of that.  So the primary has to know, also
-one that comes later: it is durable with what was copied.
+A copy is no independent witness for its source, nor for another copy of that source.  So the
+primary, and any later one, has to know the origins: they are durable with the replicated data.
 """
 from collections.abc import Collection, Iterable
-from typing import Any
 
 from ...protocol.packets import CopiedFrom
 from ...protocol.types import Origin
+from ..base import StorageBase
 
 
 class Origins:
 
-    def __init__(self, node: Any) -> None:
+    def __init__(self, node: StorageBase) -> None:
         self._node = node
-        # row -> {id of a storage: the first and the last tid of what came from there}
-        self._rows: dict[int, dict[str, tuple[int, int]]] = {}
-        for row, id, since, upto in node.state.origins:
-            self._rows.setdefault(row, {})[id] = since, upto
+        # partition -> {storage id: the first and the last tid that came from there}
+        self._spans: dict[int, dict[str, tuple[int, int]]] = {}
+        for partition, id, since, upto in node.state.origins:
+            self._spans.setdefault(partition, {})[id] = since, upto
 
-    def add(self, origins: Iterable[Origin]) -> None:
+    def _add(self, origins: Iterable[Origin]) -> None:
         changed = False
-        for row, id, since, upto in origins:
-            known = self._rows.get(row, {})
+        for partition, id, since, upto in origins:
+            known = self._spans.get(partition, {})
             first, last = known.get(id, (since, upto))
             span = min(first, since), max(last, upto)
             if id != self._node.id and since <= upto and span != known.get(id):
-                self._rows[row] = known | {id: span}
+                self._spans[partition] = known | {id: span}
                 changed = True
         if changed:
-            self._keep()
+            self._save()
 
-    def copied(self, rows: Iterable[int], id: str, since: int, upto: int) -> None:
-        """Something between these tids came from that storage."""
-        self.add([Origin(row, id, since, upto) for row in rows])
+    def copied(self, partitions: Iterable[int], id: str, since: int, upto: int) -> None:
+        """Record that data between these tids came from storage `id`."""
+        self._add([Origin(partition, id, since, upto) for partition in partitions])
 
     def learned(self, origins: Iterable[Origin], since: int, upto: int) -> None:
-        """The same: that storage has copied some of it itself."""
-        self.add([it._replace(since=max(it.since, since), upto=min(it.upto, upto))
-                  for it in origins])
+        """Inherit the source's own origins between these tids."""
+        self._add([it._replace(since=max(it.since, since), upto=min(it.upto, upto))
+                   for it in origins])
 
-    def forget(self, rows: Collection[int]) -> None:
-        """All copies are equal, or nothing is here."""
-        if not self._rows.keys().isdisjoint(rows):
-            self._rows = {row: known for row, known in self._rows.items() if row not in rows}
-            self._keep()
+    def forget(self, partitions: Collection[int]) -> None:
+        if not self._spans.keys().isdisjoint(partitions):
+            self._spans = {it: known for it, known in self._spans.items() if it not in partitions}
+            self._save()
 
-    def table_in_force(self, complete: dict[int, int]) -> None:
-        """Rows that are not here any more, or are filled from the beginning."""
+    def table_committed(self, complete: dict[int, int]) -> None:
+        """Forget the partitions that are gone, or are replicated from scratch."""
         here = self._node.writable
-        self.forget([row for row in self._rows if row not in here or complete.get(row) == 0])
+        self.forget([it for it in self._spans if it not in here or complete.get(it) == 0])
 
-    def of(self, rows: Collection[int]) -> list[Origin]:
-        return [Origin(row, id, *span) for row in sorted(self._rows.keys() & set(rows))
-                for id, span in sorted(self._rows[row].items())]
+    def of(self, partitions: Collection[int]) -> list[Origin]:
+        return [Origin(it, id, *span) for it in sorted(self._spans.keys() & set(partitions))
+                for id, span in sorted(self._spans[it].items())]
 
-    def tell(self, rows: Collection[int]) -> None:
-        """To the primary."""
-        origins = self.of(rows)
-        if origins:
+    def report(self, partitions: Collection[int]) -> None:
+        if origins := self.of(partitions):
             self._node.send(self._node.master, CopiedFrom(tuple(origins)))
 
-    def _keep(self) -> None:
-        self._node.state.put(origins=tuple(map(tuple, self.of(self._rows))))
+    def _save(self) -> None:
+        self._node.state.put(origins=tuple(map(tuple, self.of(self._spans))))
         self._node.lazily()

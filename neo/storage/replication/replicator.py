@@ -12,19 +12,12 @@ has come waits for the next turn, and the request that follows it is sent first.
 """
 from ...cluster.context import Context
 from ...cluster.formatting import rows_text, size_text
-from ...cluster.node import handles
 from ...protocol import limits
-from ...protocol.errors import ProtocolError
-from ...protocol.packets import Fill, Filled, ListRecords, ListTransactions, RowsTold
-from ...protocol.types import MAX_ID, MAX_TID, ClusterState, ErrorCode, NodeKind
-from .. import serve_clients
+from ...protocol.packets import Filled, FillProgress, ListRecords, ListTransactions, RowsTold
+from ...protocol.types import MAX_ID, ClusterState, ErrorCode
 from ..engine.interface import COMMIT_ABOVE, COPIED, BrokenData
-from .origins import Origins
-from .progress import Progress
-from .sources import Sources
 from .throttle import pause_after
 from .validation import before, wrong_with
-from .watermarks import Cells
 
 FILL = 'fill'                   # timer
 NOT_COPIED = 'rows that can\'t be copied'      # condition
@@ -37,7 +30,8 @@ class Copy(Context):
     """Rows on their way; the context of its requests, one at a time.  A chunk that has come may
     wait to be put in while the next one is asked for, so that there are two at most."""
 
-    def __init__(self, rows, start, upto, source, packed, around=False):
+    def __init__(self, filling, rows, start, upto, source, packed, around=False):
+        self._filling = filling
         self.rows = rows                # ascending
         self.packed = packed            # what the source has done: a types.Pack
         self.around = around            # records that are broken there are left out
@@ -92,7 +86,7 @@ class Copy(Context):
 
     # -- as the context of its requests ---------------------------------------------------------
     def answered(self, node, peer, answer):
-        filling = node.filling
+        filling = self._filling
         self.put_in(node)
         if filling.copy is not self:
             return                      # another order has come, or the primary is lost
@@ -110,10 +104,10 @@ class Copy(Context):
 
     def put_in(self, node):
         """What waits for that."""
-        if self.waiting is None or node.filling.copy is not self:
+        if self.waiting is None or self._filling.copy is not self:
             return
         (asked, answer, asked_at), self.waiting = self.waiting, None
-        filling = node.filling
+        filling = self._filling
         wrong = wrong_with(answer, asked, node.partitions)
         if wrong is not None:
             filling.failed(node, self.source, wrong, broken=True)
@@ -135,82 +129,83 @@ class Copy(Context):
     def _put_in(self, node, take, answer, asked_at, sizes):
         size = sum(sizes)
         if not node.engine.promise(COPIED, size, len(sizes)):
-            node.filling.no_space(node, size)
+            self._filling.no_space(node, size)
             return
         try:
             take(node, answer)
         except BrokenData as error:
-            node.filling.broken(node, error)
+            self._filling.broken(node, error)
         else:
             node.lazily(COMMIT_ABOVE if node.has_active_clients() else COMMIT_QUIET)
-            node.filling.origins.copied(self.rows, self.source.id, self.start, self.upto)
-            node.filling.origins.learned(self.origins, self.start, self.upto)
-            node.filling.advanced(node, size)
-            node.filling.taken(node, size, asked_at)
+            self._filling.origins.copied(self.rows, self.source.id, self.start, self.upto)
+            self._filling.origins.learned(self.origins, self.start, self.upto)
+            self._filling.advanced(node, size)
+            self._filling.taken(node, size, asked_at)
 
     def _transactions(self, node, answer):
         start, stop = self.next_tid, self.upto + 1 if answer.next is None else answer.next
         node.engine.replace_transactions(
             start, stop, node.partitions, self.rows, answer.transactions
-            if answer.broken is None else [node.mending.metadata_stand_in(answer.broken)])
+            if answer.broken is None else [self._filling.repair.stand_in(answer.broken)])
         self.next_tid = answer.next
 
     def _records(self, node, answer):
         node.engine.replace_records(
             before(*self.next), before(*answer.next) if answer.next else (self.upto, MAX_ID),
             node.partitions, self.rows,
-            [node.mending.stand_in(*answer.next)] if answer.broken else answer.records)
+            [self._filling.repair.stand_in(*answer.next)] if answer.broken else answer.records)
         if self.oldest is None and answer.records:
             self.oldest = answer.records[0].tid
         self.next = answer.next and tuple(answer.next)
         complete = self.upto if self.next is None else self.next[0] - 1
-        node.filling.cells.raise_to(self.rows, complete)
+        self._filling.cells.raise_to(self.rows, complete)
         if complete >= self.start:
-            node.filling.succeeded(node, self.source)
+            self._filling.succeeded(node, self.source)
 
     def refused(self, node, peer, error):
         self.put_in(node)
-        if node.filling.copy is self:
-            node.filling.failed(node, peer, error.message, error.error == ErrorCode.BROKEN_DATA)
+        if self._filling.copy is self:
+            self._filling.failed(node, peer, error.message, error.error == ErrorCode.BROKEN_DATA)
 
     def lost(self, node, peer):
         self.put_in(node)
-        if node.filling.copy is self:
-            node.filling.failed(node, peer, 'the connection was lost')
+        if self._filling.copy is self:
+            self._filling.failed(node, peer, 'the connection was lost')
 
 
 class Filling:
 
-    def __init__(self, node):
-        self.cells = Cells(node.state)
-        self.sources = Sources()
-        self.progress = Progress()
-        self.origins = Origins(node)
-        self.orders = {}                # row -> [(since, upto)] to be copied, tids, both inclusive
+    def __init__(self, transactions, damage, conditions, cells, origins, packing, repair, blind,
+                 sources):
+        self._transactions, self._damage, self._conditions = transactions, damage, conditions
+        self.cells, self.origins, self.repair = cells, origins, repair
+        self._packing, self._blind, self._sources = packing, blind, sources
         self._gone = frozenset()        # rows that were here in this term, and are not
         self._early = []                # Fill by a table of which it is not known here what it is
         self.copy = None                # Copy that is under way
-        self.copied = {}                # row -> that tid, of those that have all
         self._taken = None              # (bytes, since when) of a chunk that is not durable yet
         self._until = 0.0               # there is a pause until then
         self._stuck_at = None           # since when there is nobody to copy from
         self._said = ''                 # what is in the way
+        # For reports of progress: bytes copied, partitions requested, time of the last report.
+        self._bytes, self._requested, self._reported_at = 0, set(), None
 
     # -- what the primary says ------------------------------------------------------------------
     def table_in_force(self, node, before, table):
         self._gone = self._gone.union(_rows_of(node.id, before)) - _rows_of(node.id, table)
         filled = self.cells.complete.keys() & node.readable
-        self.cells.table_in_force(node, before, table)
+        self.cells.table_committed(before, table, lambda row, pack: (
+            self._packing.pack == pack and not self._packing.lacks([row])))
         rows = self.cells.complete
-        self.origins.table_in_force(rows)
+        self.origins.table_committed(rows)
         if filled:
-            node.mending.filled(filled)
-            node.conditions.filled(table.partitions, filled)
+            self.repair.replicated(filled)
+            self._conditions.filled(filled)
         if before is None or before.last_pack != table.last_pack:
             # Another order comes, up to after that pack: what was written here meanwhile may point
             # to data that sources have removed.
-            self.orders, self.copied, self.copy = {}, {}, None
-        for orders in self.orders, self.copied:
+            self.cells.orders, self.cells.copied, self.copy = {}, {}, None
+        for orders in self.cells.orders, self.cells.copied:
             for row in [row for row in orders if row not in rows]:
                 del orders[row]
         self._compare(node)
@@ -231,26 +226,28 @@ class Filling:
 
     def serves(self, node):
         """The primary has taken what is here as it is."""
-        node.mending.begin()
-        if self.cells.are_taken(node.readable):
+        self._damage.schedule()
+        if self.cells.accept_readable():
             node.lazily()
             self._compare(node)
 
     def order(self, node, rows, since, upto):
-        self.progress.ordered(rows, self._left())
+        if not self._left():
+            self._bytes, self._requested, self._reported_at = 0, set(), None
+        self._requested.update(rows)
         for row in rows:
             if row in self.cells.complete:
                 self._add(row, since, upto)
-                self.copied.pop(row, None)
-        self.cells.ordered(rows)
-        node.packing.filled_further(rows)
+                self.cells.copied.pop(row, None)
+        self.cells.unclaim(rows)
+        self._packing.replicated_further(rows)
         node.lazily()
         self._check_copy()
         self._compare(node)
         self.go_on(node)
 
     def _add(self, row, since, upto):
-        parts = self.orders.setdefault(row, [])
+        parts = self.cells.orders.setdefault(row, [])
         if not since:
             parts.clear()               # from the beginning: nothing is known of what was written
         elif len(parts) == limits.FILL_PARTS:
@@ -267,23 +264,29 @@ class Filling:
     def _compare(self, node):
         """Let what is written be compared with what is here, where all is here.  A transaction that
         has begun to write to a row that is gone by now is not held up by what it meets there."""
-        node.transactions.fill(
-            node.partitions, self._gone | (self.cells.complete.keys() - self.copied.keys()))
+        self._transactions.fill(
+            node.partitions, self._gone | (self.cells.complete.keys() - self.cells.copied.keys()))
 
     def stop(self, node):
         """The primary is lost, or another term begins: orders come again."""
-        self.orders, self.copied, self.copy, self._early = {}, {}, None, []
+        self.cells.orders, self.cells.copied, self.copy, self._early = {}, {}, None, []
         self._gone = frozenset()
-        node.transactions.fill(node.partitions, self.cells.complete.keys())
-        self.sources.stop(node)
+        self._transactions.fill(node.partitions, self.cells.complete.keys())
+        self._sources.stop()
         self._can_be_copied(node)
 
     def _left(self):
         """The rows that are not copied yet."""
-        return self.orders.keys() - self.copied.keys()
+        return self.cells.orders.keys() - self.cells.copied.keys()
 
     def advanced(self, node, size):
-        self.progress.copied(node, size, self._left(), self.copy)
+        self._bytes += size
+        if self._reported_at is None or node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
+            self._reported_at, left = node.now, self._left()
+            self._requested.update(left)
+            done = len(self._requested) - len(left) + self.copy.part() * len(self.copy.rows)
+            node.send(node.master, FillProgress(
+                len(left), self._bytes, int(1000 * done / len(self._requested))))
 
     # -- copying ----------------------------------------------------------------------------------
     def taken(self, node, size, began):
@@ -347,7 +350,7 @@ class Filling:
             self._look_for_sources(node)
             return None
         (source, start, upto), rows = next(iter(groups.items()))
-        copy = Copy(tuple(sorted(rows)), start, upto, source, node.table.last_pack, around)
+        copy = Copy(self, tuple(sorted(rows)), start, upto, source, node.table.last_pack, around)
         # What was committed before this part, and after the last one, was written here.
         self.cells.raise_to(rows, start - 1)
         if start > upto:                # nothing is missing
@@ -357,9 +360,9 @@ class Filling:
     def _groups(self, node, around=False):
         """Rows that can be copied together: {(source, start, upto): rows}."""
         groups = {}
-        for row, parts in self.orders.items():
-            if row not in self.copied:
-                source = self.sources.pick(node, row, around)
+        for row, parts in self.cells.orders.items():
+            if row not in self.cells.copied:
+                source = self._sources.pick(row, around)
                 if source is not None:
                     since, upto = parts[0]
                     start = max(since, self.cells.complete[row] + 1)
@@ -378,7 +381,7 @@ class Filling:
             self._stuck_at = node.now
         elif self._is_stuck(node):
             self._say(node, '%s can\'t be copied here: %s' % (
-                rows_text(sorted(rows)), self.sources.describe(node, rows)))
+                rows_text(sorted(rows)), self._sources.describe(rows)))
 
     def _is_stuck(self, node):
         return self._stuck_at is not None and node.now - self._stuck_at >= limits.SILENCE_TOLD
@@ -395,19 +398,19 @@ class Filling:
 
     def broken(self, node, error):
         """What is here can't be replaced; perhaps that was the disk, for a moment."""
-        node.conditions.broken(error)
+        self._conditions.broken(error)
         self._say(node, 'its database is damaged, and nothing can be copied there. If this stays,'
                   ' drop this storage, remove its database (neostorage --reset), and add it again')
         self._until = node.now + limits.SPACE_INTERVAL
         node.set_timer(FILL, self._until)
 
     def failed(self, node, peer, reason, broken=False):
-        self.sources.failed(node, peer.id, reason, broken, self.copy.around)
+        self._sources.failed(peer.id, reason, broken, self.copy.around)
         self.copy = None
         self.go_on(node)
 
     def succeeded(self, node, peer):
-        self.sources.succeeded(peer.id)
+        self._sources.succeeded(peer.id)
         self._can_be_copied(node)
 
     def _can_be_copied(self, node):
@@ -417,53 +420,42 @@ class Filling:
     def _say(self, node, text):
         if text != self._said:
             self._said = text
-            node.conditions.change(NOT_COPIED, text)
+            self._conditions.change(NOT_COPIED, text)
 
     def _end(self, node, copy):
         for row in copy.rows:
-            parts = self.orders.get(row)
+            parts = self.cells.orders.get(row)
             if parts and parts[0][1] == copy.upto:      # else another order has replaced it
                 del parts[0]
                 if not parts:
-                    self.copied[row] = copy.upto
+                    self.cells.copied[row] = copy.upto
         # From now on what is stored is compared with what is here.
         self._compare(node)
-        node.packing.go_on()
-        node.mending.copied(copy.rows)
+        self._packing.resume()
+        self._damage.retry(copy.rows)
         self.tell(node)
 
     def tell(self, node):
         """Those in which nothing is left that was not compared are filled."""
-        if self.orders and self.copied:
-            blind = node.transactions.written_blindly()
-            if not blind.isdisjoint(self.copied):
-                node.blind.holds_up()
+        if self.cells.orders and self.cells.copied:
+            blind = self._transactions.written_blindly()
+            if not blind.isdisjoint(self.cells.copied):
+                self._blind.schedule()
             by_tid = {}
-            for row, upto in self.copied.items():
-                if row in self.orders and row not in blind and not (
-                        node.packing.lacks([row]) or node.mending.holds_back(row)):
+            for row, upto in self.cells.copied.items():
+                if row in self.cells.orders and row not in blind and not (
+                        self._packing.lacks([row]) or self.repair.holds_back(row)):
                     by_tid.setdefault(upto, []).append(row)
             if by_tid:
                 node.durable()          # what makes them readable relies on it
             for upto, rows in by_tid.items():
-                self.cells.claimed(rows)
-                self.origins.tell(rows)
+                self.cells.claim(rows)
+                self.origins.report(rows)
                 node.send(node.master, Filled(tuple(sorted(rows)), upto))
                 for row in rows:
-                    del self.orders[row]
+                    del self.cells.orders[row]
 
 
 def _rows_of(id, table):
     """Those that this storage can write to by `table`, which may be None."""
     return {row for row, writable in enumerate(table.writable) if id in writable} if table else ()
-
-
-@handles(Fill, sender=NodeKind.MASTER, phase=ClusterState.RUNNING)
-def fill(node, peer, packet, request_id):
-    if packet.upto > MAX_TID:           # what is asked of others ends behind it
-        raise ProtocolError('no transaction is %#x' % packet.upto)
-    if packet.oid_mark > node.state.oid_mark:
-        node.state.put(oid_mark=packet.oid_mark)
-        node.lazily()
-    node.filling.take(node, packet)
-    serve_clients.tell(node)

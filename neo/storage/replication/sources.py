@@ -1,74 +1,72 @@
-"""From whom a storage copies a row: one that can read it, and was not of no use just before."""
+"""From which storage a partition is replicated: a readable copy that has not just failed."""
+from collections.abc import Iterable
+
 from ...cluster.discovery import BackOff
+from ...cluster.node import Peer
 from ...protocol.types import CellState
+from ..base import StorageBase
+from ..full_disk import Space
 from .links import Links
 
-BROKEN = 30.0                   # seconds until one that has something broken is asked again
+CORRUPT = 30.0                  # seconds until a source with corrupt data is asked again
 
 
-def feeding(node, row):
-    """Storages that let the row go once others have it."""
-    return [id for id, state in node.table.rows[row].items() if state == CellState.FEEDING]
+def feeding(node: StorageBase, partition: int) -> list[str]:
+    """Return the storages that drop the partition once others have it."""
+    return [id for id, state in node.table.rows[partition].items() if state == CellState.FEEDING]
 
 
-class Trouble:
-    """Why one was of no use."""
+class Failure:
 
-    def __init__(self):
-        self.reason = None
-        self.until = 0.0                # it is not asked before
+    def __init__(self) -> None:
+        self.reason = ''
+        self.until = 0.0                # the source is not asked before
         self.back_off = BackOff()
-        self.broken = False             # something is there …
-        self.passable = False           # … and it was not asked to go around that
+        self.corrupt = False            # it has corrupt data …
+        self.skippable = False          # … and was not asked to skip that
 
 
 class Sources:
 
-    def __init__(self):
-        self.links = Links()
-        self._troubles = {}             # id -> Trouble
+    def __init__(self, node: StorageBase, links: Links, space: Space) -> None:
+        self._node, self._links, self._space = node, links, space
+        self._failures: dict[str, Failure] = {}
 
-    def pick(self, node, row, around=False):
-        """A Peer, or None; connections to those that could be one are made.  To go `around` what is
-        broken is right if that is so on all that go when this storage has the row."""
-        if not node.space.may_fill():
+    def pick(self, partition: int, skip: bool = False) -> Peer | None:
+        """Return a connected source, and connect to all candidates.  To `skip` corrupt data is safe
+        only if all FEEDING copies, which are dropped afterwards, have some."""
+        if not self._space.may_replicate():
             return None
-        found = None
-        around = around and all(id in self._troubles and self._troubles[id].broken
-                                for id in feeding(node, row))
-        for id in node.table.readable[row]:
-            if id != node.id and (not self._rests(node, id)
-                                  or around and self._troubles[id].passable):
-                peer = self.links.reach(node, id)
+        node, failures, found = self._node, self._failures, None
+        skip = skip and all(id in failures and failures[id].corrupt
+                            for id in feeding(node, partition))
+        for id in node.table.readable[partition]:
+            if id != node.id and (id not in failures or node.now >= failures[id].until
+                                  or skip and failures[id].skippable):
+                peer = self._links.reach(node, id)
                 found = found or peer
         return found
 
-    def _rests(self, node, id):
-        trouble = self._troubles.get(id)
-        return trouble is not None and node.now < trouble.until
+    def failed(self, id: str, reason: str, corrupt: bool, skipped: bool) -> None:
+        failure = self._failures.setdefault(id, Failure())
+        if reason != failure.reason:
+            failure.reason = reason
+            self._node.log('rows can\'t be copied from %s: %s', id, reason)
+        failure.corrupt, failure.skippable = corrupt, corrupt and not skipped
+        failure.until = self._node.now + (CORRUPT if corrupt else failure.back_off.next())
 
-    def failed(self, node, id, reason, broken, around=False):
-        trouble = self._troubles.setdefault(id, Trouble())
-        if reason != trouble.reason:
-            trouble.reason = reason
-            node.log('rows can\'t be copied from %s: %s', id, reason)
-        trouble.broken, trouble.passable = broken, broken and not around
-        trouble.until = node.now + (BROKEN if broken else trouble.back_off.next())
+    def succeeded(self, id: str) -> None:
+        self._failures.pop(id, None)
 
-    def succeeded(self, id):
-        self._troubles.pop(id, None)
+    def stop(self) -> None:
+        self._failures.clear()
+        self._links.stop(self._node)
 
-    def stop(self, node):
-        self._troubles.clear()
-        self.links.stop(node)
-
-    def describe(self, node, rows):
-        """Why nobody can be asked for these rows, in words."""
-        if not node.space.may_fill():
+    def describe(self, partitions: Iterable[int]) -> str:
+        """Explain why these have no source."""
+        if not self._space.may_replicate():
             return 'no space on this disk'
-        ids = {id: None for row in rows for id in node.table.readable[row] if id != node.id}
-        return ', '.join('%s: %s' % (id, self._describe(id)) for id in ids)
-
-    def _describe(self, id):
-        trouble = self._troubles.get(id)
-        return self.links.describe(id) or trouble and trouble.reason or 'not asked yet'
+        node = self._node
+        ids = {id: None for it in partitions for id in node.table.readable[it] if id != node.id}
+        return ', '.join('%s: %s' % (id, self._links.describe(id) or self._failures.get(
+            id, Failure()).reason or 'not asked yet') for id in ids)

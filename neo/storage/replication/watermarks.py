@@ -1,166 +1,170 @@
-"""Up to which tid each row has everything, of those that are being filled here; durable."""
+"""Up to which tid each out-of-date partition is complete here, and what is left to replicate."""
+from collections.abc import Callable, Collection, Iterable
+
 from ...cluster.partition_table import PartitionTable
-from ...protocol.types import MAX_TID, NO_PACK, CellState, Copies, RowTid
+from ...protocol.types import MAX_TID, NO_PACK, CellState, Copies, Pack, RowTid, Table
+from ..base import StorageBase
+
+IsPacked = Callable[[int, Pack], bool]          # is this partition packed by this pack?
 
 
 class Cells:
-    """`complete` is {row: tid}; a row that can be read is not in it, unless the table that says so
-    is mistaken: the primary sees to that before it serves."""
+    """`complete` is {partition: tid}, and durable.  A readable partition is in it only if the table
+    is mistaken, which the primary corrects before it serves."""
 
-    def __init__(self, state):
-        self._state = state
-        self.complete = {row: tid for tid, rows in state.cells for row in rows}
+    def __init__(self, node: StorageBase) -> None:
+        self._node, self._state = node, node.state
+        self.complete = {it: tid for tid, partitions in node.state.cells for it in partitions}
+        # By partition, in this term: the ranges of tids to replicate, both ends inclusive …
+        self.orders: dict[int, list[tuple[int, int]]] = {}
+        self.copied: dict[int, int] = {}        # … and the last tid, once all have arrived
 
-    def table_written(self, node, table):
-        """Durable with it: which rows may not be relied on when they are filled.  That this table
-        is in force may never be heard."""
-        corrupted = {row for row, cells in enumerate(table.rows)
-                     if (node.id, CellState.CORRUPTED) in cells}
+    def table_written(self, table: Table) -> None:
+        """Record, with the table, which partitions must be replicated from scratch: this storage
+        may never learn that the table was committed."""
+        corrupted = {it for it, cells in enumerate(table.rows)
+                     if (self._node.id, CellState.CORRUPTED) in cells}
         if not corrupted <= set(self._state.corrupted):
             self._state.put(corrupted=tuple(sorted(corrupted.union(self._state.corrupted))))
 
-    def table_in_force(self, node, before, table):
-        """`before` is the former one, or None: what could be read by it, and can't any more, is
-        complete up to what this storage had when it was left behind."""
-        removed = _removed(before, table)
-        self._doubt(node, before, table, removed)
-        complete = self._not_whole(node.id, before, table, removed)
+    def table_committed(self, before: PartitionTable | None, table: PartitionTable,
+                        is_packed: IsPacked) -> None:
+        """Set the watermarks.  A partition that was readable in the previous table, and no longer
+        is, is complete up to what this storage had when the cluster continued without it."""
+        node, id = self._node, self._node.id
+        # Forced starts since the previous table have removed everything above this tid.
+        removed = min([cut.tid for cut in table.cuts if cut.kept and (
+            before is None or cut not in before.cuts)], default=MAX_TID)
+        self._doubt(before, table, removed)
+        complete = self._incomplete(before, table, removed)
         if removed < MAX_TID:
-            # A start was forced: where the last one was removed, nothing else may be missed.
+            # Where the last transaction was removed, nothing else may go missing unnoticed.
             node.engine.raise_told([
-                RowTid(row, self.complete.get(row, removed))
-                for row, storages in enumerate(table.readable)
-                if node.id in storages and row not in complete])
+                RowTid(it, self.complete.get(it, removed))
+                for it, storages in enumerate(table.readable)
+                if id in storages and it not in complete])
         corrupted = set(self._state.corrupted)
-        for row in table.out_of_date.get(node.id, ()):
-            if row in corrupted:
-                complete[row] = 0
-                corrupted.discard(row)
-                self.ordered([row])
-            elif row in self.complete:
-                complete[row] = self.complete[row]
-            elif before is not None and node.id in before.readable[row]:
-                complete[row] = last_known(node.engine, before, node.id, self.complete)
+        for partition in table.out_of_date.get(id, ()):
+            if partition in corrupted:
+                complete[partition] = 0
+                corrupted.discard(partition)
+                self.unclaim([partition])
+            elif partition in self.complete:
+                complete[partition] = self.complete[partition]
+            elif before is not None and id in before.readable[partition]:
+                complete[partition] = self._last_known(before)
             else:
-                complete[row] = 0
-        complete = self._as_packed(node, before, table, complete)
+                complete[partition] = 0
+        complete = self._as_packed(before, table, complete, is_packed)
         if complete != self.complete:
             self.complete = complete
-            self._keep()
-            self.ordered(set(self._state.claimed).difference(complete))
+            self._save()
+            self.unclaim(set(self._state.claimed).difference(complete))
         if table.key == self._state.table_key:
-            corrupted.intersection_update(table.corrupted.get(node.id, ()))
+            corrupted.intersection_update(table.corrupted.get(id, ()))
         if len(corrupted) < len(self._state.corrupted):
             self._state.put(corrupted=tuple(sorted(corrupted)))
 
-    def _doubt(self, node, before, table, removed):
-        """A copy that was found wrong, or may have copied from one, is made anew from the beginning
-        on, and still has what it had behind that.  A forced start may take it as it is, if there is
-        no other one."""
-        id, former = node.id, dict(self._state.doubted)
+    def _doubt(self, before: PartitionTable | None, table: PartitionTable, removed: int) -> None:
+        """Remember how far suspect copies reached.  A copy that was found wrong, or may stem from
+        one, is replicated from scratch, and meanwhile keeps its later data.  A forced start may
+        accept it as it is if there is no other."""
+        id, previous = self._node.id, dict(self._state.doubted)
         if removed < MAX_TID:
-            self.complete |= {row: max(tid, self.complete.get(row, 0))
-                              for row, tid in former.items() if id in table.readable[row]}
-        doubted = dict(former)
-        for row in {*self._state.corrupted, *table.corrupted.get(id, ())}:
-            if row in self.complete:
-                doubted[row] = max(self.complete[row], former.get(row, 0))
-            elif before is not None and id in before.readable[row]:
-                doubted[row] = last_known(node.engine, before, id, self.complete)
-        doubted = {row: tid for row, tid in doubted.items()
-                   if id in table.rows[row] and id not in table.readable[row]}
-        if doubted != former:
+            self.complete |= {it: max(tid, self.complete.get(it, 0))
+                              for it, tid in previous.items() if id in table.readable[it]}
+        doubted = dict(previous)
+        for partition in {*self._state.corrupted, *table.corrupted.get(id, ())}:
+            if partition in self.complete:
+                doubted[partition] = max(self.complete[partition], previous.get(partition, 0))
+            elif before is not None and id in before.readable[partition]:
+                doubted[partition] = self._last_known(before)
+        doubted = {it: tid for it, tid in doubted.items()
+                   if id in table.rows[it] and id not in table.readable[it]}
+        if doubted != previous:
             self._state.put(doubted=tuple(sorted(doubted.items())))
 
-    def _as_packed(self, node, before, table, complete):
-        """Who has less than what was packed may have what others have removed, and does not hear of
-        that: such a row is filled from the beginning.  So is one that is not packed itself, if what
-        says that objects were collected may have been removed."""
+    def _as_packed(self, before: PartitionTable | None, table: PartitionTable,
+                   complete: dict[int, int], is_packed: IsPacked) -> dict[int, int]:
+        """Reset watermarks below the pack: such a partition may have revisions that other copies
+        have removed, and would never learn of it.  Also reset unpacked partitions if the records
+        that mark objects as collected may have been truncated."""
         pack = table.last_pack
-        # What is locked will be dropped, and told again by who may have nothing of it any more.
+        # Locked transactions will be dropped, and replicated from a source that has packed them.
         if pack != self._state.cells_packed or any(
-                it.first <= pack.tid for it in node.engine.locked()):
-            complete = {row: tid if tid >= pack.tid else 0 for row, tid in complete.items()}
+                it.first <= pack.tid for it in self._node.engine.locked()):
+            complete = {it: tid if tid >= pack.tid else 0 for it, tid in complete.items()}
             self._state.put(cells_packed=pack)
         if pack != NO_PACK and any(cut.tid < cut.last and (
                 before is None or cut not in before.cuts) for cut in table.cuts):
-            packing = node.packing
-            complete = {row: 0 if packing.pack != pack or packing.lacks([row]) else tid
-                        for row, tid in complete.items()}
+            complete = {it: tid if is_packed(it, pack) else 0 for it, tid in complete.items()}
         return complete
 
-    def _not_whole(self, id, before, table, removed):
-        """{row: tid up to which it is complete} of those that can be read here by this table, and
-        nothing here says that they were filled: this disk was put back to an older copy.  What is
-        `removed` by a forced start an older copy need not have."""
-        return {row: self.complete.get(row, 0) for row, readable in enumerate(table.readable)
-                if id in readable and row not in self._state.claimed and (
-                    row in self.complete or before is not None and id not in before.readable[row])
-                and self.complete.get(row, 0) < removed}
+    def _incomplete(self, before: PartitionTable | None, table: PartitionTable,
+                    removed: int) -> dict[int, int]:
+        """Return the watermarks of partitions that the table calls readable, but that never caught
+        up here: the disk was restored from an old copy.  It may lack what is above `removed`."""
+        id = self._node.id
+        return {it: self.complete.get(it, 0) for it, readable in enumerate(table.readable)
+                if id in readable and it not in self._state.claimed and (
+                    it in self.complete or before is not None and id not in before.readable[it])
+                and self.complete.get(it, 0) < removed}
 
-    def are_taken(self, readable):
-        """The primary serves, and lets clients read these rows: nothing was told that they lack.
-        Was it in doubt?"""
-        taken = self.complete.keys() & readable
-        if taken:
-            self.complete = {row: tid for row, tid in self.complete.items() if row not in taken}
-            self._keep()
-        return bool(taken)
+    def _last_known(self, table: PartitionTable) -> int:
+        """Return the tid up to which all that `table` makes readable here is complete.
 
-    def have(self, node):
-        """The Copies."""
-        in_force = self._state.in_force
-        filled = tuple(RowTid(*it) for it in sorted(self.complete.items()))
-        if in_force is None:
-            return Copies(0, filled, ())
-        table = PartitionTable.unpack(in_force)
-        lacks = [row for row, _ in node.engine.told() if row not in self._state.claimed and (
-            row in self.complete or row >= table.partitions or node.id not in table.readable[row])]
-        return Copies(last_known(node.engine, table, node.id, self.complete), filled, lacks,
-                      tuple([RowTid(*it) for it in self._state.doubted]))
+        No tid is acknowledged before every lower one is locked on all its storages, so only locked,
+        unacknowledged ones are in doubt.  For other partitions, the acknowledged tids may have come
+        from other storages, and prove nothing."""
+        engine, id = self._node.engine, self._node.id
+        told = max([it.tid for it in engine.told()
+                    if id in table.readable[it.row] and it.row not in self.complete], default=0)
+        locked = min([it.first for it in engine.locked()], default=told + 1)
+        return min(told, locked - 1)
 
-    def claimed(self, rows):
-        """The primary is told that they are filled: a table that makes them readable may be in
-        force before that is heard here."""
-        self._state.put(claimed=tuple(sorted({*self._state.claimed, *rows})))
+    def accept_readable(self) -> bool:
+        """Drop the watermarks of readable partitions, and return whether there were any.  The
+        primary serves them, so they lack nothing that was acknowledged."""
+        accepted = self.complete.keys() & self._node.readable
+        if accepted:
+            self.complete = {it: tid for it, tid in self.complete.items() if it not in accepted}
+            self._save()
+        return bool(accepted)
 
-    def ordered(self, rows):
-        """They lack something more, or all."""
-        left = set(self._state.claimed).difference(rows)
+    def copies(self) -> Copies:
+        node, state = self._node, self._state
+        watermarks = tuple(RowTid(*it) for it in sorted(self.complete.items()))
+        if state.in_force is None:
+            return Copies(0, watermarks, ())
+        table = PartitionTable.unpack(state.in_force)
+        lacks = [it for it, _ in node.engine.told() if it not in state.claimed and (
+            it in self.complete or it >= table.partitions or node.id not in table.readable[it])]
+        return Copies(self._last_known(table), watermarks, tuple(lacks),
+                      tuple([RowTid(*it) for it in state.doubted]))
+
+    def claim(self, partitions: Iterable[int]) -> None:
+        """Record that these are reported as up to date: a table that makes them readable may be
+        committed before this storage learns of it."""
+        self._state.put(claimed=tuple(sorted({*self._state.claimed, *partitions})))
+
+    def unclaim(self, partitions: Collection[int]) -> None:
+        left = set(self._state.claimed).difference(partitions)
         if len(left) < len(self._state.claimed):
             self._state.put(claimed=tuple(sorted(left)))
 
-    def lower_to(self, tid):
-        """What is above is removed."""
-        self._state.put(doubted=tuple([(row, min(had, tid)) for row, had in self._state.doubted]))
+    def lower_to(self, tid: int) -> None:
+        """Note that everything above `tid` is truncated."""
+        self._state.put(doubted=tuple([(it, min(had, tid)) for it, had in self._state.doubted]))
         if any(complete > tid for complete in self.complete.values()):
-            self.complete = {row: min(complete, tid) for row, complete in self.complete.items()}
-            self._keep()
+            self.complete = {it: min(complete, tid) for it, complete in self.complete.items()}
+            self._save()
 
-    def raise_to(self, rows, tid):
-        for row in rows:
-            self.complete[row] = tid
-        self._keep()
+    def raise_to(self, partitions: Iterable[int], tid: int) -> None:
+        self.complete.update(dict.fromkeys(partitions, tid))
+        self._save()
 
-    def _keep(self):
-        groups = {}
-        for row, tid in self.complete.items():
-            groups.setdefault(tid, []).append(row)
-        self._state.put(cells=tuple((tid, tuple(rows)) for tid, rows in groups.items()))
-
-
-def _removed(before, table):
-    """All above that tid is removed by starts that were forced since the table `before`."""
-    return min([cut.tid for cut in table.cuts if cut.kept and (
-        before is None or cut not in before.cuts)], default=MAX_TID)
-
-
-def last_known(engine, table, id, but=()):
-    """The tid up to which all that storage `id` could read by `table` is complete: no tid was told
-    before every lower one was locked wherever it belongs, so only those are in doubt that are
-    locked and not told.  Of what it could not read, others may have said what was told; likewise of
-    the rows `but`."""
-    told = max([it.tid for it in engine.told()
-                if id in table.readable[it.row] and it.row not in but], default=0)
-    locked = min([it.first for it in engine.locked()], default=told + 1)
-    return min(told, locked - 1)
+    def _save(self) -> None:
+        groups: dict[int, list[int]] = {}
+        for partition, tid in self.complete.items():
+            groups.setdefault(tid, []).append(partition)
+        self._state.put(cells=tuple((tid, tuple(group)) for tid, group in groups.items()))

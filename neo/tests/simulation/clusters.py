@@ -107,7 +107,7 @@ def lose(sim: Any, name: str) -> None:
 def copying(sim: Any, name: str) -> None:
     """Until it has copied what S1 lacks, from S1."""
     node = sim.world.node(name)
-    assert sim.run_for(60, lambda: (node.filling.cells.complete or {}).get(0, 0) >= sim.tids[3])
+    assert sim.run_for(60, lambda: (node.cells.complete or {}).get(0, 0) >= sim.tids[3])
     assert node.filling.copy.source.id == 'S1'
 
 

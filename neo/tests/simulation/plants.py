@@ -477,18 +477,18 @@ class FilledFromTheHighest(Storage):
 
     def __init__(self, *args):
         super().__init__(*args)
-        self.filling.cells.__class__ = HighestCells
+        self.cells.__class__ = HighestCells
 
 
 class HighestCells(Cells):
 
-    def table_in_force(self, node, before, table):
-        former = set(self.complete)
-        super().table_in_force(node, before, table)
+    def table_committed(self, before, table, is_packed):
+        node, former = self._node, set(self.complete)
+        super().table_committed(before, table, is_packed)
         for row in self.complete.keys() - former:
             if before is not None and node.id in before.readable[row]:
                 self.complete[row] = node.engine.last_tid()
-        self._keep()
+        self._save()
 
 
 class SourceThatDoesNotWait(Storage):
@@ -535,7 +535,7 @@ class PackingOnlyOnce(PackSlices):
     def lacks(self, rows):
         return False
 
-    def _here(self):
+    def _packable(self):
         rows = range(len(self._node.table.rows))
         self._done = self._done.union(set(rows).difference(self._node.readable))
         return self._done.union(self._node.readable)

@@ -208,7 +208,7 @@ def test_a_copy_in_the_making_stays_if_the_disk_fails_from_which_it_comes() -> N
     copying(sim, 'S2')
     for tid in sim.tids[1:3]:
         broken(sim, 'S1', tid, 2)
-    sim.world.node('S1').mending.found((sim.tids[1], 2))
+    sim.world.node('S1').damage.found((sim.tids[1], 2))
     sim.run_for(1)
     sim.neoctl.ask(Retire(('S1',), True))
     assert sim.primary().tables.newest.letters('S2') == 'O'

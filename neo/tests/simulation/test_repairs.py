@@ -128,7 +128,7 @@ def test_the_copy_that_was_right_is_lost_before_the_other_one_is_made_anew(copie
     sim.neoctl.ask(Check((CheckedRow(0, 'S2'),), 0, MAX_TID))
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.readable[0] == ('S2',))
     if copied:
-        assert sim.run_for(60, lambda: node.filling.cells.complete.get(0, 0) >= sim.tids[copied])
+        assert sim.run_for(60, lambda: node.cells.complete.get(0, 0) >= sim.tids[copied])
     sim.kill('S2')
     sim.world.machines['S2'].permanent = False
     sim.run_for(10)
@@ -191,7 +191,7 @@ def test_what_was_copied_from_a_wrong_copy_does_not_overrule_a_whole_one() -> No
     sim.restart('S4')
     node = sim.world.node('S4')
     node.fill_rate = 10 * SLOWLY
-    assert sim.run_for(60, lambda: node.filling.cells.complete.get(0, 0) >= sim.tids[15])
+    assert sim.run_for(60, lambda: node.cells.complete.get(0, 0) >= sim.tids[15])
     sim.kill('S4')
     sim.world.network.mend_all()
     sim.run_for(5)

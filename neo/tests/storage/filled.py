@@ -144,4 +144,4 @@ def copied(script, upto, *rows):
 
 
 def complete(script):
-    return script.node.filling.cells.complete
+    return script.node.cells.complete

@@ -163,7 +163,7 @@ def into_force(script, ptid, state, term=1):
 
 
 def complete(script):
-    return set(script.node.filling.cells.complete.values())
+    return set(script.node.cells.complete.values())
 
 
 def test_what_was_left_behind_misses_the_end_only(make):
@@ -183,7 +183,7 @@ def test_what_was_thrown_away_is_copied_from_the_beginning(make, heard):
     into_force(script, 3, OUT)
     assert complete(script) == {0}
     # That is not forgotten, and not repeated.
-    script.node.filling.cells.raise_to(range(PARTITIONS), 300)
+    script.node.cells.raise_to(range(PARTITIONS), 300)
     into_force(script, 4, OUT)
     assert complete(script) == {300}
 

@@ -266,6 +266,6 @@ def test_an_order_may_come_before_the_table_is_known(new):
         script.m.say(TableChanged(cells(1, 2, 'OOOO')))
         script.m.say(ClusterStateChanged(ClusterState.RUNNING, ''))
     script.m.say(Fill(TableKey(1, 2), (0, 1), 0, 100, 0))
-    assert not script.node.filling.orders
+    assert not script.node.cells.orders
     script.m.say(TableInForce((1, 3)))
-    assert script.node.filling.orders == {0: [(0, 100)], 1: [(0, 100)]}
+    assert script.node.cells.orders == {0: [(0, 100)], 1: [(0, 100)]}

@@ -5,7 +5,7 @@ import pytest
 from neo.protocol.limits import FILL_BUSY
 from neo.protocol.packets import ListObjects, ListRecords, NodesChanged
 from neo.protocol.types import NO_PACK, NodeInfo, NodeKind, NodeState
-from neo.storage.replication.throttle import LEND, SCAN
+from neo.storage.replication.throttle import SCAN, SEND
 
 from .script import ROWS, TTID, Script, record
 
@@ -31,8 +31,8 @@ def test_a_pause_follows_each_chunk_while_a_client_is_active(script):
     assert script.other.answer_to(ask(script))
     later = ask(script)
     began, script.now = script.now, script.now + .05
-    script.fire(LEND)                   # the chunk is sent: it is known how long that took
-    assert script.timers[LEND] - script.now >= .05 and not script.other.answer_to(later)
+    script.fire(SEND)                   # the chunk is sent: it is known how long that took
+    assert script.timers[SEND] - script.now >= .05 and not script.other.answer_to(later)
     script.wait(.06)
     assert script.other.answer_to(later) and script.now - began > .1
 
@@ -40,7 +40,7 @@ def test_a_pause_follows_each_chunk_while_a_client_is_active(script):
 def test_who_was_stopped_does_not_pause_for_as_long(script):
     assert script.other.answer_to(ask(script))
     script.now += 3600
-    script.fire(LEND)
+    script.fire(SEND)
     later = ask(script)
     script.c.load(1)
     script.wait(FILL_BUSY)
@@ -50,11 +50,11 @@ def test_who_was_stopped_does_not_pause_for_as_long(script):
 def test_who_has_waited_comes_first(script):
     ask(script)
     script.now += .05
-    script.fire(LEND)
+    script.fire(SEND)
     first = ask(script)
-    script.now = script.timers[LEND]    # the pause is over, and nobody has looked yet
+    script.now = script.timers[SEND]    # the pause is over, and nobody has looked yet
     second = ask(script)
-    script.fire(LEND)
+    script.fire(SEND)
     assert script.other.answer_to(first) and not script.other.answer_to(second)
     script.c.load(1)
     script.wait(.1)
@@ -71,7 +71,7 @@ def test_who_has_gone_is_not_answered(script):
     ask(script), ask(script)
     script.other.leave()
     script.wait(.1)
-    assert LEND not in script.timers
+    assert SEND not in script.timers
 
 
 SCANS = [ListRecords(1, None, 101, ROWS, NO_PACK, False, True), ListObjects(0, 101, ROWS, True)]

@@ -12,7 +12,7 @@ from neo.protocol.types import (NO_PACK, Cell, CellState, Encoding, ErrorCode, M
                                 Record, RecordPosition, Table, TableKey)
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.memory import MemoryEngine
-from neo.storage.replication.repair import PLACES
+from neo.storage.replication.damage import PLACES
 
 from ..engine import samples
 from .filled import Source, put_in_force
@@ -184,20 +184,20 @@ def test_a_check_hears_what_is_mended_and_what_can_not_be(script: Any) -> None:
 
 
 def test_very_many_are_too_many(script: Any) -> None:
-    mending = script.node.mending
-    assert all([mending.found((tid, 1)) for tid in range(100, 100 + PLACES)])
-    assert not mending.found((99, 1)) and mending.found((100, 1))
+    damage = script.node.damage
+    assert all([damage.found((tid, 1)) for tid in range(100, 100 + PLACES)])
+    assert not damage.found((99, 1)) and damage.found((100, 1))
     connect(script, script.s2)                  # nothing is there: it is not named any more
     connect(script, script.s2)
-    assert not mending.places
+    assert not damage.places
 
 
 def test_rows_in_which_more_is_broken_than_is_named_stay_known(script: Any) -> None:
     """Other copies of them may be the only whole ones, also when this storage was started again."""
-    mending = script.node.mending
+    damage = script.node.damage
     for tid in range(100, 100 + PLACES):
-        mending.found((tid, 1))
-    mending.found((99, 2))
+        damage.found((tid, 1))
+    damage.found((99, 2))
     script.wait(limits.LAZY_COMMIT)
     script.crash()
     script.m = script.join()
@@ -215,7 +215,7 @@ def test_the_primary_is_lost_meanwhile(script: Any) -> None:
     script.wait(3)
     assert script.s2.party.heard
     script.step(events.Closed(script.m.connection, 'lost'))
-    assert script.exit is None and (12, 1) in script.node.mending.places
+    assert script.exit is None and (12, 1) in script.node.damage.places
 
 
 
@@ -230,7 +230,7 @@ def test_what_a_pack_had_to_leave_is_removed(script: Any) -> None:
     script.slices()
     script.wait(1)
     assert [it.tid for it in script.engine.history(1, 99, 9)] == [13, 12]
-    assert not script.node.mending.places
+    assert not script.node.damage.places
 
 
 def collected(script: Any, pack: Pack) -> list[int]:
@@ -269,13 +269,13 @@ def test_what_was_left_beside_that_is_removed_too(script: Any) -> None:
 def test_what_a_pack_has_kept_is_not_removed(script: Any) -> None:
     """It was collected after what the pack knows of: all others have it still."""
     assert collected(script, Pack(14, 14, 0)) == [14, 13]
-    assert same(script) and not script.node.mending.places
+    assert same(script) and not script.node.damage.places
 
 
 def test_what_was_collected_is_removed(script: Any) -> None:
     """… later than the time of the pack."""
     assert collected(script, Pack(12, 14, 14)) == [14]
-    assert same(script) and not script.node.mending.places
+    assert same(script) and not script.node.damage.places
 
 
 def test_a_row_is_known_to_have_something_broken_however_much_there_is_elsewhere(
@@ -290,10 +290,10 @@ def test_a_row_is_known_to_have_something_broken_however_much_there_is_elsewhere
 
 def test_what_was_not_named_is_named_when_there_is_room(script: Any) -> None:
     for tid in range(100, 100 + PLACES):
-        script.node.mending.found((tid, 5))
+        script.node.damage.found((tid, 5))
     script.engine.broken.add((12, 1))
     script.a.load(1, 13)
-    assert (12, 1) not in script.node.mending.places
+    assert (12, 1) not in script.node.damage.places
     connect(script, script.s2, script.s3)       # all others are whole
     script.a.load(1, 13)
     connect(script, script.s2, script.s3)
@@ -302,7 +302,7 @@ def test_what_was_not_named_is_named_when_there_is_room(script: Any) -> None:
 
 def test_what_was_not_named_is_packed_and_forgotten_once_it_is_whole(script: Any) -> None:
     for tid in range(100, 100 + PLACES):
-        script.node.mending.found((tid, 1))
+        script.node.damage.found((tid, 1))
     for tid in 14, 15:
         script.commit(script.a, script.m, TTID + tid, tid, record(2, data=b'', base=(
             tid - 1 if tid > 14 else 0)))

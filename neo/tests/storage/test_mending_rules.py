@@ -8,7 +8,8 @@ from neo.protocol.packets import (ClusterStateChanged, ConditionChanged, CopiedF
                                   ListRecords, ListTransactions)
 from neo.protocol.types import Cell, CellState, ClusterState, Encoding, ErrorCode, Pack, Record
 from neo.storage.engine.interface import UNREADABLE_TTID, BrokenData
-from neo.storage.replication.repair import CONNECT, LATER, PLACES, UNREADABLE
+from neo.storage.replication.damage import PLACES
+from neo.storage.replication.repair import CONNECT, LATER, UNREADABLE
 
 from .filled import put_in_force
 from .script import TTID, Script, record
@@ -87,8 +88,8 @@ def test_a_copy_that_does_not_answer_may_have_the_record(script: Any) -> None:
 def test_other_copies_may_have_the_corrupt_records_that_are_not_listed(script: Any) -> None:
     asked(script)
     for tid in range(100, 100 + PLACES):
-        script.node.mending.found((tid, 2))
-    assert not script.node.mending.found((11, 1))
+        script.node.damage.found((tid, 2))
+    assert not script.node.damage.found((11, 1))
     nobody_has_it(script)
     assert without(script) == []
 
@@ -105,19 +106,19 @@ def test_what_copies_have_said_is_forgotten_with_the_repair(script: Any) -> None
 def test_copies_are_asked_again_when_the_partition_has_been_replicated(script: Any) -> None:
     asked(script)
     nobody_has_it(script)
-    mending = script.node.mending
-    mending.copied((2,))
+    damage = script.node.damage
+    damage.retry((2,))
     script.wait(1)
-    assert mending.without() and not script.s2.party.heard
-    mending.copied((1,))
+    assert damage.useless_copies() and not script.s2.party.heard
+    damage.retry((1,))
     script.step()
     script.wait(1)
-    assert not mending.without() and script.s2.party.heard
+    assert not damage.useless_copies() and script.s2.party.heard
 
 
 def test_a_corrupt_record_holds_back_only_its_own_partition(script: Any) -> None:
     corrupt(script, 12, 1)
-    assert [script.node.mending.holds_back(row) for row in (1, 2)] == [True, False]
+    assert [script.node.repair.holds_back(row) for row in (1, 2)] == [True, False]
 
 
 # -- what is put in -------------------------------------------------------------------------------
@@ -150,7 +151,7 @@ def test_a_repair_needs_disk_space_for_the_record(script: Any) -> None:
 def test_an_answer_that_comes_too_late_is_not_put_in(script: Any, event: str) -> None:
     asked(script)
     if event == 'stopped':
-        script.node.mending.stop()
+        script.node.repair.stop()
     else:
         change_cells(script, S1=OUT, S2=UP, S3=UP)
     script.s2.serve(1)
@@ -179,14 +180,14 @@ def test_the_origin_of_a_repair_is_the_copy_that_had_the_record(
 
 
 def test_replication_keeps_what_is_intact_here_and_corrupt_in_the_source(script: Any) -> None:
-    mending = script.node.mending
+    repair, damage = script.node.repair, script.node.damage
     script.commit(script.a, script.m, TTID + 14, 14, record(0), record(5, 13))
-    assert mending.stand_in(12, 5).checksum != UNREADABLE
-    assert mending.stand_in(14, 0).data == b'data'
-    assert mending.metadata_stand_in(12).ttid == TTID + 12 and not mending.places
-    assert mending.stand_in(14, 1)[:4] == (1, 14, 0, UNREADABLE)
-    assert mending.metadata_stand_in(15).ttid == UNREADABLE_TTID
-    assert list(mending.places) == [(14, 1), (15, None)]
+    assert repair.stand_in(12, 5).checksum != UNREADABLE
+    assert repair.stand_in(14, 0).data == b'data'
+    assert repair.stand_in(12).ttid == TTID + 12 and not damage.places
+    assert repair.stand_in(14, 1)[:4] == (1, 14, 0, UNREADABLE)
+    assert repair.stand_in(15).ttid == UNREADABLE_TTID
+    assert list(damage.places) == [(14, 1), (15, None)]
 
 
 # -- what is removed ------------------------------------------------------------------------------
@@ -226,7 +227,7 @@ def test_a_corrupt_record_is_removed_only_after_its_partition_is_packed(script: 
 def test_one_record_is_asked_for_at_a_time_and_not_again_at_once(script: Any) -> None:
     corrupt(script, 11, 1)
     asked(script)
-    script.node.mending.timer()
+    script.node.repair.timer()
     script.step()
     for tid in 11, 12:
         assert [packet.start for packet, _ in script.s2.party.heard] == [tid]
@@ -255,30 +256,30 @@ def test_nobody_is_asked_while_the_partition_is_not_served_here(script: Any, eve
     else:
         change_cells(script, **{'S1': OUT} if event == 'outdated' else {}, S2=UP, S3=UP)
         script.wait(60)
-    script.node.mending.found((11, 1))          # it is intact, which is not looked at either
+    script.node.damage.found((11, 1))          # it is intact, which is not looked at either
     corrupt(script, 12, 1)
     script.wait(1)
     assert script.s2.address not in script.connecting
-    assert len(script.node.mending.places) == (0 if event == 'moved' else 2)
+    assert len(script.node.damage.places) == (0 if event == 'moved' else 2)
 
 
 # -- what is listed as corrupt --------------------------------------------------------------------
 def test_a_storage_without_a_table_repairs_nothing() -> None:
-    assert not Script().node.mending.found((12, 1))
+    assert not Script().node.damage.found((12, 1))
 
 
 def test_a_record_that_is_gone_is_not_corrupt_because_the_next_one_is(script: Any) -> None:
     script.engine._drop_record(1, 12)
     script.engine.broken.add((12, 5))
-    script.node.mending.found((12, 1))
+    script.node.damage.found((12, 1))
     script.step()
     script.wait(1)
-    assert (12, 1) not in script.node.mending.places
+    assert (12, 1) not in script.node.damage.places
 
 
 def test_replication_clears_only_what_it_has_repaired(script: Any) -> None:
     corrupt(script, 12, 1)
     for place in (11, 1), (12, None):
-        script.node.mending.found(place)
-    script.node.mending.filled({1})
-    assert list(script.node.mending.places) == [(12, 1), (12, None)]
+        script.node.damage.found(place)
+    script.node.repair.replicated({1})
+    assert list(script.node.damage.places) == [(12, 1), (12, None)]

@@ -315,13 +315,13 @@ def test_the_pack_goes_on_without_a_partition_that_is_taken_away(script):
         script.step(events.Slice(2))
     _, after, _ = script.node.state.packing
     put_in_force(script, packed(1, 3)._replace(rows=cells(1, 3, 'UU.U').rows))
-    assert script.node.packing._rows == (0, 1, 3) and script.node.packing._after == after
+    assert script.node.packing._active == (0, 1, 3) and script.node.packing._after == after
 
 
 def test_a_partition_is_packed_again_when_older_records_are_replicated(script):
     order(script, pack=Pack(105, 120, 120))
     script.slices()
-    script.node.packing.filled_further([1])
+    script.node.packing.replicated_further([1])
     assert [script.node.packing.lacks([row]) for row in (0, 1)] == [False, True]
 
 

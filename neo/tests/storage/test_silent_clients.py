@@ -6,12 +6,12 @@ from neo.cluster import events
 from neo.protocol import limits
 from neo.protocol.packets import ClientIsSilent, DoesWait, GiveWay, TransactionBlocks, Vote
 from neo.protocol.versions import NEO_2_0, PRESENT
-from neo.storage.commit.silent_clients import LOOKS, SILENCE
+from neo.storage.commit.silent_clients import CHECKS, SILENCE
 
 from .script import TTID, record
 
 OLD, YOUNG = TTID, TTID + 1
-STEP = limits.LOCK_PATIENCE / LOOKS
+STEP = limits.LOCK_PATIENCE / CHECKS
 
 
 @pytest.fixture

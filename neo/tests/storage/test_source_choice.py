@@ -220,7 +220,7 @@ def test_what_only_a_copy_has_that_goes_is_put_in_before():
     source.engine.broken.add((12, 0))
     fill(script, 13, 0)
     source.connected()
-    while not script.node.filling.copied:
+    while not script.node.cells.copied:
         script.wait(.1)
         source.serve(1)
     source.engine.broken.clear()

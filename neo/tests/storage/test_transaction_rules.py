@@ -7,7 +7,7 @@ from neo.protocol.types import Metadata
 from neo.storage.commit.reservations import Reservation
 from neo.storage.commit.transaction import VOTED, VOTER, WRITER
 from neo.storage.commit.transactions import Transactions
-from neo.storage.serve_clients import Client
+from neo.storage.base import Client
 
 from .script import PARTITIONS, ROWS, TTID, kept, metadata, record
 from .test_conditions import Cracked

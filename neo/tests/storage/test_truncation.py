@@ -108,9 +108,9 @@ def test_what_it_has_cached_of_current_tids_is_forgotten():
 
 def test_rows_that_are_filled_go_back_as_well():
     script, master = written()
-    script.node.filling.cells.complete = {0: 200, 1: 50}
-    script.node.filling.cells.lower_to(150)
-    assert script.node.filling.cells.complete == {0: 150, 1: 50}
+    script.node.cells.complete = {0: 200, 1: 50}
+    script.node.cells.lower_to(150)
+    assert script.node.cells.complete == {0: 150, 1: 50}
     assert dict((rows, tid) for tid, rows in script.node.state.cells) == {(0,): 150, (1,): 50}
 
 
