@@ -22,7 +22,7 @@ from .connection import Connection
 RECORD = 16 * 1024              # bytes of a record, at most
 PIECE = 16 * RECORD             # sealed at a time: a MemoryBIO keeps as much memory afterwards
 ALERT = bytes([21, 3, 3, 0, 2, 2, 70])          # shows who speaks without TLS that this is TLS
-REFUSED = 'TLS: the other side\'s certificate was rejected: '
+REFUSED = 'TLS: the other side\'s certificate was refused: '
 EVERYWHERE = '0.0.0.0', '::'
 SERVER, CLIENT = ssl.PROTOCOL_TLS_SERVER, ssl.PROTOCOL_TLS_CLIENT
 # How a cluster that runs gets TLS, node by node: first all accept it, then all connect with it, and

@@ -117,7 +117,7 @@ def test_an_intermediate_ca_is_trusted_without_its_siblings(files: Any) -> None:
     for chain in [node(theirs), theirs, ROOT], [node(ROOT)]:
         stranger = files([ROOT, ours], *chain)
         for refusing in connect(member, stranger)[0], connect(stranger, member)[1]:
-            assert refusing.role is None and 'was rejected' in str(refusing.fault)
+            assert refusing.role is None and 'was refused' in str(refusing.fault)
 
 
 @pytest.mark.parametrize('limits, fault', [

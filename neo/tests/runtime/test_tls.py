@@ -116,10 +116,10 @@ class Once(Toy):
      'the other side uses certificates, but this side uses a secret'),
     ('secret', None, 'the other side uses a secret', 'the other side has no secret'),
     (None, 'secret', 'the other side has no secret', 'the other side uses a secret'),
-    ('ours/node', 'theirs/client', 'the other side\'s certificate was rejected',
+    ('ours/node', 'theirs/client', 'the other side\'s certificate was refused',
      'the other side refused the connection: unknown ca'),
     ('ours/node', 'theirs/client+ours', 'the other side refused the connection: unknown ca',
-     'the other side\'s certificate was rejected'),
+     'the other side\'s certificate was refused'),
     ('ours/far', 'ours/client', "not valid for '127.0.0.1'", 'the other side refused'),
     ('old/node', 'ours/client+old', 'certificate has expired', 'the other side refused'),
     ('ours/node+old', 'old/client+ours', 'certificate expired', 'certificate has expired')])
@@ -194,7 +194,7 @@ def test_new_files_are_read(folder: Path, tmp_path: Path) -> None:
 
     put('ours')
     with running(Echo(), files(tmp_path, 'node')) as (address, _):
-        assert 'rejected' in end(address)
+        assert 'refused' in end(address)
         (tmp_path / 'node.key').write_bytes(b'')
         assert 'refused' in end(address)
         put('theirs')
