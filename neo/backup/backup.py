@@ -159,7 +159,8 @@ class Backup:
         except OSError as error:
             if error.errno not in FULL_DISK:
                 raise
-            self._say('%s: %s. The backup is complete, but the extent is not recorded: make room'
+            self._say('%s: %s. The backup is complete, but its extent was not recorded. Free'
+                      ' some disk space'
                       % (self._folder.path, error.strerror))
 
     def _report(self, state: State) -> None:
@@ -181,14 +182,14 @@ class Backup:
         except OSError as error:
             if error.errno not in FULL_DISK:
                 raise
-            self._say('small files are not merged: %s' % error.strerror)
+            self._say('cannot merge small files: %s' % error.strerror)
         yield from self._compare()
         yield from self._remove()
         if time.monotonic() >= self._retry_at and self._wants_new_copy():
             yield from self._make_full_copy(seconds)
 
     def _make_full_copy(self, seconds: float) -> Iterator[None]:
-        self._say('making a new full copy')
+        self._say('making a new full backup')
         before = self._folder.current
         assert before is not None
         try:
@@ -200,8 +201,8 @@ class Backup:
             if error.errno not in FULL_DISK:
                 raise
             self._remove_spare_copies()
-            raise ChoreFailed('%s: %s for a second full backup. Make room; incremental backups'
-                              ' continue meanwhile' % (self._folder.path, error.strerror))
+            raise ChoreFailed('%s: %s for a second full backup. Free some space; incremental'
+                              ' backups still run' % (self._folder.path, error.strerror))
         self._replaced = [it for it in self._folder.branches if it.copy == before.copy
                           and it.complete][-1]
         yield from self._compare()

@@ -38,9 +38,9 @@ class Branch:
                              if hole.start <= last])
         self.problem = None
         if not self.files or self.last < extent.last:
-            self.problem = 'branch %d lacks %s: a file is damaged or missing' % (
+            self.problem = 'branch %d is incomplete %s: a file is damaged or missing' % (
                 self.number,
-                'what follows ' + tid_text(self.last) if self.last else 'its beginning')
+                'after ' + tid_text(self.last) if self.last else 'from its start')
 
     def _inherit(self, origin: Summary, earlier: Mapping[int, 'Branch']) -> bool:
         parent = earlier.get(origin.parent)
@@ -119,7 +119,7 @@ def choose(branches: list[Branch], wanted: Span | None, number: int | None = Non
         if 0 < last < wanted[0]:
             raise BackupError(
                 'the backup does not have the state at %s: its last transaction is %s, and it'
-                ' cannot tell what was committed later. To restore that one, give --at %#018x'
+                ' cannot tell what was committed later. To restore that one, use --at %#018x'
                 % (tid_text(wanted[1]), tid_text(last), last))
         raise BackupError('the backup does not have the state at %s. %s' % (
             tid_text(wanted[1]), _nearest(branches, wanted[1])))
@@ -134,7 +134,7 @@ def _last(branches: list[Branch]) -> tuple[Branch, int]:
             break
         if branch.complete and branch.latest():
             return branch, branch.latest()
-    raise BackupError('%s. To restore an earlier state, give --at. %s' % (
+    raise BackupError('%s. To restore an earlier state, use --at. %s' % (
         problem, _nearest(branches, 1 << 64)))
 
 
@@ -143,4 +143,4 @@ def _nearest(branches: list[Branch], moment: int) -> str:
     before = max([last for _, last in spans if last < moment], default=0)
     after = min([first for first, _ in spans if first > moment], default=0)
     found = ' and '.join([tid_text(tid) for tid in (before, after) if tid])
-    return 'Nearest: %s; see --list' % found if found else 'No moment can be restored'
+    return 'Nearest: %s; see --list' % found if found else 'Nothing can be restored'

@@ -64,9 +64,9 @@ class Copying:
     def look(self) -> State:
         state, file = self.source.look(), self._folder.any_file
         if file is not None and file.cluster_id != state.cluster_id:
-            raise BackupError('%s has the backup of another cluster, called %s%s: give a new folder'
-                              % (self._folder.path, file.cluster,
-                                 ' as well' * (file.cluster == self.source.name)))
+            raise BackupError('%s holds the backup of another cluster, %snamed %s: use a new'
+                              ' directory' % (self._folder.path, 'also ' * (
+                                  file.cluster == self.source.name), file.cluster))
         return state
 
     # -- to which branch ------------------------------------------------------------------------
@@ -79,11 +79,11 @@ class Copying:
             return self._new_copy()
         tip = self._forked(current, state)
         if tip:
-            self._say('the cluster was brought back: branch %d goes on from %s' % (
+            self._say('the cluster was rolled back: branch %d continues from %s' % (
                 tip.branch, tid_text(tip.fork)))
             return tip
-        self._say('%s; a new full copy begins' % (
-            current.problem or 'the cluster was brought back to an earlier state'))
+        self._say('%s; starting a new full backup' % (
+            current.problem or 'the cluster was rolled back to an earlier state'))
         return self._new_copy()
 
     def unfinished(self, state: State) -> Tip | None:
@@ -182,8 +182,8 @@ class Copying:
                 break
         else:
             if last != state.last:
-                raise BackupError('the cluster lacks its last transaction, %#018x: run `neoctl'
-                                  ' check`' % state.last)
+                raise BackupError('the cluster is missing its last transaction, %#018x: run'
+                                  ' `neoctl check`' % state.last)
         facts, after = self.source.facts.read(), self.source.look()
         if after.past != state.past:
             return None

@@ -185,7 +185,7 @@ def _opened(folder: str, name: Name, key: bytes | None) -> Iterator[
     except OSError as error:
         if error.errno not in (errno.EIO, errno.ENOENT):
             raise
-        raise Damaged("%s can't be read: %s" % (name, error.strerror))
+        raise Damaged('%s cannot be read: %s' % (name, error.strerror))
 
 
 def _read_header(file: BinaryIO, name: Name, key: bytes | None) -> Seal:
@@ -197,13 +197,13 @@ def _read_header(file: BinaryIO, name: Name, key: bytes | None) -> Seal:
         raise BackupError('%s was written by a later release (format %d): upgrade neobackup'
                           % (name, version))
     if encrypted and key is None:
-        raise BackupError('the backup is encrypted: give its key with --encryption-key')
+        raise BackupError('the backup is encrypted: specify its key with --encryption-key')
     if not encrypted and key is not None:
-        raise BackupError('%s is not encrypted: leave out --encryption-key, or give a new folder'
+        raise BackupError('%s is not encrypted: omit --encryption-key, or use a new directory'
                           % (name,))
     seal = seal_of(salt, key)
     if seal.key_check != key_check:
-        raise BackupError('%s was encrypted with another key' % (name,))
+        raise BackupError('%s was encrypted with a different key' % (name,))
     return seal
 
 
@@ -216,9 +216,9 @@ def _read_summary(file: BinaryIO, name: Name, seal: Seal) -> tuple[Summary, int]
         data = seal.open(SUMMARY, file.read(stop - end))
     found = data and msgpack.unpackb(data, use_list=False)
     if not found or found['end'] != end:
-        raise Damaged('%s is cut off, or damaged at its end' % (name,))
+        raise Damaged('%s is truncated, or damaged at its end' % (name,))
     if found['name'] != name:
-        raise Damaged('%s was renamed: it is %s' % (name, Name(*found['name'])))
+        raise Damaged('%s was renamed: its original name is %s' % (name, Name(*found['name'])))
     found.update(name=name, holes=tuple([Hole(*hole) for hole in found['holes']]))
     facts = found.get('facts')
     found['facts'] = facts and Facts(*facts[:len(Facts._fields)])

@@ -56,7 +56,7 @@ class Folder:
                 stack.enter_context(_locked(os.path.join(self.path, LOCK), os.O_RDWR | os.O_CREAT,
                                             fcntl.LOCK_EX | fcntl.LOCK_NB))
             except BlockingIOError:
-                raise BackupError('another neobackup is using %s: stop it, or wait for its end'
+                raise BackupError('another neobackup is using %s: stop it, or let it finish'
                                   % self.path)
             yield
 
@@ -75,7 +75,7 @@ class Folder:
             if name not in known or self._stamps.get(name) != self._stamp(name):
                 self._load(name)
         if len({file.cluster_id for file in self.whole.values()}) > 1:
-            raise BackupError('%s has files of several clusters: give each a folder of its own'
+            raise BackupError('%s holds files of several clusters: use one directory for each'
                               % self.path)
 
     def _load(self, name: Name) -> None:
@@ -150,7 +150,7 @@ class Folder:
         writer.finish(summary)
         self._load(summary.name)
         if summary.name in self.damaged:
-            raise Damaged('%s does not keep what is written: %s' % (
+            raise Damaged('a file just written to %s cannot be read back: %s' % (
                 self.path, self.damaged[summary.name]))
 
     def record_extent(self) -> None:

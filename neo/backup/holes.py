@@ -46,8 +46,8 @@ class Holes:
         """`state` is of after all was read; `at_end`: no transaction was known to follow."""
         tid, oid = self._last_removed
         if tid > state.packed:
-            raise BackupError('the cluster lacks object %#x of transaction %#018x, which no pack'
-                              ' has removed: run `neoctl check`' % (oid, tid))
+            raise BackupError('the cluster is missing object %#x of transaction %#018x, which no'
+                              ' pack has removed: run `neoctl check`' % (oid, tid))
         if self._packed_elsewhere and not at_end:
             self._add(self._last, self._last + 1, True)
         if tid:

@@ -63,7 +63,7 @@ class ObjectRestore:
                     self._revisions())
                 self._walk(index, oid)
         except sqlite3.OperationalError as error:
-            raise BackupError('%s: %s. Set TMPDIR to a folder with enough space'
+            raise BackupError('%s: %s. Set TMPDIR to a directory with enough space'
                               % (self._spool, error))
 
     def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None, int]]:
@@ -88,7 +88,7 @@ class ObjectRestore:
         same = state.cluster_id == oldest.cluster_id and since(
             state.cuts, self._branch.files[0].history)
         if not (self._source.metadata(last) or same and self._source.metadata(oldest.first)):
-            raise BackupError('cluster %s is another database: it never had %s' % (
+            raise BackupError('cluster %s holds a different database: it never had %s' % (
                 self._source.name, tid_text(last)))
 
     def _walk(self, index: sqlite3.Connection, first: int) -> None:
@@ -109,8 +109,9 @@ class ObjectRestore:
                 self.lost.append(oid)
                 continue
             if references is None:
-                raise BackupError("the references of object %#x can't be read, as with a wrapper"
-                                  ' that compresses or encrypts: restore into a FileStorage' % oid)
+                raise BackupError('cannot read the references of object %#x, perhaps because of a'
+                                  ' compressing or encrypting wrapper: restore into a FileStorage'
+                                  % oid)
             self.wanted[oid] = Wanted(tid, name, serial, exists)
             new = {u64(references[at:at + 8]) for at in range(0, len(references), 8)} - seen
             seen |= new
@@ -124,8 +125,8 @@ class ObjectRestore:
         oldest = self._storage.history(p64(oid), sys.maxsize)[-1]
         if oldest['user_name'] != USER.encode():
             raise BackupError(
-                'cluster %s has given oid %#x to another object: it lacks %s, which created the one'
-                ' in the backup. Restore into a FileStorage, and import from there' % (
+                'cluster %s has reused oid %#x for another object: it lacks %s, which created the'
+                ' one in the backup. Restore into a FileStorage, and import from there' % (
                     self._source.name, oid, tid_text(created)))
 
     def _present(self, oid: int) -> tuple[bytes, bool]:

@@ -20,14 +20,15 @@ def lines(folder: Folder, now: float) -> Iterator[str]:
         for first, last in branch.spans():
             yield '  from %s to %s' % (tid_text(first), tid_text(last))
         if not branch.spans():
-            yield '  no moment can be restored'
+            yield '  nothing can be restored'
 
 
 def _facts(folder: Folder, branch: Branch, now: float) -> Iterator[str]:
     if branch.origin is not None and branch.origin.parent:
-        yield 'goes on from branch %d at %#018x' % (branch.origin.parent, branch.origin.fork)
+        yield 'continues from branch %d at %#018x' % (branch.origin.parent, branch.origin.fork)
     else:
-        yield 'full copy' if branch.number == branch.copy else 'of full copy %d' % branch.copy
+        yield ('full backup' if branch.number == branch.copy
+               else 'based on full backup %d' % branch.copy)
     yield '%d file%s' % (len(branch.names), 's' * (len(branch.names) != 1))
     yield '%.1f MB' % (folder.size(branch.names) / MB)
     if branch.problem:
@@ -51,7 +52,7 @@ def other_remedy(folder: Folder) -> str:
     harmed = {branch.copy for branch in folder.branches if branch.problem}
     if current is None or not harmed or current.copy in harmed:
         return 'make a backup with --full'
-    return 'remove those of full copy %s when you need none of its moments: branch %d is whole' % (
+    return 'remove the files of full backup %s once you no longer need it: branch %d is intact' % (
         ' and '.join(map(str, sorted(harmed))), current.number)
 
 

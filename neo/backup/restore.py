@@ -153,7 +153,7 @@ class Restore(Migration):
         self.run()
         self.check()
         if self.destination.last_tid() != self.last:
-            raise Differ('somebody else has committed to %s during the restore'
+            raise Differ('another client has committed to %s during the restore'
                          % self.destination.name)
         self.finish()
         self._mark(False)
@@ -168,6 +168,6 @@ class Restore(Migration):
 
     def _differ(self, ours: Past | None, theirs: Past) -> Differ:
         return Differ(
-            '%s is not empty, and its transaction %#018x is not that of this restore. Give a new'
+            '%s is not empty, and its transaction %#018x is not part of this restore. Use a new'
             ' file, or a cluster that is new or was emptied by `neoctl truncate 0x0`' % (
                 self.destination.name, theirs.tid))

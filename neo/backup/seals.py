@@ -41,7 +41,7 @@ class Encryption:
             from cryptography.hazmat.primitives.hashes import SHA256
             from cryptography.hazmat.primitives.kdf.hkdf import HKDF
         except ImportError:
-            raise BackupError('encryption needs the package cryptography: install NEO with the'
+            raise BackupError('encryption needs the cryptography package: install NEO with the'
                               ' extra `encryption`')
         derived = HKDF(SHA256(), 32 + TAG, salt, b'NEO backup').derive(key)
         self._cipher, self.key_check = AESGCM(derived[:32]), derived[32:]

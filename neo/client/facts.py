@@ -39,7 +39,7 @@ class ClusterFacts:
         """Adopt what does not depend on transactions.  Return what the cluster cannot adopt."""
         dropped = []
         if facts.next_oid and not self._run(Adopt, Facts(next_oid=facts.next_oid)):
-            dropped.append('which oids were given out: ' + TOO_OLD)
+            dropped.append('the record of allocated oids: ' + TOO_OLD)
         if not facts.collects:
             try:
                 self._run(KeepGarbage, True)

@@ -16,7 +16,7 @@ def report_backup(storage, tid, age):
     try:
         storage.report_backup(p64(tid), age)
     except NEOStorageError as error:
-        return 'the cluster was not told of this backup: %s' % reason(error)
+        return 'this backup could not be reported to the cluster: %s' % reason(error)
 
 
 class NEOSide(StorageSide):

@@ -47,8 +47,8 @@ def difference(ours: Past, theirs: Past) -> str | None:
             if one is None or other is None or one[0] != other[0]:
                 return 'it changes different objects'
             if one[1] != other[1]:
-                return 'object %#x has other data' % one[0]
-            return 'the data of object %#x come from %s instead of %s' % (
+                return 'object %#x has different data' % one[0]
+            return 'the data of object %#x comes from %s instead of %s' % (
                 one[0], other[2] and hex(other[2]), one[2] and hex(one[2]))
     return difference_of_blobs(ours.blobs, theirs.blobs)
 

@@ -162,7 +162,7 @@ class Files(BlobStorageMixin):
 
     def __init__(self, blob_dir):
         if not os.path.isdir(blob_dir):
-            raise MigrationError('there is no folder %s' % blob_dir)
+            raise MigrationError('there is no directory %s' % blob_dir)
         self.fshelper = FilesystemHelper(blob_dir)
 
 
@@ -181,7 +181,7 @@ class NewFileSide(StorageSide):
     def __init__(self, path, blob_dir=None):
         folder = os.path.dirname(os.path.abspath(path))
         if not os.path.isdir(folder):
-            raise MigrationError('%s: there is no folder %s' % (path, folder))
+            raise MigrationError('%s: there is no directory %s' % (path, folder))
         if blob_dir is not None and not os.path.exists(path):
             _begin(path, blob_dir)
         super().__init__(path, FileStorage(path, blob_dir=blob_dir))
@@ -205,6 +205,6 @@ class NewFileSide(StorageSide):
 def _begin(path, blob_dir):
     """Make the file: where there is none, ZODB removes the whole folder, whatever is in it."""
     if os.path.isdir(blob_dir) and os.listdir(blob_dir):
-        raise MigrationError('%s is not empty, but %s is new: give an empty folder for its blobs'
+        raise MigrationError('%s is not empty, but %s is new: specify an empty blob directory'
                              % (blob_dir, path))
     NewFileSide(path).close()

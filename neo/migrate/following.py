@@ -66,8 +66,9 @@ class Following:
         migration.progress = self._progress
         time.sleep(QUIET)
         if self._insist():
-            raise MigrationError('%s is still written to, and %s may lack the last of that. Stop'
-                                 ' all applications, then run the same command again' % (
+            raise MigrationError('%s is still being written to, so %s may be missing the latest'
+                                 ' transactions. Stop all applications, then run the same command'
+                                 ' again' % (
                                      self._source.name, self._destination.name))
         if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
             raise self._changed()
@@ -116,9 +117,9 @@ class Following:
         return behind
 
     def _changed(self) -> Differ:
-        return Differ('somebody else has committed to %s, or truncated it: nothing more can be'
-                      ' copied there. It had all up to %s. If applications use it already, what'
-                      ' they have written is only there' % (
+        return Differ('another client has committed to %s, or truncated it: copying cannot'
+                      ' continue. It was complete up to %s. If applications already use it, it has'
+                      ' the only copy of their commits' % (
                           self._destination.name, tid_text(self._migration.last)))
 
     def _missing(self) -> tuple[int, int]:
@@ -168,7 +169,7 @@ class Following:
             if self._migration.stop():
                 raise Interrupted
         if older:
-            raise Differ('%s has another history: it has changed object %#x after %#018x, and %s'
+            raise Differ('%s has a different history: it changed object %#x after %#018x, and %s'
                          ' has not' % (self._destination.name, min(older), common,
                                        self._source.name))
 
@@ -185,5 +186,5 @@ class Following:
             ours, found = self._migration.comparable(ours, found)
             how = None if is_rest_of(ours, found) else difference(ours, found)
         if how:
-            raise Differ('%s has another history: transaction %#018x differs: %s' % (
+            raise Differ('%s has a different history: transaction %#018x differs: %s' % (
                 self._destination.name, ours.tid, how))

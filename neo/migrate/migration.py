@@ -35,7 +35,7 @@ def reading(source):
     except MigrationError:
         raise
     except Exception as error:
-        raise MigrationError("%s can't be read: %s" % (source.name, reason(error)))
+        raise MigrationError('%s cannot be read: %s' % (source.name, reason(error)))
 
 
 def survey(source, progress, now, future=False):
@@ -55,14 +55,14 @@ def check_ids(name, highest, now, future):
     warning, last = None, '%s has transaction %#018x, of %s' % (
         name, highest.tid, moment(highest.tid))
     if highest.tid > MAX_TID:
-        raise MigrationError('%s: no later one is possible in a cluster. Nothing was copied' % last)
+        raise MigrationError('%s: a cluster cannot assign a later tid. Nothing was copied' % last)
     if highest.tid > tid_at(now + MOST_AHEAD) and not future:
         raise MigrationError(
             '%s, more than a year ahead of the clock of this machine. New transactions would get'
-            ' even later times. Nothing was copied. To accept that, give --future' % last)
+            ' even later timestamps. Nothing was copied. To accept that, use --future' % last)
     if highest.tid > tid_at(now + CLOCK_TOLERANCE):
-        warning = ('%s, ahead of the clock of this machine. New transactions will get later times'
-                   ' than that, until the clock has caught up' % last)
+        warning = ('%s, ahead of the clock of this machine. New transactions will get even later'
+                   ' timestamps until the clock has caught up' % last)
     if highest.oid > MAX_OID:
         raise MigrationError(
             '%s has object %#x, above the limit of a cluster, %#x. Nothing was copied' % (
@@ -70,7 +70,7 @@ def check_ids(name, highest, now, future):
     if highest.oid > MOST_OIDS_AHEAD and not future:
         raise MigrationError(
             '%s has object %#x, and new objects would get even higher oids. Nothing was copied. To'
-            ' accept that, give --future' % (name, highest.oid))
+            ' accept that, use --future' % (name, highest.oid))
     return warning
 
 
@@ -196,7 +196,7 @@ class Migration:
         self._compare(transactions, 0)
         missing = next(transactions, None)
         if missing is not None:
-            raise Differ('%s lacks transaction %#018x' % (self.destination.name, missing.tid))
+            raise Differ('%s is missing transaction %#018x' % (self.destination.name, missing.tid))
         self._end(self.compared)
         self.checked = True
 
@@ -244,13 +244,13 @@ class Migration:
                 ' differs. %s everything again, into a new file, or into a cluster emptied by'
                 ' `neoctl truncate 0x0`' % (
                     packed.name, min(ours.tid, theirs.tid), 'Copy' if self.quick else
-                    'If the last %d were not packed, go on with --quick. Else copy' % self.tail))
+                    'If the last %d were not packed, use --quick. Otherwise copy' % self.tail))
         if ours is None or ours.tid != theirs.tid:
             tid = theirs.tid if ours is None else min(ours.tid, theirs.tid)
             where = self.destination if tid == theirs.tid else self.source
-            return Differ('%s has another history: transaction %#018x, the first that differs, is'
-                          ' in %s only' % (self.destination.name, tid, where.name))
-        return Differ('%s has another history: %#018x is the first transaction that differs: %s'
+            return Differ('%s has a different history: transaction %#018x, the first that differs,'
+                          ' is in %s only' % (self.destination.name, tid, where.name))
+        return Differ('%s has a different history, starting at transaction %#018x: %s'
                       % (self.destination.name, ours.tid, difference(ours, theirs)))
 
     def _packed_since(self, ours, theirs):

@@ -33,7 +33,7 @@ Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))
 # the user, the description and the extension are raw bytes; `blobs` is {oid: ForeignBlob}.
 Past = namedtuple('Past', 'tid status user description extension revisions blobs', defaults=({},))
 
-NO_BLOB_DIR = 'the source has blobs: give the folder for their files with --blob-dir'
+NO_BLOB_DIR = 'the source has blobs: specify the blob directory with --blob-dir'
 _PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
 _LIKE_MASTERS = re.compile(r'[^/]+:\d+')
 PACKED = 'p'            # the status of a transaction
@@ -166,12 +166,12 @@ class Side:
         """MigrationError if these MissingFiles must not be missing."""
         if missing.number and not self.may_lack_files:
             raise MigrationError('%s has %s. Nothing was copied. Check --blob-dir; if the files are'
-                                 ' lost, give --lost-blobs' % (self.name, missing))
+                                 ' lost, use --lost-blobs' % (self.name, missing))
 
     def _lost_blob(self, oid, tid):
         if not self.may_lack_files:
             raise MigrationError('the file of blob %#x of transaction %#018x is missing in %s.'
-                                 ' Check --blob-dir; if the file is lost, give --lost-blobs' % (
+                                 ' Check --blob-dir; if the file is lost, use --lost-blobs' % (
                                      oid, tid, self.name))
         self.lost.add((tid, oid))
 
@@ -196,7 +196,7 @@ class StorageSide(Side):
         """Itself, if transactions can be copied there."""
         if not IStorageRestoreable.providedBy(self.storage):
             self.close()
-            raise MigrationError('%s can not keep original transaction ids' % self.name)
+            raise MigrationError('%s cannot preserve the original transaction ids' % self.name)
         return self
 
     def last_tid(self):
@@ -215,7 +215,7 @@ class StorageSide(Side):
         words."""
         dropped = []
         if facts.next_oid:
-            dropped.append('which oids were given out: it may use those below %#x again that no'
+            dropped.append('the record of allocated oids: it may reuse those below %#x that no'
                            ' stored object has' % facts.next_oid)
         if not facts.collects:
             dropped.append('the setting `pack-gc false`: add it to the configuration of this'
@@ -311,7 +311,7 @@ class StorageSide(Side):
         # A client of ZEO provides what its server has, without the method.
         if not (IBlobStorageRestoreable.providedBy(self.storage)
                 and hasattr(self.storage, 'restoreBlob')):
-            raise MigrationError('%s can not store blobs, and the source has some' % self.name)
+            raise MigrationError('%s cannot store blobs, but the source has some' % self.name)
         folder = self.storage.temporaryDirectory()
         with blob.open() as file, tempfile.NamedTemporaryFile(dir=folder, delete=False) as copy:
             try:

@@ -41,11 +41,11 @@ from .neomigrate import INTERRUPTED, Stop, writing
 from .options import Parser, add_client_options, complete_client, integer, period, typed
 
 EXAMPLE = """\
-  neobackup /backup/test -m 127.0.0.1:10000 -c test --keep 90d
+  neobackup /backup/test -f /etc/neo/neo.conf --keep 90d
   neobackup --list /backup/test
   neobackup --restore /backup/test -m 127.0.0.1:10000 -c test --at '2026-12-19 22:00'
 
-If a backup or a restore is interrupted, run the same command again: it goes on."""
+To resume an interrupted backup or restore, run the same command again."""
 GRACE = 2.0                     # seconds in which a backup can finish its file after a signal
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
 # The options that each job takes, beside those of all.
@@ -70,53 +70,53 @@ def oid(text: str) -> int:
     except ValueError:
         found = -1
     if not 0 <= found <= MAX_OID:
-        raise ValueError('%r is not an oid: write it as in 0x1a2b' % text)
+        raise ValueError('%r is not an oid: use hexadecimal, such as 0x1a2b' % text)
     return found
 
 
 def time_to_keep(text: str) -> int:
     """Not in minutes: who writes 2m means months."""
     if not text.endswith(('h', 'd', 'w')) or not text[:-1].strip().lstrip('0').isdigit():
-        raise ValueError('%r is not a length of time in hours, days or weeks: write 26h, 90d or 8w'
+        raise ValueError('%r is not a period in hours, days or weeks, such as 26h, 90d or 8w'
                          % text)
     seconds: int = period(text)
     return seconds
 
 
 def parser() -> Parser:
-    result = Parser(prog='neobackup', description='Back up a NEO cluster while it serves, and'
-                    ' restore any moment.', epilog=EXAMPLE, allow_abbrev=False,
+    result = Parser(prog='neobackup', description='Make online backups of a NEO cluster, and'
+                    ' restore any point in time.', epilog=EXAMPLE, allow_abbrev=False,
                     formatter_class=argparse.RawDescriptionHelpFormatter)
     add = result.add_argument
-    add('folder', metavar='FOLDER', help='folder of the backup, of one cluster')
-    add('-m', '--masters', metavar='"HOST:PORT …"', help='masters of the cluster')
-    add('-c', '--cluster', metavar='NAME', help='name of the cluster')
-    add('--follow', action='store_true', help='stay, and back up what is committed within a second')
-    add('--keep', metavar='TIME', type=typed(time_to_keep), help='keep the moments of this time,'
-        ' such as `90d`, and remove older full copies (default: keep all)')
+    add('folder', metavar='DIRECTORY', help='backup directory, one per cluster; created if missing')
+    add('-m', '--masters', metavar='"HOST:PORT …"', help='addresses of the masters')
+    add('-c', '--cluster', metavar='NAME', help='cluster name')
+    add('--follow', action='store_true', help='keep running, and back up each commit within a'
+        ' second')
+    add('--keep', metavar='TIME', type=typed(time_to_keep), help='retention period, such as `90d`:'
+        ' any point in it stays restorable, and older full backups are removed (default: keep all)')
     add('--background-share', metavar='PERCENT', type=typed(integer(1, 100)), help='share of the'
-        ' time that it works while applications commit (default: %d)' % SHARE)
-    add('--full', action='store_true', help='make a new full copy, and go on from that')
-    add('--list', action='store_true', help='show which moments can be restored')
-    add('--check', action='store_true', help='read all files, and say what is damaged')
-    add('--restore', action='store_true', help='restore into an empty cluster, or as the next'
-        ' options say')
+        ' time that the backup runs while applications are committing (default: %d)' % SHARE)
+    add('--full', action='store_true', help='make a new full backup, as the base of later ones')
+    add('--list', action='store_true', help='show which points in time can be restored')
+    add('--check', action='store_true', help='read all files, and report any damage')
+    add('--restore', action='store_true', help='restore into an empty cluster; see also'
+        ' --to-filestorage and --object')
     add('--to-filestorage', metavar='PATH', help='restore into this new FileStorage')
-    add('-b', '--blob-dir', metavar='DIR', help='blob folder of that FileStorage')
-    add('--object', metavar='OID', type=typed(oid), help='restore only this object, and what it'
-        ' refers to that no longer exists, as a new transaction; needs --at')
+    add('-b', '--blob-dir', metavar='DIR', help='blob directory of that FileStorage')
+    add('--object', metavar='OID', type=typed(oid), help='restore only this object, and any deleted'
+        ' objects that it refers to, in a new transaction; requires --at')
     add('-n', '--dry-run', action='store_true', help='list what --object would restore')
-    add('--at', metavar='WHEN', type=moments, help='restore this moment: a tid, or a time, in UTC'
-        ' unless its offset is given (default: the last one)')
-    add('--branch', metavar='N', type=int, help='restore from this branch of --list (default: the'
-        ' newest one that has the moment)')
+    add('--at', metavar='WHEN', type=moments, help='point in time to restore: a tid, or a time, in'
+        ' UTC unless it has an offset (default: the latest)')
+    add('--branch', metavar='N', type=int, help='restore from this branch, as shown by --list'
+        ' (default: the newest one that covers the point in time)')
     add('--compress', metavar='HOW', help='compress restored data in the cluster: yes, no,'
         ' zlib[=LEVEL] or zstd[=LEVEL] (default: no)')
-    add('--encryption-key', metavar='FILE', help='key with which the backup is encrypted (default:'
-        ' none)')
+    add('--encryption-key', metavar='FILE', help='key that encrypts the backup (default: none)')
     add_client_options(result, 'neobackup; a read-only one is enough for backups', '-s')
     add('-l', '--logfile', metavar='FILE', help='log to this file (default: stderr)')
-    add('-v', '--verbose', action='store_true', help='log more')
+    add('-v', '--verbose', action='store_true', help='log in more detail')
     add('--version', action='version', version='%(prog)s ' + __version__)
     return result
 
@@ -137,7 +137,7 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     if job == '--object' and not options.restore:
         reader.error('--object is an option of --restore')
     if job == '--object' and options.at is None:
-        reader.error('--object needs the moment: give --at')
+        reader.error('--object needs a point in time: specify --at')
     return job, options
 
 
@@ -200,18 +200,19 @@ class Command:
                      ) as backup, self.closed_on_stop(backup):
             self.stop.listen()
             if not folder.branches:
-                self.say('a new backup begins in %s' % folder.path)
+                self.say('starting a new backup in %s' % folder.path)
             if options.follow:
-                self.say('following cluster %s, until Ctrl-C or SIGTERM' % options.cluster)
+                self.say('following cluster %s until Ctrl-C or SIGTERM' % options.cluster)
                 backup.follow()
                 last = folder.current and folder.current.last
-                self.say('stopped. %s' % ('%s has it up to %s' % (folder.path, tid_text(last))
+                self.say('stopped. %s' % ('%s is complete up to %s'
+                                          % (folder.path, tid_text(last))
                                           if last else 'No backup was completed'))
                 return 0
             try:
                 state = backup.run()
             except Interrupted:
-                raise BackupError('interrupted. To go on, run the same command')
+                raise BackupError('interrupted. To resume, run the same command')
         self.progress.clear()
         print('%s has cluster %s up to %s: %s added, %.1f MB' % (
             folder.path, options.cluster, tid_text(state.last),
@@ -229,7 +230,7 @@ class Command:
         for problem in problems:
             self.say(problem)
         if folder.damaged or any(branch.problem for branch in folder.branches):
-            self.say('put these files back from a copy, or %s' % report.other_remedy(folder))
+            self.say('replace these files from another copy, or %s' % report.other_remedy(folder))
         if self.options.check and not problems:
             print('nothing is damaged in %s' % count(len(folder.whole), 'file'))
         return 1 if problems else 0
@@ -240,20 +241,20 @@ class Command:
         with self.destination(folder, branch, source, spool) as destination:
             self.say('restoring %s from branch %d' % (tid_text(moment), branch.number))
             if len(folder.branches) > 1 and not (self.options.at or self.options.branch):
-                self.say('that is the newest of %d branches: --list shows what the others have'
+                self.say('that is the newest of %d branches: --list shows the others'
                          % len(folder.branches))
             self.stop.listen()
             restore = Restore(source, destination, self.progress, self.stop)
             try:
                 restore.restore()
             except Interrupted:
-                raise BackupError('interrupted: %s is not complete. To go on, run the command with'
+                raise BackupError('interrupted: %s is incomplete. To resume, run the command with'
                                   ' %s' % (destination.name, again))
             except Damaged as error:
-                raise BackupError('%s: %s is not complete. --check says what can be restored' % (
+                raise BackupError('%s: %s is incomplete. --check shows what can be restored' % (
                     error, destination.name))
         for tid, lost in sorted(destination.shortened.items()):
-            self.say('%s can not keep all metadata of transaction %#018x: %s' % (
+            self.say('%s cannot keep all metadata of transaction %#018x: %s' % (
                 destination.name, tid, lost))
         for dropped in restore.dropped:
             self.say('%s does not keep %s' % (destination.name, dropped))
@@ -268,7 +269,7 @@ class Command:
         with ExitStack() as stack:
             if path is not None:
                 if source.has_blobs and blob_dir is None:
-                    raise BackupError('the backup has blobs: give a folder for them, --blob-dir')
+                    raise BackupError('the backup has blobs: specify a directory with --blob-dir')
                 stack.enter_context(writing(path))
                 make_directories(os.path.dirname(os.path.abspath(path)))
                 yield stack.enter_context(closing(FileSide(path, blob_dir, spool)))
@@ -280,8 +281,8 @@ class Command:
                 # Half of a restore must not be taken for the last backup.
                 if state.history == file.history:
                     raise BackupError(
-                        '%s is not empty: branch %d is the backup of what it has now. Empty it with'
-                        ' `neoctl truncate 0x0`, or go on with a restore by its --branch' % (
+                        '%s is not empty: branch %d is the backup of its current data. Empty it'
+                        ' with `neoctl truncate 0x0`, or resume a restore with its --branch' % (
                             side.name, branch.number))
                 try:
                     stack.enter_context(folder.alone())
@@ -309,7 +310,7 @@ class Command:
                     number, wanted.class_name or '?', 'replaced' if wanted.exists else 'recreated',
                     tid_text(wanted.tid)))
             for number in restore.lost:
-                self.say('object %#x is referred to, and did not exist then either' % number)
+                self.say('object %#x is referenced, but did not exist then either' % number)
             objects = count(len(restore.wanted), 'object')
             print('%s would be restored' % objects if self.options.dry_run else
                   '%s restored by transaction %s' % (objects, tid_text(restore.commit())))

@@ -23,47 +23,48 @@ from .options import Parser, add_client_options, complete_client
 
 INTERRUPTED = 130       # exit status, as of a program that SIGINT has ended
 EXAMPLE = """\
-One side is the path of a FileStorage, or a URI (zconfig:…, or any other one if zodburi is
-installed); the other one the masters of a NEO cluster:
+One side is a FileStorage path or a URI (zconfig:…, or any other scheme if zodburi is installed).
+The other side lists the masters of a NEO cluster, or is omitted with -f:
 
   neomigrate -s Data.fs --blob-dir blobs -d 127.0.0.1:10000 -c test
   neomigrate -s 127.0.0.1:10000 -d Copy.fs -c test
+  neomigrate -s Data.fs -f /etc/neo/neo.conf
 
-If it is interrupted, run the same command again: it compares what was copied, and goes on.
-It exits with 0 only if the destination has all that the source has."""
+After an interruption, run the same command again: it verifies what was copied, and resumes.
+The exit status is 0 only if the destination has everything that the source has."""
 
 
 def parser():
     result = Parser(prog='neomigrate', description='Copy a database into a NEO cluster, or out of'
-                    ' it, with its whole history.',
+                    ' it, with its full history.',
                     epilog=EXAMPLE, formatter_class=argparse.RawDescriptionHelpFormatter,
                     allow_abbrev=False)
-    result.add_argument('-s', '--source', help='a FileStorage, a URI, or the'
-                        ' masters of a cluster; it is never changed')
-    result.add_argument('-d', '--destination', help='the same; it is empty, or'
-                        ' has the result of an earlier run')
+    result.add_argument('-s', '--source', help='a FileStorage, a URI, or the masters of a cluster'
+                        ' (default: those of -f); it is never modified')
+    result.add_argument('-d', '--destination', help='specified like the source; must be empty, or'
+                        ' hold the result of an earlier run')
     result.add_argument('-c', '--cluster', metavar='NAME', help='cluster name (default: from -f)')
     result.add_argument('--quick', action='store_true', help='compare only the last transactions'
                         ' of a destination that is not empty (default: all)')
-    result.add_argument('--follow', action='store_true', help='go on to copy what is new into the'
-                        ' cluster, also after a pack of the source. Ctrl-C copies the rest, and'
-                        ' ends it')
+    result.add_argument('--follow', action='store_true', help='keep copying new transactions into'
+                        ' the cluster, even after the source is packed. Ctrl-C copies the rest and'
+                        ' exits')
     how = result.add_mutually_exclusive_group()
     how.add_argument('--verify', action='store_true', help='compare everything at the end (default:'
                      ' read back what was copied, and compare checksums)')
     how.add_argument('--no-check', action='store_true', help='compare nothing at the end')
-    result.add_argument('-b', '--blob-dir', metavar='DIR', help='blob folder of the FileStorage')
+    result.add_argument('-b', '--blob-dir', metavar='DIR', help='blob directory of the FileStorage')
     result.add_argument('--lost-blobs', action='store_true', help='copy objects whose blob file is'
                         ' missing (default: copy nothing)')
     result.add_argument('--future', action='store_true', help='copy transactions that are more than'
                         ' a year ahead of the clock, or have oids above 2^40 (default: refuse'
-                        ' them). Where there are certificates, it needs that of an operator')
+                        ' them). With TLS, this requires an operator certificate')
     result.add_argument('--compress', metavar='HOW', default='no', help='compress data in the'
                         ' cluster: yes, no, zlib[=LEVEL] or zstd[=LEVEL] (default: %(default)s)')
     add_client_options(result, 'neomigrate')
     result.add_argument('-l', '--logfile', metavar='FILE',
                         help='log to this file (default: stderr)')
-    result.add_argument('-v', '--verbose', action='store_true', help='log more')
+    result.add_argument('-v', '--verbose', action='store_true', help='log in more detail')
     result.add_argument('--version', action='version', version='%(prog)s ' + __version__)
     return result
 
@@ -100,7 +101,7 @@ def open_uri(uri):
     except MigrationError:
         raise
     except Exception as e:          # of whatever storage that is, or of who reads its configuration
-        raise MigrationError("%s can't be opened: %s" % (uri, reason(e)))
+        raise MigrationError('%s cannot be opened: %s' % (uri, reason(e)))
 
 
 def storage_of(uri):
@@ -136,7 +137,7 @@ def check_sides(options):
         check_masters(options.destination)
     if clusters != 1:
         raise MigrationError(
-            'two clusters are given: one side must be a FileStorage or a URI' if clusters
+            'both sides are clusters: one must be a FileStorage or a URI' if clusters
             else 'neither %s nor %s is a list of masters (HOST:PORT …)' % (
                 options.source, options.destination))
     if options.follow and is_cluster(options.source):
@@ -224,7 +225,7 @@ def run(migration, options, unavailable):
             migration.check()
     except Interrupted:
         raise MigrationError(
-            'interrupted. Everything up to transaction %#018x is in %s. To go on from there, run'
+            'interrupted. Everything up to transaction %#018x is in %s. To resume, run'
             ' the same command' % (migration.last, migration.destination.name) if migration.last
             else 'interrupted before anything was copied')
 
@@ -240,7 +241,7 @@ def report(migration):
     for dropped in migration.dropped:
         print('%s does not keep %s' % (destination.name, dropped), file=sys.stderr)
     for tid, lost in sorted(destination.shortened.items()):
-        print('%s can not keep all metadata of transaction %#018x: %s' % (
+        print('%s cannot keep all metadata of transaction %#018x: %s' % (
             destination.name, tid, lost), file=sys.stderr)
     if source.superseded:
         tid, oid = min(source.superseded)
@@ -250,7 +251,7 @@ def report(migration):
     if source.lost:
         tid, oid = min(source.lost)
         print('%s has %d blob%s without a file (%#x in %#018x, for example). Their objects were'
-              ' copied, their data are lost' % (
+              ' copied, but their data is lost' % (
                   source.name, len(source.lost), 's' * (len(source.lost) > 1), oid, tid),
               file=sys.stderr)
 

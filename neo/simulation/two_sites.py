@@ -266,7 +266,7 @@ class TwoSites:
         self.run_for(3)
         new.world.counts['switches'] += 1
         failure = old.ask(START)[1] or ''
-        if 'copy everything anew' in failure:
+        if 'replicate from scratch' in failure:
             old.order(Truncate(0))
             old.world.counts['copies made anew'] += 1
         return old.order(START)

@@ -28,9 +28,9 @@ COUNTING = 1.0                  # … two counts of the transactions that are mi
 SKIPPING = 10.0                 # … two looks at the oids that the upstream has given out
 COUNTED = 10_000                # at once
 PASSING = 3                     # failures in a row that are no trouble, if they may pass
-START_ANEW = ('To copy everything anew, make a backup of this cluster, empty it while it does not'
-              ' follow (`neoctl truncate 0x0`), then repeat STARTING_BACKUP')
-ELSEWHERE = 'STARTING_BACKUP is for the site that is to become the copy'
+START_ANEW = ('To replicate from scratch, back up this cluster, empty it while it is not a standby'
+              ' (`neoctl truncate 0x0`), then repeat STARTING_BACKUP')
+ELSEWHERE = 'STARTING_BACKUP is for the site that will become the standby'
 
 
 class Host(Protocol):
@@ -79,7 +79,7 @@ class Follower:
             self._host.sleep(GLANCE)
             return
         if str(error) != self._trouble:
-            self._host.log(logging.WARNING, 'can not follow cluster %s: %s' % (
+            self._host.log(logging.WARNING, 'cannot replicate cluster %s: %s' % (
                 self._there.name, error))
         self._trouble = str(error)
         with suppress(StorageError):
@@ -98,8 +98,8 @@ class Follower:
             return
         began, there = self._host.now(), self._look()
         if there.table.follows and there.table.upstream.cluster_id == here.cluster_id:
-            raise RequestRefused('cluster %s follows this one: run STOPPING_BACKUP there first'
-                                 % self._there.name)
+            raise RequestRefused('cluster %s is a standby of this one: run STOPPING_BACKUP there'
+                                 ' first' % self._there.name)
         if not here.table.follows:
             self._trouble = ''
             self._start(here, there, answer.dry_run)
@@ -140,7 +140,7 @@ class Follower:
     def _start(self, here: State, there: State, dry_run: bool) -> None:
         name = self._there.name
         if there.cluster_id == here.cluster_id:
-            raise RequestRefused('`upstream-masters` are those of this cluster itself')
+            raise RequestRefused('`upstream-masters` points to this cluster itself')
         if here.last and not there.last:
             raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
                                  % (name, ELSEWHERE))
@@ -153,20 +153,20 @@ class Follower:
                 ' %s. %s' % (tid_text(fork), name, START_ANEW))
         if fork < here.last and took_over_last(here, there):
             raise RequestRefused(
-                'this cluster has taken over from cluster %s, and has the only copy of what was'
-                ' committed since. %s: run it there. If this was a trial%s' % (
+                'this cluster has taken over from cluster %s, and has the only copy of the'
+                ' later commits. %s: run it there. If this was a trial%s' % (
                     name, ELSEWHERE, ': ' + anew if packed else
-                    ', remove that first: neoctl truncate %#018x' % fork))
+                    ', remove them first: neoctl truncate %#018x' % fork))
         if packed:
             raise RequestRefused(anew)
-        text = ('the cluster would follow cluster %s, and be read-only' if dry_run
-                else 'the cluster follows cluster %s, and is read-only') % name
+        text = ('the cluster would become a read-only standby of cluster %s' if dry_run
+                else 'the cluster is now a read-only standby of cluster %s') % name
         if fork < here.last and dry_run:
             text += ('. Only this cluster has %s: they would be saved in `rescue-dir`, and removed'
                      % self._own(fork, here.last))
         elif fork < here.last:
             if self._report()[1].last != here.last:
-                raise RequestRefused('applications still commit to this cluster: stop them first')
+                raise RequestRefused('applications are committing to this cluster: stop them first')
             text += '. ' + self._keep(fork, here.last)
         self._set(here, Upstream(name, there.cluster_id, there.history, None, None),
                   fork if fork < here.last else None, message=text, dry_run=dry_run)
@@ -177,21 +177,21 @@ class Follower:
             count, 's' * (count != 1), tid_text(fork), tid_text(last))
 
     def _keep(self, fork: int, last: int) -> str:
-        return 'Only this cluster had %s: removed, and kept in %s' % (
+        return 'Only this cluster had %s: removed, and saved in %s' % (
             self._own(fork, last), self._host.keep(fork, last))
 
     def _compare(self, tid: int) -> None:
         """A database that was put back to an older copy has the same history, without its end."""
         if self._here.described(tid) != self._there.described(tid):
-            raise RequestRefused('cluster %s has lost transaction %s, which this one has. To serve'
-                                 ' with it: STOPPING_BACKUP. %s' % (
+            raise RequestRefused('cluster %s has lost transaction %s, which this one has. To keep'
+                                 ' it, promote this cluster with STOPPING_BACKUP. %s' % (
                                      self._there.name, tid_text(tid), START_ANEW))
 
     def _agree(self, here: State, there: State) -> bool:
         """Is all that is here in the upstream cluster?  Else that is seen to."""
         upstream = here.table.upstream
         if there.cluster_id != upstream.cluster_id:
-            raise RequestRefused('this is another cluster %s than the one that was followed. %s'
+            raise RequestRefused('cluster %s is not the cluster that was replicated so far. %s'
                                  % (self._there.name, START_ANEW))
         if (upstream.whole or 0) > here.last:           # a forced start here has lost some
             self._set(here, upstream._replace(whole=here.last))
@@ -212,7 +212,7 @@ class Follower:
         upstream = here.table.upstream
         cuts = cuts_since(there, upstream.history)
         if cuts is None:
-            raise RequestRefused('cluster %s does not know the history that was copied. %s'
+            raise RequestRefused('cluster %s does not know the timeline that was replicated. %s'
                                  % (self._there.name, START_ANEW))
         most, text = min(here.last, left_of(there, upstream.history)), ''
         last = last_in_both(self._here, self._there, most)
@@ -221,7 +221,7 @@ class Follower:
                                  ' that. %s' % (self._there.name, tid_text(last), START_ANEW))
         shown = here.last if upstream.whole is None else min(upstream.whole, here.last)
         if last < here.last:
-            text = 'cluster %s was brought back to %s' % (self._there.name, tid_text(last))
+            text = 'cluster %s was rolled back to %s' % (self._there.name, tid_text(last))
         if last < shown and (last < most or any(cut.kept for cut in cuts)):
             if self._kept[0] != (here.history, last, shown):    # else the rest was refused before
                 self._kept = (here.history, last, shown), self._keep(last, shown)
@@ -287,13 +287,13 @@ class Follower:
         answer, now = self._report()
         if not answer.appointed or (now.last, now.history, now.table.upstream) != (
                 before.last, before.history, before.table.upstream):
-            raise TransactionFailed('another admin node has followed meanwhile')
+            raise TransactionFailed('another admin node has taken over replication')
 
     def _check_same(self, before: State) -> State:
         """Else what was read does not belong together."""
         now = self._look()
         if now.last < before.last or _past(now) != _past(before):
-            raise TransactionFailed('cluster %s was packed or truncated meanwhile'
+            raise TransactionFailed('cluster %s was packed or truncated during the read'
                                     % self._there.name)
         return now
 

@@ -31,7 +31,7 @@ def rescue(storage: Storage, after: int, last: int, folder: str) -> str:
         finally:
             shutil.rmtree(made, ignore_errors=True)
     except (OSError, POSError, MigrationError) as error:
-        raise NEOStorageError('transactions that only this cluster has can not be saved in %s'
+        raise NEOStorageError('transactions that only this cluster has cannot be saved in %s'
                               ' (`rescue-dir`): %s' % (folder, error)) from error
     return path
 
@@ -45,7 +45,7 @@ def _write(storage: Storage, after: int, last: int, folder: str) -> None:
             file.restore(file.fit(past), ((u64(record.oid), record.data, None,
                                            _blob_of(storage, record)) for record in it))
         if file.last_tid() != last:
-            raise NEOStorageError('the history has changed meanwhile')
+            raise NEOStorageError('the history has changed while it was being saved')
     for parent, _, names in os.walk(folder):
         for name in *names, '':
             fsync_path(os.path.join(parent, name))

@@ -41,7 +41,7 @@ class ThreadHost:
                 with closing(here.threads), closing(there.threads):
                     Follower(self, here, there).run()
             except Exception:           # the admin node goes on, and so does a new follower
-                self.log(logging.ERROR, 'the follower begins anew: ' + traceback.format_exc())
+                self.log(logging.ERROR, 'restarting replication: ' + traceback.format_exc())
                 self.sleep(AGAIN)
 
     def _session(self, cluster: Cluster) -> Session:

@@ -40,7 +40,7 @@ def test_the_longest_files_make_the_chain() -> None:
 def test_a_branch_ends_before_a_file_that_it_lacks(rest: Summary | Name | Extent) -> None:
     found = branches(summary(0, 10), rest)
     assert found[0].spans() == [(1, 10)]
-    assert 'what follows ' + tid_text(10) in refusal(found, None)
+    assert 'is incomplete after ' + tid_text(10) in refusal(found, None)
     assert chosen(found, (10, 10)) == (1, 10)
 
 
@@ -49,8 +49,8 @@ def test_a_branch_ends_before_a_file_that_it_lacks(rest: Summary | Name | Extent
 def test_a_branch_without_its_first_file_restores_nothing(file: Summary | Name | Extent) -> None:
     found = branches(file)
     assert found[0].spans() == []
-    assert 'lacks its beginning' in refusal(found, None)
-    assert 'No moment can be restored' in refusal(found, (5, 5))
+    assert 'is incomplete from its start' in refusal(found, None)
+    assert 'Nothing can be restored' in refusal(found, (5, 5))
 
 
 def test_only_the_newest_branches_are_missed_by_their_extents() -> None:
@@ -98,7 +98,7 @@ def test_an_unfinished_backup_is_not_the_latest(newer: Summary) -> None:
 
 
 def test_an_older_branch_does_not_stand_in_for_a_corrupt_one() -> None:
-    assert 'branch 2 lacks' in refusal(branches(summary(0, 10), Name(2, 2, 0, 20)), None)
+    assert 'branch 2 is incomplete' in refusal(branches(summary(0, 10), Name(2, 2, 0, 20)), None)
 
 
 def test_a_refusal_names_the_nearest_moments() -> None:

@@ -138,7 +138,7 @@ def test_through_a_filestorage_and_back(site: Site) -> None:
     for _ in range(2):
         status, _, said = neomigrate('-s', site.cluster.masters, '-c', 'test', '-d', path, '-b',
                                      blobs)
-        assert status == 0 and 'pack-gc false' in said and 'which oids' in said, said
+        assert status == 0 and 'pack-gc false' in said and 'allocated oids' in said, said
         assert 'the pack up to' not in said
     restored = site.directory / 'Restored.fs'
     assert 'pack-gc false' in succeeds('--restore', site.folder, '--to-filestorage', restored,
@@ -171,7 +171,7 @@ def test_an_oid_that_was_given_out_again_is_not_restored(site: Site) -> None:
     site.truncate(kept)
     site.commit({1: b'order'})
     restore = '--restore', site.folder, *address(site.cluster), '--at', hex(removed), '--object'
-    assert 'has given oid 0x1 to another object' in fails(*restore, '0x1')
+    assert 'has reused oid 0x1 for another object' in fails(*restore, '0x1')
     for _ in range(2):
         succeeds(*restore, '0x2')
 

@@ -67,10 +67,10 @@ def test_harm_in_the_middle(site: Site, harm: str) -> None:
     else:
         flip(middle, 90)
     said = fails('--check', site.folder)
-    assert 'lacks what follows %#018x' % first in said and 'to %#018x' % first in said
+    assert 'is incomplete after %#018x' % first in said and 'to %#018x' % first in said
     assert 'damaged' in site.refused()
     assert site.restored('--at', hex(first))[0][1] == b'0'
-    assert 'new full copy' in site.back_up(*['--full'] * (harm == 'changed'))
+    assert 'new full backup' in site.back_up(*['--full'] * (harm == 'changed'))
     assert site.restored() == site.contents()
 
 
@@ -99,7 +99,7 @@ def test_encryption(site: Site) -> None:
     path, = site.files()
     assert secret[1000:1020] not in path.read_bytes() and b'anna' not in path.read_bytes()
     assert site.restored(*right) == site.contents()
-    for key, said in (wrong, 'another key'), ((), 'is encrypted'), (short, 'is not a key'):
+    for key, said in (wrong, 'a different key'), ((), 'is encrypted'), (short, 'is not a key'):
         assert said in site.refused(*key)
         assert said in fails(site.folder, *address(site.cluster), *key)
     assert site.files() == [path]
@@ -133,7 +133,7 @@ def test_a_backup_counts_although_its_extent_does_not_fit(site: Site) -> None:
         site.back_up()
         last = site.commit({1: b'one'})
         disk.leave_inodes(1)
-        assert 'the extent is not recorded' in site.back_up()
+        assert 'its extent was not recorded' in site.back_up()
         assert site.cluster.describe().backup.last.tid == last
         assert site.restored() == site.contents()
         disk.leave_inodes(1)
@@ -311,9 +311,9 @@ def test_a_copy_of_the_directory_that_was_cut_short(site: Site) -> None:
         shutil.copy(path, site.folder)
     succeeds('--check', site.folder)
     site.files()[-1].unlink()
-    assert 'branch 2 lacks its beginning' in fails('--check', site.folder)
+    assert 'branch 2 is incomplete from its start' in fails('--check', site.folder)
     assert site.restored('--at', hex(first))[0][1] == b'0'
-    assert 'new full copy' in site.back_up()
+    assert 'new full backup' in site.back_up()
     succeeds('--check', site.folder)
 
 
@@ -348,8 +348,8 @@ def test_a_new_copy_pays_after_a_pack(site: Site) -> None:
     ('F', 'specify -m and -c'), ('--list F --keep 9d', '--keep is not an option of --list'),
     ('F -m h:1 -c c --at 0x1', '--at is not an option of a backup'),
     ('--restore F -m h:1 -c c -n', '--dry-run is not an option of --restore'),
-    ('--restore F -m h:1 -c c --object 0x0', 'give --at'), ('F --keep 90', 'not a length of time'),
-    ('--restore F -m h:1 -c c --at 0x1 --object 0000000000000010', 'write it as in 0x1a2b'),
+    ('--restore F -m h:1 -c c --object 0x0', 'specify --at'), ('F --keep 90', 'not a period'),
+    ('--restore F -m h:1 -c c --at 0x1 --object 0000000000000010', 'such as 0x1a2b'),
     ('F -m h:1 -c c --at 0x1 --object 0x1', 'an option of --restore'), ('F --keep 2m', 'weeks'),
     ('--list F', 'there is no backup in'), ('--check F/nothing', 'No such file')])
 def test_what_is_refused(tmp_path: Path, typed: str, said: str) -> None:

@@ -69,7 +69,7 @@ def test_no_clock_says_what_followed_the_last_transaction(site: Site) -> None:
     site.back_up()
     second = imported(1800)
     for when in hex(second), moment(second + 200):
-        assert 'give --at %#018x' % first in site.refused('--at', when)
+        assert 'use --at %#018x' % first in site.refused('--at', when)
     site.back_up()
     assert site.restored('--at', hex(second - 1))[0][0] == first
     assert site.restored('--at', hex(second))[0][0] == second
@@ -156,7 +156,7 @@ def test_a_record_is_missing_that_no_pack_has_removed() -> None:
     holes = Holes(state, None)
     holes.see(StoredMetadata(5, 5, ' ', b'', b'', b'', (7,)))
     holes.removed(7)
-    with pytest.raises(BackupError, match='lacks object 0x7'):
+    with pytest.raises(BackupError, match='is missing object 0x7'):
         holes.end(state, True)
 
 
@@ -166,13 +166,13 @@ def test_a_truncation_begins_a_branch(site: Site) -> None:
     then = site.contents()
     site.back_up()
     site.truncate(kept)
-    assert 'branch 2 goes on from' in site.back_up()
+    assert 'branch 2 continues from' in site.back_up()
     assert site.restored() == site.contents() != then
     site.commit({1: b'later'})
     site.back_up()
     assert site.restored() == site.contents()
     assert site.restored('--at', hex(removed)) == site.restored('--branch', 1) == then
-    assert 'branch 2: goes on from branch 1' in succeeds('--list', site.folder)
+    assert 'branch 2: continues from branch 1' in succeeds('--list', site.folder)
 
 
 def test_a_truncation_while_it_reads(site: Site) -> None:
@@ -206,7 +206,7 @@ def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
         wait_for(lambda: not cluster.ctl('start', '--force')[1], 'the start is forced')
         site.storage = cluster.client(cache_size=0)
         site.commit({1: b'later'})
-        assert 'brought back' in site.back_up()
+        assert 'rolled back' in site.back_up()
         assert site.restored() == site.contents() and site.contents()[0][1] == b'kept'
         assert site.restored('--branch', 1) == site.restored('--at', hex(lost)) == then
 
@@ -238,9 +238,9 @@ def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
     start()
     assert u64(site.storage.new_oid()) == oid
     site.commit({oid: b'another object'})
-    assert 'another database' in fails('--restore', site.folder, *address(cluster),
+    assert 'a different database' in fails('--restore', site.folder, *address(cluster),
                                        '--object', hex(oid), '--at', hex(lost))
-    assert 'a new full copy begins' in site.back_up()
+    assert 'starting a new full backup' in site.back_up()
     assert site.restored() == site.contents()
     assert site.restored('--at', hex(lost)) == then
 
@@ -279,7 +279,7 @@ def test_another_cluster_of_the_same_name(site: Site) -> None:
         succeeds('--restore', site.folder, *address(other))
         assert contents(other.client(), Site.OIDS) == site.contents()
         assert u64(other.client().new_oid()) > 5000     # older backups have that object
-        assert 'another cluster, called test as well' in fails(site.folder, *address(other))
+        assert 'another cluster, also named test' in fails(site.folder, *address(other))
         # Its backup has the same hole.
         site.folder = site.directory / 'other'
         succeeds(site.folder, *address(other))
@@ -310,7 +310,7 @@ def test_no_moment_is_left_of_a_backup_in_the_middle_of_a_packed_import(site: Si
     calls = iter([False])
     with pytest.raises(Interrupted):
         site.back_up_with(lambda: next(calls, True))
-    assert 'No moment can be restored' in site.refused()
+    assert 'Nothing can be restored' in site.refused()
 
 
 def test_following_beside_a_new_full_copy_and_through_a_truncation(site: Site) -> None:
@@ -338,7 +338,7 @@ def test_following_obeys_sigterm_while_the_cluster_is_away(site: Site) -> None:
     began = time.monotonic()
     follower.signal(signal.SIGTERM)
     assert follower.wait() == 0, follower.log()
-    assert time.monotonic() - began < 15 and 'has it up to' in follower.log()
+    assert time.monotonic() - began < 15 and 'is complete up to' in follower.log()
 
 
 def test_following_while_nodes_are_killed(tmp_path: Path) -> None:

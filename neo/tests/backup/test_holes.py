@@ -67,6 +67,6 @@ def test_missing_records_are_a_hole_only_where_a_pack_explains_them() -> None:
     for tid in 10, 20:
         found.see(transaction(tid))
         found.removed(7)
-    with pytest.raises(BackupError, match='lacks object 0x7'):
+    with pytest.raises(BackupError, match='is missing object 0x7'):
         found.end(state(packed=19), True)
     assert list(found.end(state(packed=25), True)) == [(10, 25, True)]

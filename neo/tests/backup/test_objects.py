@@ -28,7 +28,7 @@ def test_what_is_gone_comes_back_and_the_rest_stays(site: Site) -> None:
         assert 'ZODB.blob.Blob  recreated' in said and '3 objects would be restored' in said
         assert 'no object 0x99' in fails(*restore, '0x99', *address(site.cluster))
         with Cluster() as other:
-            assert 'another database' in fails(*restore, oid, *address(other))
+            assert 'a different database' in fails(*restore, oid, *address(other))
         assert site.cluster.client().lastTransaction() == last
         assert '3 objects restored' in succeeds(*restore, oid, *address(site.cluster))
         with db.transaction() as connection:

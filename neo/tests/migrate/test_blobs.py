@@ -20,7 +20,7 @@ from .copies import migrate, records, silence
 def test_blobs(tmp_path, destination):
     source, blob_dirs = str(tmp_path / 'blobs.fs'), [str(tmp_path / name) for name in 'ab']
     databases.with_blobs(source, blob_dirs[0])
-    with pytest.raises(MigrationError, match='the source has blobs: give .* --blob-dir'):
+    with pytest.raises(MigrationError, match='the source has blobs: specify .* --blob-dir'):
         migrate(source, destination)
     assert not os.path.exists(destination)
     from_, to = FileSide(source, blob_dirs[0]), NewFileSide(destination, blob_dirs[1])
@@ -83,7 +83,7 @@ def test_a_folder_that_is_in_use(tmp_path, destination):
 
 
 def test_a_folder_that_is_not_there(tmp_path):
-    with pytest.raises(MigrationError, match='there is no folder %s/backup$' % tmp_path):
+    with pytest.raises(MigrationError, match='there is no directory %s/backup$' % tmp_path):
         NewFileSide(str(tmp_path / 'backup' / 'Data.fs'))
 
 
@@ -108,7 +108,7 @@ def test_no_place_for_blobs(tmp_path, destination):
     source, files = str(tmp_path / 'blobs.fs'), str(tmp_path / 'files')
     databases.with_blobs(source, files)
     to = StorageSide('file://it', FileStorage(destination)).to_write()
-    with pytest.raises(MigrationError, match='file://it can not store blobs'):
+    with pytest.raises(MigrationError, match='file://it cannot store blobs'):
         Migration(FileSide(source, files), to, silence()).run()
     to.close()
 

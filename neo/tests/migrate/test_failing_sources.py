@@ -62,13 +62,13 @@ def test_a_source_that_fails_is_no_success(destination, last):
     failing = StorageSide('source', filled(Failing(1, last)))
     to = NEOSide('cluster', Cluster(destination), pytest.fail)
     job = Migration(failing, to, silence(), batch=2)
-    with pytest.raises(MigrationError, match="source can't be read: the server is away"):
+    with pytest.raises(MigrationError, match="source cannot be read: the server is away"):
         job.run()
     to.close()
 
 
 def test_a_source_that_fails_while_it_is_surveyed():
-    with pytest.raises(MigrationError, match="source can't be read: the server is away"):
+    with pytest.raises(MigrationError, match="source cannot be read: the server is away"):
         survey(StorageSide('source', filled(Failing(1, b'5'))), silence(), time.time())
 
 

@@ -165,7 +165,7 @@ def test_a_file_that_is_put_back_and_packed_is_refused(site: Site, tmp_path: Pat
     site.db = ZODB.DB(FileStorage(site.path, blob_dir=site.blobs))
     put(2, 1)
     site.db.pack()
-    with pytest.raises(Differ, match='it has changed object 0x1'):
+    with pytest.raises(Differ, match='it changed object 0x1'):
         following(site).begin()
 
 
@@ -174,7 +174,7 @@ def test_commits_of_others_to_the_destination_are_noticed(site: Site) -> None:
     follower.catch_up()
     list(site.copy.write([Batch([Past(site.copy.last_tid() + 1, ' ', b'', b'', b'', [])], 0)]))
     change(site.db, Random(1))
-    with pytest.raises(Differ, match='somebody else has committed'):
+    with pytest.raises(Differ, match='another client has committed'):
         follower.catch_up()
 
 

@@ -205,7 +205,7 @@ def past_with(**fields):
 
 
 @pytest.mark.parametrize('name, long, kept, said', [
-    ('description', b'/a/path' * 10_000, (b'/a/path' * 10_000)[:65535], 'cut to 65535'),
+    ('description', b'/a/path' * 10_000, (b'/a/path' * 10_000)[:65535], 'truncated to 65535'),
     ('user', 'é'.encode() * 40_000, 'é'.encode() * 32767, 'user has 80000 bytes, .* 65534'),
     ('user', b'\x80' * 70_000, b'\x80' * 65535, 'user has 70000 bytes, .* 65535'),
     ('user', b'x' * 65535, b'x' * 65535, None),
@@ -247,10 +247,11 @@ def test_a_server_of_zeo(tmp_path, source):
         assert job.total == len(records(source))
         long = Past(to.last_tid() + 1, ' ', b'', b'x' * 70_000, b'', [])
         assert list(to.write([Batch([to.fit(long)], 0)]))
-        assert list(to.shortened.values()) == ['its description has 70000 bytes, cut to 65535']
+        assert list(to.shortened.values()) == [
+            'its description has 70000 bytes, truncated to 65535']
         blobs, files = str(tmp_path / 'blobs.fs'), str(tmp_path / 'files')
         databases.with_blobs(blobs, files)
-        with pytest.raises(MigrationError, match='zeo can not store blobs'):
+        with pytest.raises(MigrationError, match='zeo cannot store blobs'):
             to._copy_of(next(blob for past in FileSide(blobs, files).transactions()
                              for blob in past.blobs.values()))
     finally:

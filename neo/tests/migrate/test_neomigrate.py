@@ -96,7 +96,7 @@ def test_everything(files, name):
         # It has been used since: it is not a part of the source any more.
         status, output, errors = neomigrate(*into(cluster, source))
         assert status == 1
-        assert 'another history' in errors
+        assert 'a different history' in errors
 
 
 def use(cluster, last_oid):
@@ -144,7 +144,7 @@ def test_interrupted_and_resumed(files, cluster):
     process.send_signal(signal.SIGINT)
     status, output, errors = ended(process)
     assert status == 130
-    assert 'interrupted' in errors and 'To go on from there' in errors
+    assert 'interrupted' in errors and 'To resume' in errors
     expected = past_of_file(source)
     there = past(open_storage(cluster))
     assert 0 < len(there) < len(expected) and there == expected[:len(there)]
@@ -208,7 +208,7 @@ def test_another_history(files, cluster):
     status, output, errors = neomigrate(*into(cluster, files / 'odd.fs'))
     assert status == 1
     first = u64(past_of_file(files / 'odd.fs')[0][0])
-    assert 'has another history: transaction %#018x' % first in errors
+    assert 'has a different history: transaction %#018x' % first in errors
     assert len(errors.splitlines()) == 1
     assert past(open_storage(cluster)) == before
 
@@ -251,8 +251,8 @@ def test_a_long_description_does_not_end_a_backup(cluster, tmp_path):
         status, output, errors = neomigrate('-s', cluster.masters, '-d', tmp_path / 'copy.fs',
                                             '-c', cluster.name, *more)
         assert status == 0 and 'has all 4 transactions' in output, errors
-        assert errors.endswith('can not keep all metadata of transaction %s: its description has'
-                               ' 70000 bytes, cut to 65535\n' % tid)
+        assert errors.endswith('cannot keep all metadata of transaction %s: its description has'
+                               ' 70000 bytes, truncated to 65535\n' % tid)
     db.close()
 
 
@@ -293,7 +293,7 @@ def test_blobs(cluster, tmp_path):
     expected = blobs(FileStorage(str(source), blob_dir=str(files)))
     assert len(expected) == 20 + 9 + 1
     status, output, errors = neomigrate(*into(cluster, source))
-    assert status == 1 and 'the source has blobs: give the folder' in errors
+    assert status == 1 and 'the source has blobs: specify the blob directory' in errors
     for more in (), ('--verify',):
         status, output, errors = neomigrate(*into(cluster, source, '--blob-dir', files, *more))
         assert status == 0, errors
@@ -301,7 +301,8 @@ def test_blobs(cluster, tmp_path):
     assert past(open_storage(cluster)) == past_of_file(source)
     out = '-s', cluster.masters, '-d', copy, '-c', cluster.name
     status, output, errors = neomigrate(*out)
-    assert status == 1 and 'the source has blobs: give the folder' in errors and not copy.exists()
+    assert status == 1 and 'the source has blobs: specify the blob directory' in errors
+    assert not copy.exists()
     status, output, errors = neomigrate(*out, '--blob-dir', copies)
     assert status == 0, errors
     assert blobs(FileStorage(str(copy), blob_dir=str(copies))) == expected
@@ -330,10 +331,10 @@ def test_a_history_of_the_future(cluster, tmp_path):
         databases.with_ids(str(source), ahead + number, number)
     status, output, errors = neomigrate(*into(cluster, source))
     assert status == 1 and errors.count('\n') == 1
-    assert 'more than a year ahead of the clock' in errors and 'give --future' in errors
+    assert 'more than a year ahead of the clock' in errors and 'use --future' in errors
     assert past(open_storage(cluster)) == []
     status, output, errors = neomigrate(*into(cluster, source, '--future'))
-    assert status == 0 and 'New transactions will get later times' in errors, errors
+    assert status == 0 and 'New transactions will get even later timestamps' in errors, errors
     assert past(open_storage(cluster)) == past_of_file(source)
     storage = open_storage(cluster)
     databases.with_storage(storage, lambda txn: storage.store(p64(9), z64, b'new', '', txn))
@@ -343,7 +344,7 @@ def test_a_history_of_the_future(cluster, tmp_path):
     status, output, errors = neomigrate('-s', cluster.masters, '-d', copy, '-c', cluster.name)
     assert status == 0, errors
     with Cluster() as restored:
-        assert 'give --future' in neomigrate(*into(restored, copy))[2]
+        assert 'use --future' in neomigrate(*into(restored, copy))[2]
         status, output, errors = neomigrate(*into(restored, copy, '--future'))
         assert status == 0, errors
         assert past(open_storage(restored)) == expected
@@ -411,7 +412,7 @@ def test_ids_that_no_cluster_could_go_on_from(tmp_path):
 
 @pytest.mark.parametrize('arguments, line', [
     (['-s', 'a.fs', '-d', 'b.fs', '-c', 'test'], 'neither a.fs nor b.fs is a list of masters'),
-    (['-s', 'a:1', '-d', 'b:2', '-c', 'test'], 'two clusters are given'),
+    (['-s', 'a:1', '-d', 'b:2', '-c', 'test'], 'both sides are clusters'),
     (['-s', 'a.fs', '-d', '127.0.0.1:99999', '-c', 'test'],
      "neomigrate: the port of '127.0.0.1:99999' is above 65535"),
     (['-s', '127.0.0.1:99999', '-d', 'b:2', '-c', 'test'], 'is above 65535'),
@@ -421,8 +422,8 @@ def test_ids_that_no_cluster_could_go_on_from(tmp_path):
     (['-s', __file__, '-d', 'b:2', '-c', 'test'], 'is not a FileStorage'),
     (['-s', 'else://where', '-d', 'b:2', '-c', 'test'], 'else'),
     (['-s', 'zconfig:no/such/file', '-d', 'b:2', '-c', 'test'],
-     "neomigrate: zconfig:no/such/file can't be opened: "),
-    (['-s', 'zconfig:' + __file__, '-d', 'b:2', '-c', 'test'], "can't be opened: "),
+     "neomigrate: zconfig:no/such/file cannot be opened: "),
+    (['-s', 'zconfig:' + __file__, '-d', 'b:2', '-c', 'test'], "cannot be opened: "),
     (['-s', 'a.fs', '-d', 'b:2'], 'required: -c/--cluster'),
 ])
 def test_refused(arguments, line):

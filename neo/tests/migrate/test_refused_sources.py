@@ -30,7 +30,8 @@ def test_a_file_of_python_2(source, destination):
 
 
 def test_storages_that_can_be_written():
-    with pytest.raises(MigrationError, match='memory:// can not keep original transaction ids'):
+    with pytest.raises(MigrationError,
+                       match='memory:// cannot preserve the original transaction ids'):
         StorageSide('memory://', MappingStorage()).to_write()
 
 
@@ -40,7 +41,8 @@ NOW = 1.7e9
 @pytest.mark.parametrize('kind', ['file', 'storage'])
 @pytest.mark.parametrize('ids, said', [
     ({'tid': tid_at(NOW + 3.2e7)}, 'of 2024-11-19 07:06:40.000000 UTC, more than a year ahead'),
-    ({'tid': (1 << 63) - 5}, 'no later one is possible'), ({'tid': (1 << 64) - 5}, 'no later one'),
+    ({'tid': (1 << 63) - 5}, 'cannot assign a later tid'),
+    ({'tid': (1 << 64) - 5}, 'cannot assign a later tid'),
     ({'tid': tid_at(NOW), 'oid': (1 << 63) - 5}, 'object 0x7ffffffffffffffb, above the limit'),
     ({'tid': tid_at(NOW), 'oid': 1 << 63}, 'above the limit'),
     ({'tid': tid_at(NOW), 'oid': MAX_OID + 1}, 'above the limit'),

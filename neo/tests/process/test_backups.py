@@ -57,7 +57,7 @@ def test_the_commands(tmp_path: Path, has_tls: bool) -> None:
         count(2)
         assert '1 transaction added' in run(nightly)
         assert '3 transactions added' in run(encrypted)
-        assert 'branch 1: full copy, 2 files' in run(listing)
+        assert 'branch 1: full backup, 2 files' in run(listing)
         assert 'nothing is damaged' in run(weekly)
         assert 'cluster test is restored and compared: 3' in run(drill)
         assert 'Data.fs is restored and compared: 3' in run(to_file)

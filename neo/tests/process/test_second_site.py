@@ -153,7 +153,7 @@ def test_there_and_back(tmp_path: Path) -> None:
         assert status == 1 and 'has 1 transaction,' in asked and 'nothing was changed' in asked
         said = next_command()
         assert 'Only this cluster had 1 transaction,' in said
-        kept = Path(said.rpartition(' kept in ')[2])
+        kept = Path(said.rpartition(' saved in ')[2])
         with closing(FileStorage(str(kept / 'Data.fs'), read_only=True)) as file:
             assert len(list(file.iterator())) == 1
         assert [it.read_bytes() for it in kept.rglob('*.blob')] == [b'only in paris']
@@ -170,7 +170,7 @@ def test_there_and_back(tmp_path: Path) -> None:
 @pytest.mark.parametrize('options, said', [
     ('--upstream-cluster paris', 'a standby needs both upstream-cluster and upstream-masters'),
     ('--upstream-cluster paris --upstream-masters 127.0.0.1:1 --upstream-ca x', 'all three'),
-    ('--rescue-dir missing', 'missing is no folder')])
+    ('--rescue-dir missing', 'missing is not a writable directory')])
 def test_options_that_do_not_fit(options: str, said: str, capsys: Any) -> None:
     assert neoadmin.main(['-c', 'lyon', '--check-config', *options.split()]) == 2
     assert said in capsys.readouterr().err

@@ -98,7 +98,7 @@ def test_commands(cluster: Any, folder: Path, tmp_path: Path) -> None:
     saved = run('neobackup', tmp_path / 'backup', '-m', cluster.masters, '-c', 'test',
                 *arguments_of(files(folder, 'report')))
     assert (saved.returncode, saved.stderr) == (
-        0, 'neobackup: a new backup begins in %s\n' % (tmp_path / 'backup'))
+        0, 'neobackup: starting a new backup in %s\n' % (tmp_path / 'backup'))
     assert (tmp_path / 'backup').stat().st_mode & 0o007 == 0
 
 

@@ -173,7 +173,7 @@ def test_its_own_transactions_are_saved_and_removed(long: Case, dry_run: bool) -
 
 def test_nothing_is_saved_while_applications_commit(long: Case) -> None:
     here = long.here._replace(last=long.tids[5])
-    assert 'still commit' in refusal(long, here, took_over(long.there, here, long.tids[4]))
+    assert 'are committing' in refusal(long, here, took_over(long.there, here, long.tids[4]))
 
 
 def test_a_cluster_that_took_over_or_has_packed_does_not_go_back(long: Case) -> None:
@@ -197,7 +197,7 @@ def test_the_same_history_needs_no_order(short: Case) -> None:
 
 def test_another_cluster_or_one_that_has_lost_its_end_is_not_followed(long: Case) -> None:
     here, there = long.follows(), long.there
-    with pytest.raises(RequestRefused, match='another cluster'):
+    with pytest.raises(RequestRefused, match='is not the cluster that was replicated'):
         long.follower._agree(here, there._replace(cluster_id=OTHER))
     assert long.follower._agree(here._replace(last=long.tids[4]), there)
     assert long.follower._agree(here, there)            # one comparison for each connection
@@ -237,7 +237,7 @@ def test_a_truncation_is_followed(long: Case, cut: int, forced: bool, whole: int
         assert not long.follower._agree(here, there)
         order = long.order()
         assert order.upstream == copy_of(there, whole_then and tids[whole_then])
-        assert order.keep == tids[keep] and 'brought back' in order.message
+        assert order.keep == tids[keep] and 'rolled back' in order.message
         assert long.host.kept == ([(tids[saved[0]], tids[saved[1]])] if saved else [])
 
 
@@ -251,7 +251,7 @@ def test_a_truncation_of_what_was_not_copied_removes_nothing(short: Case) -> Non
 
 def test_a_truncation_that_cannot_be_followed(short: Case) -> None:
     here, there = short.follows(), short.there
-    with pytest.raises(RequestRefused, match='does not know the history'):
+    with pytest.raises(RequestRefused, match='does not know the timeline'):
         short.follower._agree(here, there._replace(history=OTHER))
     with pytest.raises(RequestRefused, match='was packed after'):
         short.follower._agree(packed(here, short.tids[3]), cut_to(there, short.tids[2]))

@@ -55,12 +55,12 @@ def test_a_follower_that_is_not_appointed_only_waits(sites: TwoSites) -> None:
 
 def test_only_a_standby_of_this_cluster_is_refused_for_that(sites: TwoSites, host: ByHand) -> None:
     host.follower._there = host.here            # a standby of another cluster
-    with pytest.raises(RequestRefused, match='another cluster'):
+    with pytest.raises(RequestRefused, match='is not the cluster that was replicated'):
         host.follower._round()
     back = ByHand(sites.a, sites.b)
     sites.a.tell(START)
     sites.run_for(.5)
-    with pytest.raises(RequestRefused, match='follows this one'):
+    with pytest.raises(RequestRefused, match='is a standby of this one'):
         back.follower._round()
 
 

@@ -179,7 +179,7 @@ def test_two_that_are_told_at_once_say_that_they_follow_each_other(sites: TwoSit
     b.tell(START)
     sites.run_for(10)
     found = [following(site) for site in (a, b)]
-    assert None in found or all('follows this one' in (it['trouble'] or '') for it in found)
+    assert None in found or all('is a standby of this one' in (it['trouble'] or '') for it in found)
 
 
 def test_who_can_not_begin_to_follow(sites: TwoSites) -> None:
@@ -191,7 +191,7 @@ def test_who_can_not_begin_to_follow(sites: TwoSites) -> None:
     assert 'shares no history' in refusal(b)
     b.order(Truncate(0))
     b.order(START)
-    assert 'follows this one' in refusal(a)
+    assert 'is a standby of this one' in refusal(a)
     assert 'read-only' in refusal(b, Truncate(0))
     b.order(STOP)
     for host in b.hosts:
@@ -243,7 +243,8 @@ def test_who_has_taken_over_does_not_go_back_by_a_slip(sites: TwoSites) -> None:
 def test_a_dry_run_changes_nothing(sites: TwoSites) -> None:
     a, b = sites.a, sites.b
     plan = b.ask(PlanFollowing())[0]
-    assert 'would follow' in plan.message and not plan.removes and following(b) is None
+    assert 'would become a read-only standby' in plan.message
+    assert not plan.removes and following(b) is None
     b.order(START)
     assert 'already' in b.order(PlanFollowing())
     sites.run_for(2)
@@ -255,7 +256,7 @@ def test_a_dry_run_changes_nothing(sites: TwoSites) -> None:
     sites.run_for(10)
     assert following(a) is None and described(a).last_tid == a.tids[-1]
     assert not [it for host in a.hosts for it in host.kept]
-    assert 'removed, and kept' in a.order(START)
+    assert 'removed, and saved' in a.order(START)
 
 
 def test_a_collection_during_a_trial_is_not_undone_by_a_truncation(sites: TwoSites) -> None:
