@@ -119,8 +119,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         slow_after = _amount('slow_after', float, slow_after)
         if not (isinstance(name, str) and 0 < len(name) <= limits.MAX_NAME
                 and name.isprintable()):
-            raise ValueError('name must be that of the cluster, 1 to %d printable characters, not'
-                             ' %r' % (limits.MAX_NAME, name))
+            raise ValueError('name must be the cluster name, 1 to %d printable characters, not %r'
+                             % (limits.MAX_NAME, name))
         blob_cache_size = None if blob_cache_size is None or shared_blob_dir else _amount(
             'blob_cache_size', int, blob_cache_size)
         try:

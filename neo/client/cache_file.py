@@ -66,7 +66,7 @@ def write(file: BinaryIO, blocks: Iterable[Any]) -> None:
 def read(file: BinaryIO) -> Iterator[Any]:
     """Yield the blocks up to the empty one; raise Unusable."""
     if file.read(len(MAGIC)) != MAGIC:
-        raise Unusable('it was not written by this version')
+        raise Unusable('it was written by another version')
     sum, most = 0, file.seek(0, os.SEEK_END)
     file.seek(len(MAGIC))
     while True:
@@ -75,7 +75,7 @@ def read(file: BinaryIO) -> Iterator[Any]:
         body = file.read(min(size, most))       # `read` allocates the whole size first
         sum = crc32(body, sum)
         if sum != expected or not size or len(body) != size:
-            raise Unusable('it is damaged')
+            raise Unusable('it is corrupt')
         block = unpackb(body, use_list=False)
         if not block:
             return
@@ -90,7 +90,7 @@ class CacheFile:
     def __init__(self, access: Access, directory: str, client: str, cluster: str,
                  log: Callable[..., None]) -> None:
         if not isinstance(client, str) or not client or '/' in client or '\0' in client:
-            raise ValueError('client must be a part of a file name, not %r' % client)
+            raise ValueError('client must be usable in a file name, not %r' % client)
         self._access = access
         self._log = log
         with suppress(OSError):         # the current directory was removed
@@ -179,7 +179,7 @@ class CacheFile:
         except StorageClosed:
             pass
         except Exception:
-            self._log(logging.ERROR, 'the cache is not saved any more', exc_info=True)
+            self._log(logging.ERROR, 'the cache is no longer being saved', exc_info=True)
         finally:
             os.close(lock)
             del _taken[process, path]
@@ -221,7 +221,8 @@ class CacheFile:
         except StorageClosed:
             raise
         except (OSError, Unusable, NEOStorageError) as error:
-            self._log(logging.WARNING, 'starting with %d cached objects, not with all of %s: %s' % (
+            self._log(logging.WARNING, 'starting with %d cached objects; could not load all of %s:'
+                                       ' %s' % (
                 len(self._access.core.cache), path, reason(error)))
         else:
             self._log(logging.INFO, 'starting with %d cached objects, from %s' % (
@@ -235,7 +236,7 @@ class CacheFile:
             if self._closed.is_set():
                 raise StorageClosed('the storage is closed')
             if not session.call(Client.add_saved, changed, block):
-                raise Unusable('too much has changed meanwhile')
+                raise Unusable('too much has changed since it was saved')
 
     def _revalidate(self, core: Client, as_of: AsOf) -> Any:
         self._revalidation = core.revalidate(as_of)

@@ -151,7 +151,7 @@ class Commits:
             raise StorageTransactionError(self._storage, transaction)
         if pending.session is not self._access.session:
             if pending.session.inherited:
-                raise StorageTransactionError('the transaction was begun before this process was'
+                raise StorageTransactionError('the transaction began before this process was'
                                               ' forked')
             raise ClientReplaced('the client has reconnected since the transaction began')
         if pending.core is None and pending.restored is None:
@@ -230,7 +230,7 @@ class Commits:
         pending = self._known(transaction)
         if pending.imposed is None or serial_to_write(serial) != pending.imposed:
             raise StorageTransactionError(
-                'restore needs a transaction that was begun with the same tid')
+                'restore requires the same tid that was passed to tpc_begin')
         if pending.restored is None:
             self.write(pending, oid_to_write(oid), None, data, data_tid, wrap)
             if data_tid is not None:
@@ -274,7 +274,7 @@ class Commits:
             return []
         if pending.failure is not None:
             raise StorageTransactionError(
-                'the vote has failed, abort the transaction: %s' % pending.failure)
+                'the vote failed; abort the transaction: %s' % pending.failure)
         pending.failure = 'it was interrupted'
         try:
             self._vote(pending)
@@ -322,13 +322,13 @@ class Commits:
                 raise
             raise FailedAfterVote(
                 'the transaction was not committed after its vote (%s: %s). Other databases may'
-                ' have committed their parts: check them before you repeat it'
+                ' have committed their parts: check them before you retry'
                 % (type(error).__name__, error)) from error
 
     def _commit(self, transaction, function):
         pending = self._known(transaction)
         if not pending.voted:
-            raise StorageTransactionError('the transaction has not been voted')
+            raise StorageTransactionError('tpc_vote was not called for this transaction')
         if pending.restored is not None:
             if function is None:
                 self._pending.pop(id(transaction))
@@ -339,7 +339,7 @@ class Commits:
             self.vote(transaction)
         if self._access.delivery.tells():
             raise StorageTransactionError(
-                'can not commit in a thread that is delivering invalidations to ZODB')
+                'cannot commit in a thread that is delivering invalidations to ZODB')
         present = threading.Lock()
         with present:
             try:
@@ -443,8 +443,8 @@ class _Finish:
         except (ClientReplaced, StorageClosed) as error:
             if not self._begun:
                 raise
-            raise OutcomeUnknown('the transaction may have been committed or not: %s. Check'
-                                 ' what it wrote before you repeat it' % error) from error
+            raise OutcomeUnknown('the transaction may or may not have been committed: %s. Check'
+                                 ' what it wrote before you retry' % error) from error
 
     def _find_out(self, session):
         return session.run(self._start, Client.find_out)
@@ -457,7 +457,7 @@ class _Finish:
 
 def checked_status(status):
     if not isinstance(status, str) or len(status) != 1 or not status.isascii():
-        raise NEOStorageError('the status of a transaction is one character, not %r' % (status,))
+        raise NEOStorageError('a transaction status must be one character, not %r' % (status,))
     return status
 
 
@@ -471,8 +471,8 @@ def described(transaction):
     metadata = (_bytes(transaction.user), _bytes(transaction.description),
                 bytes(memoryview(extension)))
     if max(map(len, metadata)) > limits.MAX_METADATA:
-        raise NEOStorageError('the user, description and extension of the transaction have %d, %d '
-                              'and %d bytes: above the limit of %d'
+        raise NEOStorageError('the user, description and extension of the transaction have %d, %d'
+                              ' and %d bytes, which exceeds the limit of %d'
                               % (*map(len, metadata), limits.MAX_METADATA))
     return metadata
 

@@ -7,7 +7,7 @@ from ..protocol.types import Encoding
 from .blobs import record as blob_record
 from .exception import BrokenData
 
-NO_ZSTD = 'zstd needs the package zstandard, or Python 3.14'
+NO_ZSTD = 'zstd requires the zstandard package or Python 3.14'
 
 
 def parse(setting):
@@ -69,7 +69,7 @@ def _unzip(data):
     reader = zlib.decompressobj()
     result = reader.decompress(data, MAX_OBJECT)
     if not reader.eof:
-        raise ValueError('they are incomplete, or above %d bytes' % MAX_OBJECT)
+        raise ValueError('it is truncated, or larger than %d bytes' % MAX_OBJECT)
     return result
 
 
@@ -86,5 +86,5 @@ def decompress(kind, data):
         if zstd.IS_THERE:
             return zstd.decompress(data)
     except Exception as error:
-        raise BrokenData('data can not be decompressed: %s' % error)
-    raise BrokenData('data are compressed with zstd: ' + NO_ZSTD)
+        raise BrokenData('the data cannot be decompressed: %s' % error)
+    raise BrokenData('the data is compressed with zstd: ' + NO_ZSTD)

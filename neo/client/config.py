@@ -38,14 +38,14 @@ def _amount(datatype, text, example):
     try:
         return understood(stock_datatypes[datatype], text)
     except ValueError:
-        raise ValueError('%r is not valid: write it as in %s' % (text, example))
+        raise ValueError('%r is not valid: use a value such as %s' % (text, example))
 
 
 def path(text):
     """Nothing is made with a comment or quotes in its name, unless it is there already."""
     asked = question(text, True)
     if asked is not None and not os.path.exists(text):
-        raise ValueError('%s; else create %r first' % (asked, text))
+        raise ValueError('%s; otherwise create %r first' % (asked, text))
     return text
 
 

@@ -69,5 +69,5 @@ class CurrentRecords:
         record = next(records, None)
         if record is None:
             raise ValueError('there is no object' if next_oid is None else
-                             'there is no object from %r on' % next_oid)
+                             'there is no object with oid %r or higher' % next_oid)
         return Begun(next_oid, record, records, last_tid)

@@ -186,8 +186,8 @@ class Delivery:
             time.sleep(PAUSE)
         elif lock.locked():
             if not is_left(lock, patience or TELLING * self._held_up):
-                raise Reentered('timed out while delivering invalidations: a lock of ZODB is held'
-                                ' by this thread, maybe in a finalizer or a signal handler')
+                raise Reentered('timed out while delivering invalidations: this thread holds a ZODB'
+                                ' lock, perhaps in a finalizer or a signal handler')
         elif self._telling is None:
             own = self._next_own()
             if own is not None and not own.may_be_told():
@@ -232,7 +232,7 @@ class Delivery:
             if own is not None:
                 self._tell_again()
                 raise
-            self._log(logging.ERROR, 'the invalidation of transaction %#x has failed' % told.tid,
+            self._log(logging.ERROR, 'the invalidation of transaction %#x failed' % told.tid,
                       exc_info=True)
             return self._tell_again()
         self._told()
@@ -253,7 +253,7 @@ class Delivery:
             self._reset(self._telling.tid)
         except Exception:
             self._failed = self._telling
-            self._log(logging.ERROR, 'the caches of ZODB could not be reset', exc_info=True)
+            self._log(logging.ERROR, "ZODB's caches could not be reset", exc_info=True)
             return False
         self._told()
         return True

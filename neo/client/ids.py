@@ -37,7 +37,7 @@ def oid_to_write(oid):
     """IdRefused if there can be no such oid."""
     number = int.from_bytes(oid, 'big')
     if number > MAX_OID or len(oid) != SIZE:
-        raise IdRefused('%r is not an oid: that has 8 bytes, and is %#x at most' % (oid, MAX_OID))
+        raise IdRefused('%r is not an oid: expected 8 bytes, at most %#x' % (oid, MAX_OID))
     return number
 
 
@@ -45,7 +45,7 @@ def serial_to_write(serial):
     """The tid of a revision that something is based on."""
     number = int.from_bytes(serial, 'big')
     if number > MAX_TID or len(serial) != SIZE:
-        raise IdRefused('%r is not a tid: that has 8 bytes, and is %#x at most' % (serial, MAX_TID))
+        raise IdRefused('%r is not a tid: expected 8 bytes, at most %#x' % (serial, MAX_TID))
     return number
 
 
@@ -53,6 +53,6 @@ def tid_to_impose(tid):
     """TidRefused if no transaction can have this tid."""
     number = int.from_bytes(tid, 'big')
     if not 0 < number <= MAX_TID or len(tid) != SIZE:
-        raise TidRefused('no transaction can have the tid %r: it has 8 bytes, and is %#x at most'
+        raise TidRefused('no transaction can have the tid %r: expected 8 bytes, at most %#x'
                          % (tid, MAX_TID))
     return number

@@ -35,7 +35,7 @@ class Stream:
 
     def __next__(self):
         if self._failure is not None:
-            raise NEOStorageError('this iteration has failed, begin a new one: %s' % self._failure)
+            raise NEOStorageError('this iterator has failed; create a new one: %s' % self._failure)
         try:
             return next(self._items)
         except StopIteration:

@@ -65,4 +65,4 @@ def serve(event: object) -> None:
         host, port = parse(address)
         start_http_server(port, host)
     except (OSError, ValueError) as error:      # Zope must start anyway
-        logging.getLogger(__name__).error('there are no metrics at %s: %s', address, error)
+        logging.getLogger(__name__).error('cannot serve metrics at %s: %s', address, error)

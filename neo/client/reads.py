@@ -175,7 +175,7 @@ def _arrived(session, oid, load, before):
         load = session.threads.run(lambda core: load, session.core)
     except (NoObject, NoRevision):
         if before == MAX_ID:
-            raise BrokenData('a part of a blob, %#x, is missing' % oid)
+            raise BrokenData('blob chunk %#x is missing' % oid)
         return _arrived(session, oid, session.call(Client.load_before, oid, MAX_ID), MAX_ID)
     return _whole(session, load, oid, before).result[4]
 

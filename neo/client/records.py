@@ -17,7 +17,7 @@ def pack(compress, oid, base, tid, data, data_tid=None):
     if type(data) is not bytes:
         data = bytes(memoryview(data))          # its owner may change it later
     if len(data) > limits.MAX_OBJECT:
-        raise NEOStorageError('object %#x has %d bytes: above the limit of %d'
+        raise NEOStorageError('object %#x has %d bytes, which exceeds the limit of %d'
                               % (oid, len(data), limits.MAX_OBJECT))
     kind, data = compress(data)
     return _new(Record, (oid, base, tid, kind, checksum(data), data, data_tid))
@@ -30,7 +30,7 @@ def verify(oid, tid, expected, data):
 
 
 def _broken(oid, tid):
-    return BrokenData('the data of object %#x at %#x do not match their checksum' % (oid, tid))
+    return BrokenData('the data of object %#x at %#x does not match its checksum' % (oid, tid))
 
 
 def unpack(kind, expected, data, oid, tid):

@@ -46,7 +46,7 @@ class Restoring:
         with self._lock:
             self.begin(tid)
             if tid <= self.last_tid:
-                raise TidRefused('transaction %#x can not be restored after %#x: restore them in'
+                raise TidRefused('transaction %#x cannot be restored after %#x: restore them in'
                                  ' order' % (tid, self.last_tid))
             session = self._access.current()
             *_, (former, last, _) = [(session, None, 0), *self.under_way]

@@ -31,14 +31,14 @@ def tid_of(id):
     except (Error, ValueError):
         tid = b''
     if len(tid) != 8 or tid[0] > 0x7f:
-        raise UndoError('%r is not the id of a transaction' % (id,))
+        raise UndoError('%r is not a transaction id' % (id,))
     return int.from_bytes(tid, 'big')
 
 
 def fault(table, metadata):
     """Why, by this table, the transaction with these StoredMetadata can't be undone, or None."""
     if metadata.tid <= table.packed:
-        return 'the transaction can not be undone: the database was packed since'
+        return 'the transaction cannot be undone: the database has been packed since'
     if metadata.status != NORMAL:
         return 'the transaction is not undoable: its status is %r' % metadata.status
 

@@ -45,7 +45,7 @@ def resolve_tls(uri):
     """The same for neos://."""
     storage, others = resolve(uri)
     if not all(storage.keywords.get(name) for name in ('ca', 'cert', 'key')):
-        raise ValueError('%r needs ca, cert and key, the files for TLS' % uri)
+        raise ValueError('%r requires the TLS files ca, cert and key' % uri)
     return storage, others
 
 

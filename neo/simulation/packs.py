@@ -47,7 +47,7 @@ class Packer:
             yield client.order_pack(self.last, collected if self.collects else 0)
             counts['packs'] += 1
         except RequestRefused as error:
-            if 'is running' not in str(error) and 'was brought back' not in str(error):
+            if 'is running' not in str(error) and 'was reverted' not in str(error):
                 self.calm.failed(None, began, error)
             counts['packs refused'] += 1
         except NEOStorageError as error:

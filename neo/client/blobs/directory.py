@@ -104,7 +104,7 @@ class BlobDir:
                 os.makedirs(path, exist_ok=True)
                 own.relock()
         except OSError as error:
-            raise NEOStorageError('the blob-dir %s can not be written to: %s' % (
+            raise NEOStorageError('the blob-dir %s is not writable: %s' % (
                 self._given or 'of this process', error.strerror))
         return path
 
@@ -264,9 +264,9 @@ def _prepare(path):
         _mark(path)
         os.makedirs(temporary, exist_ok=True)
     except OSError as error:
-        raise NEOStorageError('the blob-dir %s can not be used: %s' % (path, error.strerror))
+        raise NEOStorageError('the blob-dir %s cannot be used: %s' % (path, error.strerror))
     if not os.access(temporary, os.W_OK):
-        raise NEOStorageError('the blob-dir %s can not be written to' % path)
+        raise NEOStorageError('the blob-dir %s is not writable' % path)
 
 
 def _mark(path):
@@ -280,8 +280,8 @@ def _mark(path):
             TEMPORARY, os.path.dirname(PROCESSES), *OF_A_VOLUME}
         if layout or not all(map(OF_A_CLUSTER.fullmatch, others)):
             raise NEOStorageError(
-                'the blob-dir %s is not empty, and was made by something else%s: use another '
-                'folder' % (path, layout and ' (its layout is %r)' % layout))
+                'the blob-dir %s is not empty, and was not created by NEO%s: use another directory'
+                % (path, layout and ' (its layout is %r)' % layout))
         # Several processes may do so at once: each writes the same, and nobody empties it.
         with open(os.open(mark, os.O_WRONLY | os.O_CREAT, 0o666), 'w') as file:
             file.write(LAYOUT)

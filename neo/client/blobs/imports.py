@@ -52,8 +52,8 @@ class ForeignBlob:
 
 def copied_without(oid, tid):
     """As it can't be read there, it can't be read here."""
-    LOGGER.warning('blob %#x of transaction %#x has no file in the source: only its object is'
-                   ' copied', oid, tid)
+    LOGGER.warning('blob %#x of transaction %#x has no file in the source: only its object record'
+                   ' is copied', oid, tid)
 
 
 def blobs_of(storage, records, lost=copied_without):
@@ -63,7 +63,7 @@ def blobs_of(storage, records, lost=copied_without):
     for record in records:
         if is_blob_record(record.data):
             if not hasattr(storage, 'openCommittedBlobFile'):
-                raise NEOStorageError('object %#x is a blob, but %s has no files of blobs'
+                raise NEOStorageError('object %#x is a blob, but %s does not support blobs'
                                       % (u64(record.oid), storage))
             try:
                 found[u64(record.oid)] = ForeignBlob(
@@ -133,4 +133,4 @@ def _parts(blob):
             left -= len(data)
             yield data
         if left or file.read(1):
-            raise NEOStorageError('the file of a blob was changed while it was stored')
+            raise NEOStorageError('the blob file changed while it was being stored')

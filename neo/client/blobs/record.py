@@ -24,7 +24,7 @@ Blob = namedtuple('Blob', 'size chunk_size runs encoding data')
 def wrap(record, size, chunk_size, oids):
     """The Record of a blob, from that of its pickle and the oids of its chunks."""
     if len(oids) > BLOB_CHUNKS:
-        raise NEOStorageError('a blob of %d bytes can\'t be stored: the limit is %d'
+        raise NEOStorageError('a blob of %d bytes cannot be stored: the limit is %d'
                               % (size, BLOB_CHUNKS * chunk_size))
     stored = msgpack.packb((FORMAT, size, chunk_size, _runs(oids), record.encoding, record.data))
     return record._replace(encoding=Encoding.BLOB, checksum=checksum(stored), data=stored)
@@ -47,7 +47,7 @@ def parse(stored):
         if format == FORMAT:
             return _checked(Blob(*fields))
     except (TypeError, ValueError) as error:
-        raise BrokenData('the record of a blob is damaged: %s' % error)
+        raise BrokenData('the blob record is corrupt: %s' % error)
     raise BrokenData('a blob was written by a later version of NEO (format %r): upgrade this'
                      ' client' % (format,))
 
@@ -58,7 +58,7 @@ def _checked(blob):
     if not (0 <= size and 0 < chunk_size and encoding in PICKLES and type(data) is bytes
             and all([CHUNKS <= first and 0 < count for first, count in runs])
             and sum([count for _, count in runs]) <= min(size, BLOB_CHUNKS)):
-        raise ValueError('its fields make no sense')
+        raise ValueError('its fields are inconsistent')
     return blob
 
 

@@ -42,15 +42,15 @@ class Blobs:
         pending, oid = self._commits[transaction], oid_to_write(oid)
         # ZODB passes the committed file where it does not find that of a savepoint.
         if base and path == self.place(oid, serial_to_write(base)):
-            raise NEOStorageError('the new contents of blob %#x are lost: the file of a savepoint'
-                                  ' was removed from %s' % (oid, self.folder.path))
+            raise NEOStorageError('the new contents of blob %#x are lost: a savepoint file was'
+                                  ' removed from %s' % (oid, self.folder.path))
         try:
             file = self.folder.take(path)
             pending.at_end.append(partial(self._ended, oid, file))
             size, chunks = self._upload(pending, file)
         except OSError as error:
             discard(path)               # it is still there if it could not be taken
-            raise NEOStorageError('the file of a blob, %s, can not be stored: %s' % (path, error))
+            raise NEOStorageError('the blob file %s cannot be stored: %s' % (path, error))
         return lambda record: blob_record.wrap(record, size, BLOB_CHUNK, chunks)
 
     def _upload(self, pending, path):
@@ -63,7 +63,7 @@ class Blobs:
                 size += len(data)
             after = os.fstat(file.fileno())
         if size != before.st_size or before.st_mtime_ns != after.st_mtime_ns:
-            raise NEOStorageError('the file of a blob was changed while it was stored')
+            raise NEOStorageError('the blob file changed while it was being stored')
         return size, oids
 
     def _ended(self, oid, file, tid):
@@ -75,7 +75,7 @@ class Blobs:
             self.folder.put(file, self.place(oid, tid))
         except OSError as error:
             discard(file)
-            self._log(logging.WARNING, 'can not keep a blob in %s: %s' % (self.folder.path, error))
+            self._log(logging.WARNING, 'cannot cache a blob in %s: %s' % (self.folder.path, error))
 
     # -- loading --------------------------------------------------------------------------------
     def load(self, oid, serial):
@@ -115,7 +115,7 @@ class Blobs:
                 file.close()
                 self.folder.put(path, place)
         except OSError as error:
-            raise NEOStorageError('a blob can not be written to %s: %s' % (
+            raise NEOStorageError('a blob cannot be written to %s: %s' % (
                 self.folder.path, error.strerror))
 
     def _write(self, session, blob, tid, file):
@@ -125,7 +125,7 @@ class Blobs:
         for data in self._reads.chunks(session, blob_record.oids_of(blob), tid):
             file.write(data)
         if file.tell() != blob.size:
-            raise BrokenData('a blob is damaged: it has %d bytes instead of %d' % (
+            raise BrokenData('a blob is corrupt: it has %d bytes instead of %d' % (
                 file.tell(), blob.size))
 
     def open(self, oid, serial, blob=None):
@@ -135,7 +135,7 @@ class Blobs:
             with suppress(FileNotFoundError):   # it was removed in this very moment
                 return open(path, 'rb') if blob is None else BlobFile(path, 'r', blob)
         raise NEOStorageError(
-            '%s is removed before it can be opened: raise blob-cache-size' % path)
+            '%s keeps being evicted before it can be opened: increase blob-cache-size' % path)
 
 
 def _store_chunk(pending, path, place, data):
@@ -153,5 +153,5 @@ def _chunk_again(path, place, record):
         file.seek(place)
         data = file.read(BLOB_CHUNK)
     if checksum(data) != record.checksum:
-        raise NEOStorageError('the file of a blob was changed while it was stored')
+        raise NEOStorageError('the blob file changed while it was being stored')
     return record._replace(data=data)

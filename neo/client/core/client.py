@@ -166,7 +166,7 @@ class Client(ClientNode):
         and the cluster keeps that.  Errors: RequestRefused, as while another pack runs."""
         if tid > self.heard:
             return failed(RequestRefused(
-                'can not pack up to %s: that is in the future, the last transaction is %s' % (
+                'cannot pack up to %s, which is in the future: the last transaction is %s' % (
                     tid_text(tid), tid_text(self.heard))))
         return self.attempt(PackRequest(tid, collected, past, garbage))
 
@@ -193,7 +193,7 @@ class Client(ClientNode):
         """May a transaction that follows tid `last` have this one?  Errors: TidRefused."""
         last = max(last, self.heard)
         return DONE if last < imposed < MAX_ID else failed(TidRefused(
-            'tid %#x is not above the last one, %#x, or too high' % (imposed, last)))
+            'tid %#x is not above the last tid, %#x, or is too high' % (imposed, last)))
 
     def store(self, transaction, record):
         """`record` is a Record of the protocol: of an object, or the deletion of a chunk."""
@@ -228,7 +228,7 @@ class Client(ClientNode):
         fault = transaction.error
         if fault is None and (transaction.described or record.tid != transaction.imposed
                               or not CHUNKS < record.oid <= CHUNKS + MAX_OID):
-            fault = NEOStorageError('chunk %#x of a blob can not be stored now' % record.oid)
+            fault = NEOStorageError('chunk %#x of a blob cannot be stored now' % record.oid)
         return failed(fault) if fault else transaction.store_chunk(self, record)
 
     def check(self, transaction, oid, serial):

@@ -78,7 +78,7 @@ class Pool(Context):
         end = answer.first + answer.count
         if not (answer.count <= self.amount and self.is_valid(client, answer.first, end)):
             client.operations.retry_soon(client)
-            raise ProtocolError('the ids from %#x to %#x are not for this client'
+            raise ProtocolError('the ids from %#x to %#x are not valid for this client'
                                 % (answer.first, end))
         self.put(answer.first, answer.count)
         client.operations.resume_stalled(client)

@@ -153,7 +153,7 @@ class Slow:
     def read(self, client: 'Client', load: LoadObject, seconds: float) -> None:
         """Record a slow read."""
         _, _, encoding, _, data, _ = load.result
-        where = 'with others' if load.peer is None else 'from %s' % load.peer.id
+        where = 'in a batch' if load.peer is None else 'from %s' % load.peer.id
         if load.tried:
             where += ', after %s' % ', '.join(sorted(load.tried))
         if load.peer is not None:
@@ -170,7 +170,7 @@ class Slow:
             return
         by = ''.join([', %s %r' % (name, text) for name, text in (
             ('user', slow.user), ('description', slow.description)) if text])
-        others = '; %d more before' % self._unlogged if self._unlogged else ''
+        others = '; %d more since the last report' % self._unlogged if self._unlogged else ''
         client.log('slow %s: %.2f s (%s)%s%s', what, slow.microseconds / 1e6, slow.where, by,
                    others)
         self._logged, self._unlogged = client.now, 0
@@ -182,7 +182,7 @@ def _parts(seconds: float, spent: Spent | None, behind: str | None = None,
     storage has measured is attributed to the network or a queue, unless nodes were `missed`."""
     lock, disk, fsync = [it / 1e6 for it in spent or NOTHING]
     found = []
-    for name, part in {'for a lock of %s' % (behind or 'others'): lock, 'disk': disk,
+    for name, part in {'for a lock held by %s' % (behind or 'others'): lock, 'disk': disk,
                        'fsync': fsync,
                        'for missing nodes' if missed else 'network or queue': inf}.items():
         part = min(part, seconds)

@@ -77,8 +77,7 @@ class PackRequest(PrimaryRequest):
             client.ask(client.primary, self.packet, self)
         else:
             self.fail(client, RequestRefused(
-                'the pack has stopped: the cluster was brought back to an earlier state. Run it'
-                ' again'))
+                'the pack has stopped: the cluster was reverted to an earlier state. Run it again'))
 
     def waits_for(self, client: 'Client') -> str:
         return client.missing() or 'storages are packing up to %s (%d %%, %d revisions removed)' % (
@@ -124,7 +123,7 @@ class KeepGarbage(PrimaryRequest):
         if self.error is not None:
             logged = str(self.error)
             if logged != self.logged:
-                client.log('pack-gc false is not in force: packs of other clients may remove'
+                client.log('pack-gc false is not in effect: packs by other clients may remove'
                            ' unreferenced objects: %s',
                            logged, level=logging.WARNING)
             client.set_timer(KEEP, client.now + AGAIN,

@@ -44,9 +44,9 @@ class Greeting(Context):
 def _fault(client, answer):
     """Why this is not the primary to be used, or None."""
     if answer.term < client.term:
-        return 'its term is over'
+        return 'its term has expired'
     if answer.cluster_id is None or answer.history is None or answer.last_tid >= MAX_ID:
-        return 'its greeting is not valid'
+        return 'its handshake is not valid'
     # Who replaces another one drops what is cached in any case.
     if (answer.history == client.history and answer.last_tid < client.heard
             and not client.replaces):
@@ -59,7 +59,8 @@ def lost(client, reason, final=False):
     """Nothing counts any more that was not in *finish*; all begins anew when one is back.  `final`:
     that master will never be of use."""
     if client.phase != ClusterState.RECOVERING:
-        client.log('the primary was lost (%s): reconnecting. Cached objects can be read', reason)
+        client.log('the primary was lost (%s): reconnecting. Cached objects remain'
+                   ' readable', reason)
     client.phase = ClusterState.RECOVERING
     client.primary = client.reason = None
     client.seek.failed(client, reason, final)
@@ -112,10 +113,10 @@ def nodes_changed(client, peer, packet, request_id):
 @handles(TableChanged, sender=NodeKind.MASTER)
 def table_changed(client, peer, packet, request_id):
     if not packet.table.rows:
-        raise ProtocolError('the partition table has no rows')
+        raise ProtocolError('the partition table has no partitions')
     if client.phase != ClusterState.RECOVERING and (
             len(packet.table.rows) != client.table.partitions):     # transactions are routed by it
-        raise ProtocolError('the partition table had %d rows, and has %d now' % (
+        raise ProtocolError('the partition table had %d partitions, and now has %d' % (
             client.table.partitions, len(packet.table.rows)))
     client.use_table(PartitionTable.unpack(packet.table))
     if client.primary is peer and client.phase == ClusterState.RECOVERING:

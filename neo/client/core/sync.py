@@ -37,7 +37,8 @@ class Synchronization(Operation):
     def answered(self, client: 'Client', peer: Peer, answer: Sync.Answer) -> None:
         if answer.last_tid > client.heard:
             client.operations.stall(self)
-            raise ProtocolError('the last transaction is %#x by a sync, and %#x by invalidations'
+            raise ProtocolError('the last transaction is %#x according to a sync, but %#x according'
+                                ' to invalidations'
                                 % (answer.last_tid, client.heard))
         if client.told.are_held:
             client.operations.stall(self)       # ZODB would not have them yet

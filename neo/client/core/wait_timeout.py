@@ -95,5 +95,5 @@ class Operations:
             client.log('%s; %s%s%s', longest.waits_for(client),
                        '%.0f s so far' % (client.now - longest.since) if left is None
                        else 'giving up in %.0f s' % left,
-                       ' (%d operations wait)' % len(waiting) if len(waiting) > 1 else '',
+                       ' (%d operations are waiting)' % len(waiting) if len(waiting) > 1 else '',
                        client.advice(), level=logging.WARNING)

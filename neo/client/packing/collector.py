@@ -91,7 +91,7 @@ class Collector:
     def _begin_with_root(self, count):
         if not self._marks.reach(ROOT) and count:
             raise NEOStorageError('the pack has stopped: without a root object, it would remove all'
-                                  ' others. `neoctl pack --no-gc` removes old revisions only')
+                                  ' objects. `neoctl pack --no-gc` removes old revisions only')
 
     def _catch_up(self):
         """With all that has been committed by now; how many revisions that were."""
@@ -242,7 +242,7 @@ class ChunkCollector(Collector):
     """Finds only the chunks that no blob refers to any more: all objects are kept, and those come
     back that a collection has deleted which was cut off."""
 
-    WHAT = 'parts of blobs'
+    WHAT = 'blob chunks'
     collects = False
 
     def __init__(self, access, history, say):
@@ -256,9 +256,9 @@ class ChunkCollector(Collector):
 
 
 def _unreadable(oid, tid, reason):
-    return NEOStorageError('the pack has stopped: can not read the references of object %#x, as '
-                           'transaction %#x wrote it: %s. `neoctl pack --no-gc` removes old '
-                           'revisions only' % (oid, tid, reason))
+    return NEOStorageError('the pack has stopped: cannot read the references of object %#x in'
+                           ' transaction %#x: %s. `neoctl pack --no-gc` removes old revisions only'
+                           % (oid, tid, reason))
 
 
 def _objects(before):

@@ -35,8 +35,8 @@ def return_of(oid: int, base: int, encoding: int, data: bytes) -> Record:
 def check(session: Session, past: object) -> None:
     """Raise NEOStorageError if the timeline has changed, which invalidates what the pack found."""
     if session.core.past != past:
-        raise NEOStorageError('the pack has stopped: the cluster was brought back to an earlier'
-                              ' state. Run it again')
+        raise NEOStorageError('the pack has stopped: the cluster was reverted to an earlier state.'
+                              ' Run it again')
 
 
 class Change:

@@ -45,7 +45,7 @@ class Packer:
         with mine:                      # an interrupt can come anywhere, and it is left
             with self._lock:
                 if self._latest.locked():
-                    raise NEOStorageError('this storage is being packed already')
+                    raise NEOStorageError('this storage is already being packed')
                 self._latest = mine
             return self._run(seconds, referencesf, gc, dry_run)
 
@@ -82,8 +82,8 @@ class Packer:
         try:
             has_deleted = self._has_deleted(completed + 1, last + 1)
         except BrokenData as error:
-            self._say('what a former pack has deleted does not come back now, if that was cut off:'
-                      ' %s' % error)
+            self._say('if an earlier pack was interrupted, the objects that it deleted cannot be'
+                      ' restored now: %s' % error)
             self._order(tid)
             return
         if has_deleted:
@@ -104,8 +104,8 @@ class Packer:
             return self._collect_with(kind(self._access, self._history, *args, self._say), tid,
                                       dry_run)
         except OSError as error:        # nothing else here has to do with files
-            raise NEOStorageError('the pack has stopped: can not write a temporary file: %s. Set'
-                                  ' TMPDIR to a folder with enough space'
+            raise NEOStorageError('the pack has stopped: cannot write a temporary file: %s. Set'
+                                  ' TMPDIR to a directory with enough space'
                                   % error.strerror) from error
 
     def _collect_with(self, collector, tid, dry_run):
@@ -128,7 +128,7 @@ class Packer:
                     collector.bring_back()
                 if collects and not collector.collects:
                     self._say('pack-gc was set to false: unreferenced objects are kept, and those'
-                              ' that were deleted are back')
+                              ' already deleted were restored')
                     return None
             return garbage
 
@@ -154,7 +154,7 @@ class Packer:
 
     def _report(self, operation, ended):
         while not ended.wait(SAID):
-            self._say('storages have done %d %%, and have removed %d revisions'
+            self._say('storages are %d %% done, and have removed %d revisions'
                       % (100 * operation.part, operation.removed))
 
     def _say(self, message):

@@ -65,7 +65,7 @@ def test_a_slow_commit_says_what_took_the_time() -> None:
     later(c, .5)
     _, answer = c.master.hears(Finish)
     answer(Finish.Answer(txn.ttid, 20, 'S1', 400_000, Spent(0, 50_000, 350_000)))
-    where = ('2.00 s to store and vote, S1 last: 1.50 s for a lock of C7, 0.30 s disk, 0.20 s'
+    where = ('2.00 s to store and vote, S1 last: 1.50 s for a lock held by C7, 0.30 s disk, 0.20 s'
              ' network or queue; 0.50 s to finish, 0.40 s of it on S1: 0.05 s disk, 0.35 s fsync')
     assert c.logged[-1] == (
         "slow commit: 2.50 s (%s), user 'user', description 'description'" % where)
@@ -84,7 +84,7 @@ def test_what_fails_after_long_is_named_too() -> None:
     c.do('abort', txn)
     slow, = told(c).slow
     assert slow.where == (
-        '2.00 s to store and vote, S1 last: 2.00 s for a lock of C7; not committed')
+        '2.00 s to store and vote, S1 last: 2.00 s for a lock held by C7; not committed')
 
 
 def test_a_storage_that_did_not_answer_is_named() -> None:

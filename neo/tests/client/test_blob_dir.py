@@ -227,7 +227,7 @@ def test_a_file_is_trusted_once_its_size_was_checked(tmp_path: Path) -> None:
 
 # -- whose directory it is ------------------------------------------------------------------------
 @pytest.mark.parametrize('name, text, said', [
-    ('photo.jpg', '', 'something else: use'), (MARK, 'bushy', "layout is 'bushy'")])
+    ('photo.jpg', '', 'not created by NEO: use'), (MARK, 'bushy', "layout is 'bushy'")])
 def test_a_directory_of_something_else_is_refused(tmp_path: Path, name: str, text: str,
                                                   said: str) -> None:
     (tmp_path / name).write_text(text)
@@ -246,7 +246,7 @@ def test_a_read_only_directory_is_refused(tmp_path: Path) -> None:
     with closing(SmallDisk(tmp_path, 100 * KiB)) as disk:
         BlobDir(tmp_path, None, print).close()
         disk.protect()
-        with pytest.raises(NEOStorageError, match='can not be written to'):
+        with pytest.raises(NEOStorageError, match='is not writable'):
             BlobDir(tmp_path, None, print)
 
 

@@ -75,7 +75,7 @@ def test_who_packs_has_all_chunks_in_memory(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(blob_record, 'BLOB_CHUNKS', len(OIDS))
     assert list(chunks_of(stored())) == OIDS
     monkeypatch.setattr(blob_record, 'BLOB_CHUNKS', len(OIDS) - 1)
-    with pytest.raises(NEOStorageError, match='60 bytes can\'t be stored: the limit is 50'):
+    with pytest.raises(NEOStorageError, match='60 bytes cannot be stored: the limit is 50'):
         stored()
 
 

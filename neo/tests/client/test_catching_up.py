@@ -174,4 +174,4 @@ def test_cached_reads_go_on_while_there_is_no_primary_and_that_is_said_once():
     c.master.breaks()
     c.wait(15)
     assert c.load(1).result[0] == 5 and not c.load(2).done
-    assert len([line for line in c.logged if 'Cached objects can be read' in line]) == 1
+    assert len([line for line in c.logged if 'Cached objects remain readable' in line]) == 1

@@ -66,5 +66,5 @@ def test_few_bytes_do_not_become_gigabytes(kind):
     else:
         data = zstd.compress(bytes(blocks << 20), 1)
     assert len(data) < 2 << 20
-    with pytest.raises(BrokenData, match='can not be decompressed'):
+    with pytest.raises(BrokenData, match='cannot be decompressed'):
         compression.decompress(kind, data)

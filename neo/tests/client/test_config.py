@@ -64,9 +64,9 @@ def test_bad_configuration(text):
 
 
 @pytest.mark.parametrize('text, said', [
-    ('cache-size 20XB', "'20XB' is not valid: write it as in 20MB"),
-    ('blob-cache-size 1e9', "'1e9' is not valid: write it as in 20MB"),
-    ('wait-timeout soon', "'soon' is not valid: write it as in 30s")])
+    ('cache-size 20XB', "'20XB' is not valid: use a value such as 20MB"),
+    ('blob-cache-size 1e9', "'1e9' is not valid: use a value such as 20MB"),
+    ('wait-timeout soon', "'soon' is not valid: use a value such as 30s")])
 def test_what_a_size_is_written_like(text, said):
     with pytest.raises(ConfigurationError, match=said):
         configured('master_nodes 127.0.0.1:1\nname test\n' + text)

@@ -264,8 +264,8 @@ def test_ids_that_are_not_for_this_client(cls, first):
 
 @pytest.mark.parametrize('fields, message', [
     ({'last_tid': 4}, 'the cluster has lost transactions'),
-    ({'last_tid': MAX_ID}, 'its greeting is not valid'),
-    ({'cluster_id': None}, 'its greeting is not valid')])
+    ({'last_tid': MAX_ID}, 'its handshake is not valid'),
+    ({'cluster_id': None}, 'its handshake is not valid')])
 def test_a_primary_that_knows_less_or_nonsense_is_not_used(fields, message):
     c = Conversation(wait_timeout=5.0)
     c.up(last_tid=5)

@@ -177,7 +177,7 @@ def test_a_told_tid_never_goes_back():
 
 # -- answers that make no sense -----------------------------------------------------------------
 @pytest.mark.parametrize('ttid, tid', [
-    (0, 10), (0, MAX_ID), (1, 12)], ids=['not above the last one', 'too high', 'of another one'])
+    (0, 10), (0, MAX_ID), (1, 12)], ids=['not above the last tid', 'too high', 'of another one'])
 def test_a_nonsense_end_costs_the_connection_and_is_asked_again(ttid, tid):
     c, txn, finish = finishing()
     _, answer = c.master.hears(Finish)

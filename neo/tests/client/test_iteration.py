@@ -236,7 +236,7 @@ def test_it_does_not_end_after_it_has_failed(past, error):
     assert len(found) < len(past)
     client.fails = None
     for _ in range(3):
-        with pytest.raises(NEOStorageError, match='has failed, begin a new one: Key'):
+        with pytest.raises(NEOStorageError, match='has failed; create a new one: Key'):
             next(transactions)
 
 

@@ -25,7 +25,7 @@ def test_it_goes_on_with_another_primary_of_the_same_history(history: bytes, fou
         assert OrderPack in [type(packet) for packet, _ in c.master.heard] and not packing.done
     else:
         assert OrderPack not in [type(packet) for packet, _ in c.master.heard]
-        assert type(packing.error) is RequestRefused and 'brought back' in str(packing.error)
+        assert type(packing.error) is RequestRefused and 'was reverted' in str(packing.error)
 
 
 def test_no_garbage_goes_once_packs_keep_it() -> None:

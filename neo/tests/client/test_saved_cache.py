@@ -125,7 +125,7 @@ def test_an_older_copy_to_which_others_have_added() -> None:
     operation = c.do('revalidate', as_of)
     while storage.heard:
         storage.tells_missed([(15, (2,))], agrees=False)
-    assert 'older copy' in str(operation.error)
+    assert 'old copy' in str(operation.error)
 
 
 def test_too_much_has_changed() -> None:

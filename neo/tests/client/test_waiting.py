@@ -74,7 +74,7 @@ def test_a_storage_that_is_not_there_is_named():
     assert waiting(c) == [
         'waiting for S2 (store-S2, s2:20000: Connection refused); giving up in 9 s']
     c.wait(5)
-    assert waiting(c)[-1].endswith(' (2 operations wait)')
+    assert waiting(c)[-1].endswith(' (2 operations are waiting)')
     c.wait(5)
     assert 'not available for 10 s: waiting for S2 (store-S2, s2:20000' in str(load.error)
     assert 'an answer' in str(fine.error)       # of S1, which says nothing
@@ -156,7 +156,7 @@ def test_a_finish_of_unknown_outcome():
     finish = c.do('finish', txn)
     c.master.breaks()
     c.wait(8)
-    assert 'to know whether transaction %#x was committed' % txn.ttid in waiting(c)[0]
+    assert 'to find out whether transaction %#x was committed' % txn.ttid in waiting(c)[0]
     c.wait(limits.OUTCOME_TIMEOUT)
     assert isinstance(finish.error, OutcomeUnknown)
     assert 'the primary master (127.0.0.1:10000' in str(finish.error)

@@ -72,7 +72,7 @@ def test_applications(cluster: Any, folder: Path) -> None:
     assert found == 3
     with pytest.raises(ClusterRefused, match='the other side uses TLS'):
         Storage(cluster.masters, 'test')
-    with pytest.raises(ValueError, match='needs ca, cert and key'):
+    with pytest.raises(ValueError, match='requires the TLS files ca, cert and key'):
         resolve_uri('neos://test@%s' % cluster.masters)
 
 

@@ -199,7 +199,7 @@ def test_a_deleted_savepoint_file_does_not_commit_the_old_contents(cluster, tmp_
     manager.savepoint()
     saved, = tmp_path.rglob('*.spb')
     saved.unlink()
-    with pytest.raises(NEOStorageError, match='the file of a savepoint was removed'):
+    with pytest.raises(NEOStorageError, match='a savepoint file was removed'):
         manager.commit()
     manager.abort()
     assert storage.getTid(place[0]) == place[1] and read(storage, place) == b'old'
@@ -399,7 +399,7 @@ def test_folders_that_can_not_be_used(cluster, tmp_path):
         cluster.client(blob_dir=tmp_path / 'photos')
     with as_everybody():
         (tmp_path / 'read').mkdir(0o500)
-        with pytest.raises(NEOStorageError, match='read can not be used: Permission denied'):
+        with pytest.raises(NEOStorageError, match='read cannot be used: Permission denied'):
             cluster.client(blob_dir=tmp_path / 'read')
     assert not files(tmp_path) and len(list((tmp_path / 'photos').iterdir())) == 1
 
@@ -409,7 +409,7 @@ def test_a_folder_that_can_not_be_written_to_any_more(cluster, tmp_path):
     storage = cluster.client(blob_dir=tmp_path)
     with as_everybody():
         Path(storage.temporaryDirectory()).chmod(0o500)
-        with pytest.raises(NEOStorageError, match='can not be written to .*: Permission denied'):
+        with pytest.raises(NEOStorageError, match='cannot be written to .*: Permission denied'):
             storage.loadBlob(*place)
         Path(storage.temporaryDirectory()).chmod(0o700)
         assert read(storage, place) == LARGE
@@ -539,7 +539,7 @@ def refused(storage, path, match):
 
 
 def test_a_file_that_has_gone(cluster, tmp_path):
-    refused(cluster.client(), tmp_path / 'nowhere', 'nowhere, can not be stored: .*No such file')
+    refused(cluster.client(), tmp_path / 'nowhere', 'nowhere, cannot be stored: .*No such file')
 
 
 def test_a_full_blob_dir(cluster, tmp_path):
@@ -547,7 +547,7 @@ def test_a_full_blob_dir(cluster, tmp_path):
     disk, path = SmallDisk(tmp_path / 'blobs', 100 << 10), tmp_path / 'file'
     try:
         path.write_bytes(LARGE)
-        refused(cluster.client(blob_dir=disk.folder), path, 'can not be stored: .*No space left')
+        refused(cluster.client(blob_dir=disk.folder), path, 'cannot be stored: .*No space left')
         assert not path.exists()
     finally:
         disk.close()
@@ -613,7 +613,7 @@ def test_a_file_that_changes(cluster, tmp_path):
     writer.start()
     begun.wait()
     try:
-        refused(cluster.client(), path, 'was changed while it was stored')
+        refused(cluster.client(), path, 'changed while it was being stored')
     finally:
         ended.set()
         writer.join()

@@ -270,7 +270,7 @@ def test_files_that_are_of_no_use(cluster: Cluster, tmp_path: Path,
     with opened(cluster, tmp_path) as storage:
         load_all(storage)
     spoil(path, lambda content: content[:-100])
-    assert 'damaged' in complaint(cluster, tmp_path, caplog)
+    assert 'corrupt' in complaint(cluster, tmp_path, caplog)
     spoil(path, lambda content: content.replace(b'cache 1', b'cache 2'))
     assert 'version' in complaint(cluster, tmp_path, caplog)
     spoil(path, lambda content: b'')
@@ -347,4 +347,4 @@ def test_a_wrong_length_takes_no_memory(tmp_path: Path) -> None:
         resource.setrlimit(resource.RLIMIT_AS, (3 << 30, 3 << 30))
         with open(path, 'rb') as file:
             next(read(file))
-    assert 'damaged' in result(*in_child(work))
+    assert 'corrupt' in result(*in_child(work))

@@ -212,7 +212,7 @@ def test_no_space_for_references(application, tmp_path, monkeypatch):
 
 def test_one_pack_at_a_time(application):
     def pack_again(data):
-        with pytest.raises(NEOStorageError, match='is being packed already'):
+        with pytest.raises(NEOStorageError, match='is already being packed'):
             application.pack()
         return referencesf(data)
     application.add('kept')
@@ -508,7 +508,7 @@ def test_what_a_truncation_has_brought_back_is_no_garbage():
         assert status == 0, said
         application = Application(cluster)
         application.add('later', parent=application.root['other'])
-        with pytest.raises(NEOStorageError, match='was brought back'):
+        with pytest.raises(NEOStorageError, match='was reverted'):
             steps.delete()
         assert application.count(kept) == 20
 

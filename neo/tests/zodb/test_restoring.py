@@ -315,7 +315,7 @@ def test_two_at_once(cluster):
         storage.restore(z64, p64(tid), b'data', '', None, txns[tid])
         storage.tpc_vote(txns[tid])
     storage.tpc_finish(txns[FIRST + 1])
-    with pytest.raises(StorageTransactionError, match='can not be restored after'):
+    with pytest.raises(StorageTransactionError, match='cannot be restored after'):
         storage.tpc_finish(txns[FIRST])
     restore(storage, FIRST + 2, b'next')
     assert [u64(tid) for tid, *_ in contents(storage)] == [FIRST + 1, FIRST + 2]

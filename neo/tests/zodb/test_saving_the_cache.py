@@ -135,7 +135,7 @@ def test_an_unchanged_cache_is_not_written_at_the_end(one: Application) -> None:
 
 # -- reading --------------------------------------------------------------------------------------
 def test_zeros_and_errors_are_explained() -> None:
-    with pytest.raises(Unusable, match='damaged'):
+    with pytest.raises(Unusable, match='corrupt'):
         next(read(io.BytesIO(MAGIC + bytes(100))))
     assert reason(OSError(1, 'why', 'path')) == reason(Unusable('why')) == 'why'
 

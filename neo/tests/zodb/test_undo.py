@@ -150,7 +150,7 @@ def test_the_last_transaction_before_a_pack(cluster):
     id = storage.undoLog()[0]['id']
     storage.pack(time.time() + 1, None, gc=False)
     txn = begin(storage)
-    with pytest.raises(UndoError, match='was packed since'):
+    with pytest.raises(UndoError, match='has been packed since'):
         storage.undo(id, txn)
     storage.tpc_abort(txn)
     assert storage.undoLog() == [] and storage.loadBefore(z64, maxtid) == (b'2', tid, None)

@@ -39,7 +39,7 @@ class Outcomes:
         operation = self.inherited.get(ttid)
         if operation is None:
             # Else it would have been found there.
-            return failed(TransactionFailed('the client has reconnected before the commit'))
+            return failed(TransactionFailed('the client reconnected before the commit'))
         return operation
 
     def starting(self, client):
@@ -158,7 +158,7 @@ class Finishing(Operation):
 
     def waits_for(self, client):
         if self.ttid in client.outcomes.unknown:
-            return '%s, to know whether transaction %#x was committed' % (
+            return '%s, to find out whether transaction %#x was committed' % (
                 client.missing() or 'waiting for the primary', self.ttid)
         return 'waiting for the cluster to commit transaction %#x' % self.ttid
 
@@ -167,8 +167,8 @@ class Finishing(Operation):
 
     def expired(self, client):
         self.fail(client, OutcomeUnknown(
-            'transaction %#x may have been committed or not: no answer after %.0f s (%s). Check'
-            ' what it wrote before you repeat it' % (self.ttid, client.now - self.since,
+            'transaction %#x may or may not have been committed: no answer after %.0f s (%s). Check'
+            ' what it wrote before you retry' % (self.ttid, client.now - self.since,
                                                 self.waits_for(client))))
 
     # -- as the context of Finish ---------------------------------------------------------
@@ -193,7 +193,7 @@ class Finishing(Operation):
         transaction = self.transaction
         imposed = transaction.imports[-1].tid if transaction.imports else transaction.imposed
         if answer.ttid != self.ttid or answer.tid != (imposed or answer.tid):
-            return 'the answer to finish is of another transaction'
+            return 'the answer to finish is for another transaction'
         return tid_fault(client, answer.tid)
 
     def refused(self, client, peer, error):

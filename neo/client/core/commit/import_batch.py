@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from ..client import Client
 
 Batch = Sequence[tuple[int, str, bytes, bytes, bytes, Sequence[Record]]]
-FOLLOWS_FAILED = 'an import before this one has failed'
-BROUGHT_BACK = ('the cluster was brought back to an earlier state, and may lack what was imported'
-                ' before: begin again after its last transaction')
+FOLLOWS_FAILED = 'an earlier import has failed'
+BROUGHT_BACK = ('the cluster was reverted to an earlier state, and may have lost earlier imports:'
+                ' resume after its last transaction')
 
 
 class Giving(Operation):
@@ -26,7 +26,7 @@ class Giving(Operation):
     __slots__ = ()
 
     def waits_for(self, client: 'Client') -> str:
-        return 'waiting for storages to take a part of a blob'
+        return 'waiting for storages to accept a blob chunk'
 
     def counts(self, client: 'Client') -> bool:
         return False                    # the import has its own limits
@@ -193,7 +193,7 @@ def _fault(batch: Batch) -> str | None:
             if not 0 <= oid <= MAX_OID:
                 return 'object %#x is above the limit of %#x' % (oid, MAX_OID)
             if data_tid is not None and not 0 <= data_tid < tid:
-                return 'the data of object %#x can not be those of %#x, a later transaction' % (
+                return 'the data of object %#x cannot come from %#x, a later transaction' % (
                     oid, data_tid)
         last = tid
     return None

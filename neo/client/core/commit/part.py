@@ -164,8 +164,8 @@ class Part(Context):
             return
         self.asked = False
         if answer.ttid != self.transaction.ttid or answer.round > self.round:
-            self.transaction.fail(client, TransactionFailed('unexpected answer of %s' % peer))
-            raise ProtocolError('unexpected vote of transaction %#x, round %d, in %r'
+            self.transaction.fail(client, TransactionFailed('unexpected answer from %s' % peer))
+            raise ProtocolError('unexpected vote for transaction %#x, round %d, in %r'
                                 % (answer.ttid, answer.round, self.transaction))
         self.transaction.heard_from(peer, answer)
         # It is answered before what was stored later, which therefore it is not for.

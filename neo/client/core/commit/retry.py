@@ -42,7 +42,7 @@ class BeginAgain(Begin):
             fault = _fault(client, self.previous)
             if fault is not None:
                 self.fail(client, TransactionFailed(
-                    'the transaction can\'t be begun again: %s' % fault))
+                    'the transaction cannot be retried: %s' % fault))
                 return
         super().resume(client)
         if self.done and self.error is None:
@@ -69,10 +69,10 @@ class BeginAgain(Begin):
 def _fault(client: 'Client', previous: Transaction) -> str | None:
     """Return why a retry would not be the same transaction, or None."""
     if not isinstance(previous.error, StoreAgain):
-        return 'it had ended already'
+        return 'it had already ended'
     if previous.error.era != client.outcomes.era:
-        return 'the cluster was brought back to an earlier state'
+        return 'the cluster was reverted to an earlier state'
     if previous.undoes and previous.table.packed != client.table.packed and (
             previous.undone <= client.table.packed or previous.imposed is not None):
-        return 'what it undoes may have been packed since'
+        return 'the transaction that it undoes may have been packed since'
     return None

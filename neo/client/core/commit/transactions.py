@@ -176,7 +176,7 @@ class Transaction:
         previous, operation = self.operation, Waiting(self, internal)
         self.operation = operation
         if previous is not None:          # its thread may have been interrupted
-            previous.fail(client, NEOStorageError('%r is waited for anew' % self))
+            previous.fail(client, NEOStorageError('%r is now awaited by another call' % self))
         client.operations.wait_for(client, operation)
         return operation
 
@@ -280,7 +280,7 @@ class Transaction:
             outages.set_deadline(client, self, late, limits.BLIND_GRACE)
         elif not outages.has_complete_copy(client, self):
             self.fail(client, StoreAgain(
-                'storages were away one after the other, and none has all of it',
+                'storages failed one after another, and none has the whole transaction',
                 client.outcomes.era))
         else:
             self.become(VOTED)

@@ -66,9 +66,9 @@ class Revalidation(Missing, Operation):
             return
         cluster_id, history, heard = self._saved
         if client.cluster_id != cluster_id:
-            self.give_up(client, 'it is of another cluster of the same name')
+            self.give_up(client, 'it belongs to another cluster of the same name')
         elif client.history != history or client.heard < heard:
-            self.give_up(client, 'the cluster was brought back to an earlier state')
+            self.give_up(client, 'the cluster was reverted to an earlier state')
         else:
             self._begun, self._past = True, client.past
             self.ask_all(client, heard, client.heard)
@@ -92,5 +92,5 @@ class Revalidation(Missing, Operation):
         return limits.CATCH_UP_TIME
 
     def expired(self, client: 'Client') -> None:
-        self.give_up(client, 'the cluster did not tell within %.0f s what has changed'
+        self.give_up(client, 'the cluster did not report within %.0f s what has changed'
                      % limits.CATCH_UP_TIME)

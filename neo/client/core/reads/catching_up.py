@@ -72,8 +72,8 @@ class Missing:
             if self._agrees:
                 self._succeed(client)
             else:
-                self.give_up(client, 'the cluster has lost transaction %#x: an older copy of a '
-                             'database was put back' % self.heard)
+                self.give_up(client, 'the cluster has lost transaction %#x: a database was restored'
+                                     ' from an old copy' % self.heard)
 
     def _take(self, client, rows, transactions, next):
         for described in transactions:
@@ -90,7 +90,7 @@ class Missing:
     def stop(self, client):
         self._stopped = True
         for chunk in list(self._chunks):
-            chunk.fail(client, NEOStorageError('the answer is not needed any more'))
+            chunk.fail(client, NEOStorageError('the answer is no longer needed'))
 
 
 class CatchingUp(Missing):
@@ -129,7 +129,7 @@ class CatchingUp(Missing):
         if not self._agrees:
             client.outcomes.era += 1
             client.oids.clear()
-        client.log('the cache is dropped: %s', reason, level=logging.WARNING)
+        client.log('clearing the cache: %s', reason, level=logging.WARNING)
         client.cache.clear()
         client.changes.forget(self.last)
         client.caught_up([(self.last, None)], self)

@@ -83,7 +83,7 @@ class Read(Operation):
     def nowhere(self, client: 'Client', candidates: Sequence[str]) -> None:
         """Handle the case that no untried candidate is connected."""
         if self.broken and candidates and self.broken.keys() >= set(candidates):
-            self.fail(client, BrokenData('all copies are damaged: '
+            self.fail(client, BrokenData('all copies are corrupt: '
                                          + '; '.join(self.broken.values())))
             return
         self.peer = None

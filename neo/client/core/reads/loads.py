@@ -31,8 +31,9 @@ class LoadObject(Read):
         """Ask others than those of `load`, another one, which has ended with broken data."""
         self.waited, self.reported = load.waited, load.reported
         storage, (tid, *_) = load.peer.id, load.result
-        self.broken = {**(load.broken or {}), storage: '%s: the data of object %#x at %#x do not '
-                       'match their checksum' % (storage, self.id, tid)}
+        self.broken = {**(load.broken or {}), storage: '%s: the data of object %#x at %#x does not'
+                                                       ' match its checksum'
+                                                       % (storage, self.id, tid)}
         self.tried = set(self.broken)
         self._report(client, tid)
 

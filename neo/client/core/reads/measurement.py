@@ -73,7 +73,7 @@ class Measurement(Operation):
         previous, self.parts = self.parts or [], None
         self.objects = self.bytes = 0
         for part in previous:
-            part.fail(client, RequestRefused('the answer is not needed any more'))
+            part.fail(client, RequestRefused('the answer is no longer needed'))
         self.resume(client)
 
     def measured(self, client: 'Client', part: MeasureStorage) -> None:
