@@ -63,40 +63,37 @@ class NoDatabase:
              interfaces.IStorageUndoable, interfaces.IStorageCurrentRecordIteration,
              interfaces.IExternalGC, interfaces.IBlobStorageRestoreable)
 class Storage(ConflictResolvingStorage, UndoLogCompatible):
-    """A ZODB storage in a NEO cluster.
+    """A ZODB storage backed by a NEO cluster.
 
-    `master_nodes` is 'HOST:PORT', or a list of such, `name` the name of the cluster, `cache_size`
-    in bytes, `wait_timeout` in seconds: how long operations wait for a cluster that can't be
-    reached, the opening included if `wait`.  With `server_sync`, each transaction sees all that
-    had been committed anywhere before it began.  `compress` is a boolean, 'zlib', 'zlib=LEVEL',
-    'zstd' or 'zstd=LEVEL'.
+    `master_nodes` is 'HOST:PORT' or a list of such addresses, and `name` is the cluster name.
+    `cache_size` is in bytes.  `wait_timeout` is how many seconds an operation waits for an
+    unreachable cluster; with `wait`, opening the storage waits too.  With `server_sync`, each
+    transaction sees everything that any client committed before it began.  `compress` is a boolean,
+    'zlib', 'zlib=LEVEL', 'zstd' or 'zstd=LEVEL'.
 
-    Commits and reads that take `slow_after` seconds are logged (0: none are).
+    Commits and reads that take at least `slow_after` seconds are logged (0: none).  If
+    `retry_after_vote` is false, `tpc_finish` raises FailedAfterVote instead of a retryable error.
+    With `read_ahead`, loading an object also caches the objects that it refers to.
 
-    With `retry_after_vote` false, `tpc_finish` raises FailedAfterVote instead of an error that can
-    be retried.
+    If `pack_gc` is false, packs keep unreferenced objects, to which other databases may refer.  The
+    cluster stores this setting, and applies it to every client's packs until an operator changes
+    it.
 
-    With `read_ahead`, an object brings those that it refers to into the cache.
+    Blob files are cached in `blob_dir` (by default a temporary directory), which processes may
+    share, up to about `blob_cache_size` bytes (None: no limit).  With `shared_blob_dir`, no file is
+    ever removed.
 
-    With `pack_gc` false, packs keep objects that nothing refers to, as other databases may: the
-    cluster is told so, and it holds for all who pack it, until the operator changes it.
+    If `client` is a name, the cache is saved to a file in the directory `var`, and the next process
+    with the same name starts with it.
 
-    Files of blobs are kept in `blob_dir`, which processes may share, up to about `blob_cache_size`
-    bytes (None: all that come); with `shared_blob_dir` none is ever removed.  Without `blob_dir`
-    there is a temporary folder.
+    `ca`, `cert` and `key` enable TLS. They are the paths of the cluster's CA certificate, and of
+    this application's certificate and private key.  `secret_file` holds the shared secret of a
+    cluster without TLS.
 
-    With a name as `client`, the cache is kept in a file in the folder `var`, so that the next
-    process with the same name begins with it.
-
-    With `ca`, `cert` and `key`, paths of files, connections have TLS: the certificate of the
-    cluster's authority, and one for this application with its key.  `secret_file` has the secret of
-    a cluster without TLS.
-
-    Safe to use from many threads; several transactions may be committed at once.  After a fork, the
-    child gets connections of its own, and transactions that had begun before are refused in it.
-    Where a thread is interrupted in the middle of something, the connections are made anew: open
-    transactions fail, and may be begun again.
-    """
+    The storage is thread-safe, and can commit several transactions concurrently.  After a fork, the
+    child opens its own connections, and refuses transactions that began before the fork.  If a
+    thread is interrupted in the middle of an operation, the storage reconnects: open transactions
+    fail, and can be retried."""
 
     def __init__(self, master_nodes, name, compress=False, cache_size=limits.CACHE_SIZE,
                  read_only=False, logfile=None, wait=True, wait_timeout=limits.WAIT_TIMEOUT,
@@ -169,8 +166,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
 
     # -- about the storage --------------------------------------------------------------------
     def close(self):
-        """Drop the connections; threads that wait for something get StorageClosed.  Transactions
-        that were restored are committed first; NEOStorageError if they can't be."""
+        """Close the connections; waiting threads get StorageClosed.  Restored transactions are
+        committed first, and NEOStorageError is raised if that fails."""
         with ExitStack() as stack:      # the last one is the first
             stack.callback(self._log.close)
             stack.callback(self._blobs.folder.close)
@@ -183,11 +180,11 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._restoring.close()
 
     def getName(self):
-        """The name of the cluster, and its id once that is known."""
+        """Return the cluster name, followed by the cluster id once that is known."""
         return self._sort_key or self._known_sort_key() or self._name
 
     def sortKey(self):
-        """The same in every process, and for no other cluster: waits till the cluster is known."""
+        """Return a key that identifies the cluster in every process; wait until it is known."""
         if self._sort_key is None:
             self._access.ready()
             self._sort_key = self._known_sort_key()
@@ -198,7 +195,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return cluster_id and '%s:%s' % (self._name, cluster_id.hex())
 
     def isReadOnly(self):
-        """Also while the cluster follows another one."""
+        """Return whether the storage was opened read-only, or the cluster is a standby."""
         table = self._access.core.table
         return self._read_only or table is not None and table.follows
 
@@ -209,11 +206,11 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return True                     # without asking for the length
 
     def __len__(self):
-        """The number of objects."""
+        """Return the number of objects."""
         return self._measure()[0]
 
     def getSize(self):
-        """Bytes, without copies."""
+        """Return the size of the database in bytes, counting one copy."""
         return self._measure()[1]
 
     def _measure(self):
@@ -221,18 +218,17 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return self._access.run(Client.measure)
 
     def cache_statistics(self):
-        """A dict of counters of the cache of this storage."""
+        """Return a dict of the cache's counters."""
         return self._access.call(lambda core: core.cache.statistics())
 
     def statistics(self):
-        """A dict of how this storage is connected, and of what it has done (docs/monitoring.md).
-        To be called at any time: it waits for nobody."""
+        """Return a dict of connection state and activity (docs/monitoring.md).  Never blocks."""
         if not here[0]:
             begin_anew()
         return statistics(self._access.session)
 
     def usage(self):
-        """A Usage, with which `neoctl top` counts what fills the database."""
+        """Return a Usage, with which `neoctl top` measures space by class."""
         return Usage(self._access, self._history)
 
     # A wrapper, which hears of transactions for its database, looks for that here if it has none.
@@ -247,8 +243,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return is_blob_record(self._crs_untransform_record_data(data))
 
     def sync(self, force=True):
-        """Hear of what others have committed: with `server_sync` all there is, else what has
-        come already, without a round trip."""
+        """Process the invalidations of other clients' commits: with `server_sync` all of them,
+        otherwise those that have already arrived, without a round trip."""
         self._restoring.settle()
         access = self._access
         access.ready()
@@ -256,19 +252,19 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         access.delivery.deliver_until(access.run(Client.sync) if server else access.take_in())
 
     def lastTransaction(self):
-        """The tid of the last transaction that is committed, and known to ZODB."""
+        """Return the tid of the last committed transaction of which ZODB has been notified."""
         self._restoring.settle()
         self._access.ready()
         self._access.delivery.settled()
         return p64(self._access.core.last_tid)
 
     def pack(self, pack_time, referencesf, gc=True, dry_run=False):
-        """Remove what was not current any more at `pack_time`, in seconds since 1970, and with `gc`
-        the objects that nothing refers to; returns when that is done everywhere.  After an error,
-        nothing is removed that is referred to; a later pack removes the rest.
+        """Remove the revisions that were no longer current at `pack_time` (a Unix time), and with
+        `gc` the unreferenced objects.  Return when all storages are done.  A failed pack never
+        removes a referenced object, and a later pack removes the rest.
 
-        With `gc` gives a Garbage: how many objects, their bytes, and some oids.  With `dry_run`
-        that is all it does."""
+        With `gc`, return a Garbage: the number of objects, their bytes, and some of their oids.
+        With `dry_run`, only compute that result."""
         if not dry_run:
             self._check_writable()
         self._restoring.settle()
@@ -278,48 +274,49 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return garbage
 
     def report_backup(self, tid, age=0):
-        """Tell the cluster that a backup has all up to `tid`, which was the last transaction `age`
-        seconds ago: `neoctl print summary` says how old it is.  Also if this is read-only."""
+        """Report that a backup is complete up to `tid`, which was the last transaction `age`
+        seconds ago.  `neoctl print summary` shows its age.  A read-only storage may call this
+        too."""
         self._access.run(Client.report_backup, u64(tid), age)
 
     # -- reads ----------------------------------------------------------------------------
     def load(self, oid, version=''):
-        """`(data, tid)` of the current revision; POSKeyError."""
+        """Return `(data, tid)` of the current revision, or raise POSKeyError."""
         assert not version
         return self._reads.load(oid)
 
     def loadBefore(self, oid, tid):
-        """`(data, tid, next tid or None)` of the last revision before `tid`, or None if all are
-        later; POSKeyError."""
+        """Return `(data, tid, next tid or None)` of the last revision before `tid`, or None if all
+        revisions are later.  Raise POSKeyError if the object does not exist."""
         return self._reads.load_before(oid, tid)
 
     def loadSerial(self, oid, serial):
-        """The data of this very revision; POSKeyError."""
+        """Return the data of exactly this revision, or raise POSKeyError."""
         return self._reads.load_serial(oid, serial)
 
     def getTid(self, oid):
-        """The tid of the current revision; POSKeyError."""
+        """Return the tid of the current revision, or raise POSKeyError."""
         return self._reads.load(oid)[1]
 
     def prefetch(self, oids, tid):
-        """Begin to load these into the cache, as `loadBefore` would see them."""
+        """Start loading these objects into the cache, as `loadBefore` would see them."""
         self._reads.prefetch(oids, tid)
 
     def history(self, oid, size=1):
-        """Dictionaries of the last `size` revisions, newest first; POSKeyError."""
+        """Return dicts for the last `size` revisions, newest first, or raise POSKeyError."""
         return self._history.of_object(oid, size)
 
     def iterator(self, start=None, stop=None):
-        """Transactions from `start` to `stop`, both included, as they are now."""
+        """Iterate over the transactions committed so far, from `start` to `stop` inclusive."""
         return self._history.iterator(start, stop)
 
     def record_iternext(self, next=None):
-        """`(oid, tid, data, next)` of the first object from oid `next` on, in the order of oids;
-        the last one has None as `next`.  ValueError if there is none."""
+        """Return `(oid, tid, data, next)` for the lowest oid that is at least `next`.  For the last
+        object, the returned `next` is None.  Raise ValueError if there is no such object."""
         return self._current.record(next)
 
     def lastInvalidations(self, size):
-        """`[(tid, oids)]` of the last `size` transactions, the last one last."""
+        """Return `[(tid, oids)]` for the last `size` transactions, oldest first."""
         return self._history.last_invalidations(size)
 
     # -- transactions -----------------------------------------------------------------------
@@ -339,12 +336,13 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
                 raise ReadOnlyError(read_only_text(table))
 
     def tpc_begin(self, transaction, tid=None, status=' '):
-        """With `tid`, which must be above the last one, that will be its tid."""
+        """Begin a two-phase commit; with `tid`, which must be above the last one, impose its
+        tid."""
         self._check_writable()
         self._commits.begin(transaction, tid, status)
 
     def tpc_transaction(self):
-        """The transaction begun last, of those that have not ended."""
+        """Return the open transaction that began most recently."""
         return self._commits.latest()
 
     def store(self, oid, serial, data, version, transaction):
@@ -353,8 +351,10 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._commits.store(transaction, oid, serial, data)
 
     def restore(self, oid, serial, data, version, prev_txn, transaction):
-        """Store without looking what is there; `serial` is the tid given to `tpc_begin`.  With
-        `prev_txn`, it is told to have the data of that revision, if that is so."""
+        """Store a revision without checking for conflicts.
+
+        `serial` is the tid that was passed to `tpc_begin`.  `prev_txn` is a hint: if that revision
+        has the same data and is newer than the last pack, a back-pointer to it is stored."""
         assert not version
         self._check_writable()
         same = (prev_txn is not None and data is not None
@@ -363,7 +363,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._commits.restore(transaction, oid, serial, data, u64(prev_txn) if same else None)
 
     def deleteObject(self, oid, serial, transaction):
-        """As `store`, of nothing: whoever loads it from then on gets a POSKeyError."""
+        """Store a deletion, checked like `store`; later loads raise POSKeyError."""
         self._check_writable()
         self._commits.delete(transaction, oid, serial)
 
@@ -371,77 +371,79 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._commits.check(transaction, oid, serial)
 
     def tpc_vote(self, transaction):
-        """The oids of resolved conflicts; ConflictError, ReadConflictError.  After an error, the
-        transaction can only be aborted."""
+        """Return the oids of resolved conflicts, or raise ConflictError or ReadConflictError.
+        After an error, the transaction can only be aborted."""
         return self._commits.vote(transaction)
 
     def tpc_finish(self, transaction, f=None):
-        """Commit, call f(tid) in the order of tids, and return the tid.
+        """Commit, call `f(tid)` in tid order, and return the tid.
 
-        One that was begun with a tid, and has only restored, is committed soon, together with those
-        that follow, unless there is an `f`: then None is returned.  `lastTransaction`, `close` and
-        all that reads wait for it."""
+        Without `f`, a transaction that was begun with a tid and has only restored revisions is
+        committed asynchronously, in a batch with those that follow, and None is returned.
+        `lastTransaction`, `close` and all reads wait for it."""
         return self._commits.finish(transaction, f)
 
     def tpc_abort(self, transaction):
-        """Never fails; does nothing if the transaction is not known or has been finished."""
+        """Abort the transaction, unless it is unknown or finished.  This never fails."""
         self._commits.abort(transaction)
 
     def undoLog(self, first=0, last=-20, filter=None):
-        """Descriptions of the transactions that can be undone from place `first` to `last`, or
-        `-last` of them; the last one is at place 0."""
+        """Describe the undoable transactions from position `first` to `last`, or `-last` of them if
+        `last` is negative.  The newest one has position 0."""
         return self._undo.log(first, last, filter)
 
     def undo(self, transaction_id, transaction):
-        """Store in `transaction` what undoes another one, by its id of `undoLog`.  Gives None and
-        the oids; UndoError if it can't be undone: nothing was stored then."""
+        """Undo, as part of `transaction`, the transaction with this id from `undoLog`.  Return
+        `(None, oids)`, or raise UndoError without having stored anything."""
         self._check_writable()
         return None, self._undo.undo(transaction, transaction_id)
 
     # -- blobs --------------------------------------------------------------------------------
     def storeBlob(self, oid, oldserial, data, blobfilename, version, transaction):
-        """`store` with the file of a blob, which is taken away."""
+        """Like `store`, with a blob file, which the storage takes over."""
         assert not version
         self._check_writable()
         wrap = self._blobs.upload(transaction, oid, blobfilename, oldserial)
         self._commits.store(transaction, oid, oldserial, data, wrap)
 
     def restoreBlob(self, oid, serial, data, blobfilename, prev_txn, transaction):
-        """The same for `restore`."""
+        """Like `restore`, with a blob file, which the storage takes over."""
         self._check_writable()
         wrap = self._blobs.upload(transaction, oid, blobfilename)
         self._commits.restore(transaction, oid, serial, data, wrap=wrap)
 
     def loadBlob(self, oid, serial):
-        """The path of a file with the data of this revision of a blob, which may be removed when it
-        has not been asked for during some seconds; POSKeyError."""
+        """Return the path of a file with this revision of a blob, or raise POSKeyError.  The file
+        may be evicted once it has not been requested for some seconds."""
         return self._blobs.load(oid, serial)
 
     def openCommittedBlobFile(self, oid, serial, blob=None):
-        """The same, open for reading: as a BlobFile if it is for `blob`."""
+        """Open this revision of a blob for reading; as a BlobFile if `blob` is given."""
         return self._blobs.open(oid, serial, blob)
 
     def temporaryDirectory(self):
-        """Where files of blobs that are to be stored are best made."""
+        """Return the best directory in which to create blob files that will be stored."""
         return self._blobs.folder.temporary()
 
     # -- imports ------------------------------------------------------------------------------
     def import_transactions(self, batches):
-        """Commit transactions that exist elsewhere, with their tids, which must grow.
+        """Commit transactions from another database with their tids, which must increase.
 
-        Each batch is a list of `(tid, status, user, description, extension, [(oid, data, tid of
-        the data)], {oid: ForeignBlob})`: integers, bytes and a str as status.  Data None is a
-        deletion; the tid of the data is None, or that of an earlier revision of the same object
-        which has the same data.  Data that are memoryviews, as of a mapped file, are not all read
-        at once.  A batch is committed as one.  Yields the last tid of each when it is durable; the
-        next one is on its way by then.
-        """
+        Each batch is a list of `(tid, status, user, description, extension, [(oid, data,
+        data_tid)], {oid: ForeignBlob})`; ids are integers, the status is a str, and the rest is
+        bytes.  `data` is None for a deletion; a memoryview, such as one of a mapped file, is not
+        read all at once.  `data_tid` is None, or names an earlier revision of the object with the
+        same data.
+
+        Each batch is committed atomically.  Yield its last tid once it is durable; the next batch
+        is already being sent by then."""
         self._check_writable()
         return self._imports.run(batches)
 
     def copyTransactionsFrom(self, other, verbose=0):
-        """Copy all transactions of another storage, which must have an iterator.  Many are
-        committed as one; `verbose`: the last of them is printed then."""
+        """Copy all transactions of another storage, which must have an iterator.  They are
+        committed in batches; with `verbose`, the time of each batch's last transaction is
+        printed."""
         transactions = (imports.past(other, transaction) for transaction in other.iterator())
         for tid in self.import_transactions(imports.batches(transactions)):
             if verbose:

@@ -3,42 +3,42 @@
   <import package="ZODB"/>
 
   <sectiontype name="NEOStorage" datatype=".config.NEOStorage" implements="ZODB.storage">
-    <!-- docs/options.md is made of this.  Defaults are those of Storage(); what happens without a
-         value stands in the last sentence: "Default: …" -->
+    <!-- docs/options.md is generated from this file.  Defaults come from Storage(); a key without
+         one ends its description with "Default: …" -->
     <key name="master_nodes" datatype=".config.masters" required="yes">
       <description>Addresses of the masters.</description>
     </key>
     <key name="name" required="yes">
-      <description>Name of the cluster.</description>
+      <description>Cluster name.</description>
     </key>
     <key name="compress" datatype=".config.compress">
       <description>
-        Compress what is written.  Data that are there already are read whatever this says.
+        Compress new data.  Existing data is readable regardless of this setting.
       </description>
     </key>
     <key name="cache-size" datatype=".config.size">
-      <description>Memory for the cache of this storage.</description>
+      <description>Memory limit of this storage's cache.</description>
     </key>
     <key name="read-only" datatype=".config.boolean">
-      <description>Refuse to write.</description>
+      <description>Open the storage read-only.</description>
     </key>
     <key name="logfile" datatype=".config.path">
       <description>
-        Log to this file too, beside the logger `neo.client` of Python.  Default: none.
+        Log to this file in addition to the Python logger `neo.client`.  Default: none.
       </description>
     </key>
     <key name="wait" datatype=".config.boolean">
-      <description>Wait for the cluster when the storage is opened.</description>
+      <description>Wait for the cluster when opening the storage.</description>
     </key>
     <key name="wait-timeout" datatype=".config.duration">
       <description>
-        How long to wait for a cluster that can't be reached, at the opening and later.
+        How long to wait for an unreachable cluster, both when opening the storage and later.
       </description>
     </key>
     <key name="server-sync" datatype=".config.boolean">
       <description>
-        Ask the primary master for the last transaction whenever a transaction begins, which then sees
-        all that any client had committed before.
+        Ask the primary master for the last transaction whenever a transaction begins, so that it
+        sees all earlier commits of every client.
       </description>
     </key>
     <key name="retry-after-vote" datatype=".config.boolean">
@@ -49,68 +49,67 @@
     </key>
     <key name="slow-after" datatype=".config.duration">
       <description>
-        Log commits and reads for which the application has waited so long, and show them on the status
-        page; 0: none.
+        Log commits and reads that take at least this long, and show them on the status page; 0
+        disables this.
       </description>
     </key>
     <key name="pack-gc" datatype=".config.boolean">
       <description>
-        If false, packs remove old revisions only, and keep objects that nothing refers to: other
-        databases may refer to them.  The cluster remembers it for all who pack, until `neoctl set
-        pack-gc true`.  Default: as the cluster was told.
+        If false, packs remove only old revisions, and keep unreferenced objects, to which other
+        databases may refer.  The cluster applies this to every client's packs until `neoctl set
+        pack-gc true`.  Default: the cluster's setting.
       </description>
     </key>
     <key name="read-ahead" datatype=".config.boolean">
       <description>
-        Load objects together with those that they refer to.  It switches itself off for a while where
-        these are not used.
+        Load objects together with the objects that they refer to.  Read-ahead pauses automatically
+        while those go unused.
       </description>
     </key>
     <key name="ca" datatype=".config.path">
       <description>
-        Certificate of the authority of the cluster: with it, and with `cert` and `key`, connections
-        have TLS.  Default: no TLS.
+        Certificate of the cluster's certificate authority (CA).  Together with `cert` and `key`, it
+        enables TLS.  Default: no TLS.
       </description>
     </key>
     <key name="cert" datatype=".config.path">
-      <description>Certificate of this application, for TLS.  Default: none.</description>
+      <description>This application's TLS certificate.  Default: none.</description>
     </key>
     <key name="key" datatype=".config.path">
-      <description>Private key of this application, for TLS.  Default: none.</description>
+      <description>This application's TLS private key.  Default: none.</description>
     </key>
     <key name="secret-file" datatype=".config.path">
       <description>
-        File with the secret of the cluster, if that has one instead of TLS.  Default: none.
+        File with the cluster's shared secret, if it uses one instead of TLS.  Default: none.
       </description>
     </key>
     <key name="blob-dir" datatype=".config.path">
       <description>
-        Folder for the files of blobs that were read or written.  Processes of one machine may share
-        it.  Default: a temporary one in `TMPDIR` or /var/tmp.
+        Directory that caches the blob files that were read or written.  Processes on one machine
+        may share it.  Default: a temporary directory in `TMPDIR` or /var/tmp.
       </description>
     </key>
     <key name="shared-blob-dir" datatype=".config.boolean">
       <description>
-        Never remove files from `blob-dir`, whatever `blob-cache-size` says: for a folder that several
-        machines share.
+        Never remove files from `blob-dir`, regardless of `blob-cache-size`.  Use this if several
+        machines share the directory.
       </description>
     </key>
     <key name="blob-cache-size" datatype=".config.size">
       <description>
-        About how much to keep in `blob-dir`.  Files that were not used for longest are removed, and
-        read from the cluster again when they are needed.  Default: no limit, or 1GB in a temporary
-        folder.
+        Approximate size limit of `blob-dir`.  The least recently used files are removed, and
+        fetched again when needed.  Default: no limit, or 1GB in a temporary directory.
       </description>
     </key>
     <key name="client" datatype=".config.file_name">
       <description>
-        Save the cache in a file whose name begins so, and start with it the next time.  Each process
-        has a file of its own, as large as `cache-size` at most.  Default: the cache is not saved.
+        Save the cache to a file with this name prefix, and load it at the next start.  Each process
+        has its own file, no larger than `cache-size`.  Default: the cache is not saved.
       </description>
     </key>
     <key name="var" datatype=".config.path">
       <description>
-        Folder for the files of `client`.  Default: the current folder.
+        Directory for the cache files of `client`.  Default: the current directory.
       </description>
     </key>
   </sectiontype>

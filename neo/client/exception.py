@@ -1,7 +1,7 @@
-"""What can go wrong, as applications see it.
+"""The exceptions that applications see.
 
-Errors after which the same work may simply be tried again are `TransientError`s as well: the
-transaction package and the publishers of Zope retry on these.
+Errors after which the work can simply be retried are also `TransientError`s, which the transaction
+package and Zope's publishers retry automatically.
 """
 from transaction.interfaces import TransientError
 from ZODB.POSException import (ReadConflictError, ReadOnlyError, StorageError,
@@ -11,7 +11,7 @@ from ..protocol.types import ErrorCode
 
 
 class NEOStorageError(StorageError):
-    """Base of all errors of NEO."""
+    """The base class of all NEO errors."""
 
 
 class ClusterUnavailable(NEOStorageError, TransientError):
@@ -19,13 +19,13 @@ class ClusterUnavailable(NEOStorageError, TransientError):
 
 
 class TransactionFailed(NEOStorageError, TransientError):
-    """The transaction was certainly not committed, and may be begun again: a node that took
-    part in it was lost."""
+    """The transaction was certainly not committed, and can be retried: a participating node was
+    lost."""
 
 
 class StoreAgain(TransactionFailed):
-    """The same transaction may go on, if all of it is stored again: a storage did not know the
-    table yet by which it was routed.  `era` tells whether that is still the same cluster to it."""
+    """The transaction can continue if all of it is stored again: a storage did not yet know the
+    partition table that routed it.  `era` shows whether the timeline has changed since."""
 
     def __init__(self, message, era=0):
         super().__init__(message)
@@ -33,8 +33,8 @@ class StoreAgain(TransactionFailed):
 
 
 class PrimaryLost(StoreAgain):
-    """The primary was lost before *finish* was sent: the transaction may go on under the next
-    one."""
+    """The primary was lost before *finish* was sent; the transaction can continue under the next
+    primary."""
 
 
 class TimelineChanged(TransactionFailed, ReadConflictError):
@@ -43,48 +43,46 @@ class TimelineChanged(TransactionFailed, ReadConflictError):
 
 
 class ClientReplaced(TransactionFailed):
-    """The connections of this process were made anew: a thread was interrupted in the middle of
-    something that can't be completed by another one."""
+    """This process has reconnected, because a thread was interrupted in an operation that no other
+    thread can complete."""
 
 
 class Reentered(NEOStorageError, TransientError):
-    """A finalizer or a signal handler has called, where another call of the same thread was in the
-    middle of something."""
+    """A finalizer or signal handler called the storage during another call in the same thread."""
 
 
 class ClusterRefused(NEOStorageError):
-    """The cluster does not accept this client: another name, another version…"""
+    """The cluster rejects this client, for example because its name or version differs."""
 
 
 class OutcomeUnknown(NEOStorageError):
-    """The primary was lost while it committed, and no other could be asked in time: the
-    transaction may have been committed or not."""
+    """The transaction may or may not have been committed: the primary was lost during the commit,
+    and no other primary could be asked in time."""
 
 
 class FailedAfterVote(NEOStorageError):
-    """`tpc_finish` has not committed a transaction that had voted, and the storage was opened with
-    `retry_after_vote` false: other databases may have committed their parts of it."""
+    """`tpc_finish` failed to commit a transaction that had voted, and `retry_after_vote` is false.
+    Other databases may have committed their parts of it."""
 
 
 class TidRefused(NEOStorageError, StorageTransactionError):
-    """A transaction can't have the tid that was imposed: it is not above the last one, or too far
-    above."""
+    """The imposed tid is not above the last tid, or is too far above it."""
 
 
 class IdRefused(NEOStorageError, ValueError):
-    """Nothing can have this oid, or have been written with this tid."""
+    """The oid or tid is not valid for any object or revision."""
 
 
 class NoObject(NEOStorageError):
-    """There is no such object, or it has been deleted."""
+    """The object does not exist, or has been deleted."""
 
 
 class NoRevision(NEOStorageError):
-    """The object exists, and has no revision that was asked for."""
+    """The object exists, but the requested revision does not."""
 
 
 class BrokenData(NEOStorageError):
-    """Data do not match their checksum."""
+    """The data is corrupt: it does not match its checksum."""
 
 
 class ClusterFull(NEOStorageError):
@@ -92,7 +90,7 @@ class ClusterFull(NEOStorageError):
 
 
 class RequestRefused(NEOStorageError):
-    """A node will not do what it was asked; the message says why."""
+    """A node refused the request; the message says why."""
 
 
 class StorageClosed(NEOStorageError):
