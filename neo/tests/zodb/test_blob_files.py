@@ -539,7 +539,7 @@ def refused(storage, path, match):
 
 
 def test_a_file_that_has_gone(cluster, tmp_path):
-    refused(cluster.client(), tmp_path / 'nowhere', 'nowhere, cannot be stored: .*No such file')
+    refused(cluster.client(), tmp_path / 'nowhere', 'nowhere cannot be stored: .*No such file')
 
 
 def test_a_full_blob_dir(cluster, tmp_path):

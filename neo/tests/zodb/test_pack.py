@@ -177,7 +177,7 @@ def refuse(data):
 def test_a_function_that_fails(application, function, reason):
     gone = application.add('gone', 10)
     application.remove('gone')
-    with pytest.raises(NEOStorageError, match='the references of object 0x0,.*%s' % reason):
+    with pytest.raises(NEOStorageError, match='the references of object 0x0 in .*%s' % reason):
         application.storage.pack(time.time(), function)
     assert application.count(gone) == 10
 
@@ -190,7 +190,7 @@ def test_a_record_that_is_no_pickle(application):
     application.storage.store(oid, None, b'no pickle', '', metadata)
     application.storage.tpc_vote(metadata)
     application.storage.tpc_finish(metadata)
-    with pytest.raises(NEOStorageError, match='the references of object %#x,' % u64(oid)):
+    with pytest.raises(NEOStorageError, match='the references of object %#x in ' % u64(oid)):
         application.pack()
     assert application.count(gone) == 10
 
