@@ -5,7 +5,7 @@ Storages check each other at every recovery, but a storage cannot check itself. 
 memory only, on purpose: a cluster that was stopped as a whole may be restored to any older state.
 """
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ..cluster import timelines
 from ..cluster.node import Node, Peer, handles
@@ -15,6 +15,9 @@ from ..protocol.packets import TidsAcknowledged
 from ..protocol.types import NodeKind, RowTid
 from .members import Members
 from .status import SERVING
+
+if TYPE_CHECKING:
+    from .node import Master
 
 SHARE = 'share acknowledged'    # timer
 TIMELINES = 4                   # kept by a master that does not know which one is current
@@ -88,7 +91,8 @@ def _merge(known: Tids, tids: Iterable[RowTid]) -> None:
 
 
 @handles(TidsAcknowledged, sender=NodeKind.MASTER)
-def tids_acknowledged(master: Any, peer: Peer, packet: TidsAcknowledged, request_id: int) -> None:
+def tids_acknowledged(master: 'Master', peer: Peer, packet: TidsAcknowledged,
+                      request_id: int) -> None:
     if packet.serving and peer is master.voter.leader:
         master.acknowledged.begin(packet.history, packet.tids)
     elif master.serving is None:

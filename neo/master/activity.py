@@ -7,15 +7,18 @@ from __future__ import annotations
 
 from collections import deque
 from math import inf
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ..cluster.activity import INTERVAL, NONE, added, all_added
 from ..cluster.context import Context
 from ..cluster.node import Node, Peer, handles
 from ..protocol.limits import MAX_NAME, MAX_NODES, SLOW_OF_ALL
-from ..protocol.packets import DescribeActivity, TellActivity
+from ..protocol.packets import DescribeActivity, Error, TellActivity
 from ..protocol.types import NodeKind, SlowOperation, StorageActivity
 from .members import Members
+
+if TYPE_CHECKING:
+    from .node import Master
 
 
 class Activity:
@@ -85,7 +88,7 @@ class Question(Context):
     def answered(self, node: Node, peer: Peer, answer: TellActivity.Answer) -> None:
         self._asked_by.answered(peer, answer, self._counts)
 
-    def refused(self, node: Node, peer: Peer, error: Any) -> None:
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
         self._asked_by.has_no_answer(peer)
 
     def lost(self, node: Node, peer: Peer) -> None:
@@ -93,5 +96,6 @@ class Question(Context):
 
 
 @handles(DescribeActivity, sender=NodeKind.ADMIN)
-def describe_activity(master: Any, peer: Peer, packet: DescribeActivity, request_id: int) -> None:
+def describe_activity(master: Master, peer: Peer, packet: DescribeActivity,
+                      request_id: int) -> None:
     master.answer(peer, request_id, master.activity.describe())

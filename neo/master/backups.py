@@ -1,6 +1,6 @@
 """When the last backup was made: backup tools say so, and storages keep it for later primaries
 (docs/design/backups.md)."""
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ..cluster.context import Gathering
 from ..cluster.ids import tid_text
@@ -9,6 +9,9 @@ from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.packets import BackupKept, KeepBackup, ReportBackup
 from ..protocol.types import Backup, BackupAge, ClusterState, ErrorCode, NodeKind
 from .members import Members
+
+if TYPE_CHECKING:
+    from .node import Master
 
 
 class Backups:
@@ -51,7 +54,7 @@ class Backups:
 
 
 @handles(ReportBackup, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def report_backup(master: Any, peer: Peer, packet: ReportBackup, request_id: int) -> None:
+def report_backup(master: 'Master', peer: Peer, packet: ReportBackup, request_id: int) -> None:
     last = master.serving.transactions.last_told
     if packet.tid > last:
         raise refused('the backup ends after the last transaction, %s', tid_text(last))
@@ -60,5 +63,5 @@ def report_backup(master: Any, peer: Peer, packet: ReportBackup, request_id: int
 
 
 @handles(BackupKept, sender=NodeKind.STORAGE)
-def backup_kept(master: Any, peer: Peer, packet: BackupKept, request_id: int) -> None:
+def backup_kept(master: 'Master', peer: Peer, packet: BackupKept, request_id: int) -> None:
     master.backups.learn(packet.backup)

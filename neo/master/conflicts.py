@@ -1,12 +1,15 @@
 """Which objects and classes conflict most, over all clients, hour by hour: for `neoctl top`."""
 from collections import deque
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ..cluster.conflicts import ConflictTable
 from ..cluster.node import Peer, handles
 from ..protocol.limits import CONFLICT_HOURS, CONFLICTS_KEPT
 from ..protocol.packets import ConflictsMet, DescribeConflicts
 from ..protocol.types import NodeKind
+
+if TYPE_CHECKING:
+    from .node import Master
 
 HOUR = 3600.0
 
@@ -50,10 +53,11 @@ def _hour_of(time: float) -> float:
 
 
 @handles(ConflictsMet, sender=NodeKind.CLIENT)
-def conflicts_met(master: Any, peer: Peer, packet: ConflictsMet, request_id: int) -> None:
+def conflicts_met(master: 'Master', peer: Peer, packet: ConflictsMet, request_id: int) -> None:
     master.conflicts.add(master.now, packet)
 
 
 @handles(DescribeConflicts, sender=NodeKind.ADMIN)
-def describe_conflicts(master: Any, peer: Peer, packet: DescribeConflicts, request_id: int) -> None:
+def describe_conflicts(master: 'Master', peer: Peer, packet: DescribeConflicts,
+                       request_id: int) -> None:
     master.answer(peer, request_id, master.conflicts.describe(master.now, packet.since))

@@ -2,14 +2,17 @@
 without that node."""
 import logging
 from collections.abc import Collection
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ..cluster.node import Peer
 from ..protocol.types import ClusterState, NodeKind
 from .serving import commands
 
+if TYPE_CHECKING:
+    from .node import Master
 
-def lost(master: Any, peer: Peer, reason: str) -> None:
+
+def lost(master: 'Master', peer: Peer, reason: str) -> None:
     members, serving = master.members, master.serving
     if peer.kind == NodeKind.MASTER:
         master.links.lost(peer, reason)
@@ -31,7 +34,7 @@ def lost(master: Any, peer: Peer, reason: str) -> None:
         master.stopping.progress()
 
 
-def _storage_lost(master: Any, peer: Peer) -> None:
+def _storage_lost(master: 'Master', peer: Peer) -> None:
     needed = peer.id in master.tables.readers()
     if master.phase == ClusterState.RECOVERING and not (needed and master.tables.pending):
         master.consider()
@@ -39,7 +42,7 @@ def _storage_lost(master: Any, peer: Peer) -> None:
         master.leave_behind(peer)
 
 
-def can_leave_behind(master: Any, peer: Peer, among: Collection[str] | None = None) -> bool:
+def can_leave_behind(master: 'Master', peer: Peer, among: Collection[str] | None = None) -> bool:
     """Do other storages have what it has, of those with an id `among` these?"""
     others = {id for id, other in master.members.storages.items()
               if other is not peer and (among is None or id in among)}
@@ -49,7 +52,7 @@ def can_leave_behind(master: Any, peer: Peer, among: Collection[str] | None = No
                 and master.tables.newest.operational(others))
 
 
-def leave_behind(master: Any, peer: Peer) -> None:
+def leave_behind(master: 'Master', peer: Peer) -> None:
     """The cluster goes on without this storage, if it can."""
     name = master.members.describe(peer.id)
     cells = master.tables.newest.cells_of([peer.id])

@@ -90,14 +90,17 @@ class Master(Node):
         state = self.state = State(store, cluster, self.identity, self.log)
         self.cluster = Cluster(self, cluster)
         self.fellows = Fellows(address, masters)
-        members = self.members = Members(
+        self.members: Members = Members(
             self, state, self.fellows, on_names=lambda: self.announcements.masters_named())
+        members = self.members
         status = self.status = Status(self, members)
-        tables = self.tables = Tables(
+        self.tables: Tables = Tables(
             self, state, self.cluster, members, on_change=self.table_is_in_force,
             on_ready=self.admit_late, on_disobeyed=self.disobeyed)
-        self.storages = Storages(members, tables)
-        self.announcements = Announcements(self, status, members, tables, self.storages)
+        tables = self.tables
+        self.storages: Storages = Storages(members, tables)
+        self.announcements: Announcements = Announcements(
+            self, status, members, tables, self.storages)
         self.activity = Activity(self, members)
         self.conflicts = ConflictHistory()
         self.backups = Backups(self, members)
@@ -130,10 +133,10 @@ class Master(Node):
                                  self.creation, self.redirection, self.stand)
 
         self.serving: Any = None        # Serving, while it does
-        self.truncations = []           # truncation.Order that is not answered
+        self.truncations: list[truncation.Order] = []       # not answered yet
 
         # How it ends.
-        self.hand_over = HandOver(
+        self.hand_over: HandOver = HandOver(
             self, members, tables, self.redirection, self.is_busy,
             on_failure=lambda reason: self.begin_again(reason, self.stand))
         self.stopping = Stopping(self, status, members, tables, self.is_busy, self.end_term)

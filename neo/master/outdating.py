@@ -12,7 +12,7 @@ Whatever the reason, they are not read until they have been filled, and the tabl
 force before anybody relies on it.
 """
 import logging
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ..cluster.node import Node, Peer, Refused, handles
 from ..protocol.packets import DiskFull, Finish
@@ -20,12 +20,15 @@ from ..protocol.types import ClusterState, ErrorCode, NodeKind
 from .members import Members
 from .tables import Cell, Tables
 
+if TYPE_CHECKING:
+    from .node import Master
+
 RUNNING = ClusterState.RUNNING
 
 
 # -- full -----------------------------------------------------------------------------------------
 @handles(DiskFull, sender=NodeKind.STORAGE)
-def disk_is_full(master: Any, peer: Peer, packet: DiskFull, request_id: int) -> None:
+def disk_is_full(master: 'Master', peer: Peer, packet: DiskFull, request_id: int) -> None:
     """It is left behind, but for rows that nobody else has: of these it refuses what is written."""
     if master.phase != RUNNING:
         return                          # it was on its way; the next refusal says it again

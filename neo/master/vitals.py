@@ -3,15 +3,18 @@ somebody asks here."""
 from __future__ import annotations
 
 from math import inf
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ..cluster.context import Context
 from ..cluster.node import Node, Peer, handles
 from ..cluster.vitals import vitals_of
 from ..protocol.limits import MAX_NODES
-from ..protocol.packets import DescribeVitals, TellVitals
+from ..protocol.packets import DescribeVitals, Error, TellVitals
 from ..protocol.types import NodeKind, Vitals
 from .members import Members
+
+if TYPE_CHECKING:
+    from .node import Master
 
 PAUSE = 1.0                     # seconds between two questions, however many admin nodes ask
 
@@ -44,7 +47,7 @@ class AllVitals(Context):
         self._waiting.discard(peer)
         self._told[peer] = answer.vitals
 
-    def refused(self, node: Node, peer: Peer, error: Any) -> None:
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
         self._waiting.discard(peer)
 
     def lost(self, node: Node, peer: Peer) -> None:
@@ -52,5 +55,5 @@ class AllVitals(Context):
 
 
 @handles(DescribeVitals, sender=NodeKind.ADMIN)
-def describe_vitals(master: Any, peer: Peer, packet: DescribeVitals, request_id: int) -> None:
+def describe_vitals(master: Master, peer: Peer, packet: DescribeVitals, request_id: int) -> None:
     master.answer(peer, request_id, master.vitals.describe())

@@ -1,6 +1,7 @@
 """This master asks for a term: who promises it obeys no other master any more
 (docs/design/masters.md)."""
-from typing import Any
+
+from typing import TYPE_CHECKING
 
 from ...cluster.context import Context
 from ...cluster.node import Node, Peer, handles
@@ -12,6 +13,9 @@ from ..status import PRIMARY
 from ..tables import Tables
 from .state import State
 from .voter import Voter
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 RECOVERING = ClusterState.RECOVERING
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
@@ -122,7 +126,7 @@ class Candidate:
 
 
 @handles(RequestTerm.Answer, sender=(STORAGE, MASTER))
-def promised(master: Any, peer: Peer, answer: RequestTerm.Answer, ballot: Ballot) -> None:
+def promised(master: 'Master', peer: Peer, answer: RequestTerm.Answer, ballot: Ballot) -> None:
     if ballot is not master.candidate.ballot:
         return                          # another term has been asked for meanwhile
     data, term = peer.data, answer.promised

@@ -5,7 +5,7 @@ Half of the voters who say, after the question has come, that they have promised
 no majority for anybody before.
 """
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ...cluster.context import Context
 from ...cluster.node import Node, Peer, handles
@@ -14,6 +14,9 @@ from ...protocol.packets import ConfirmTerm, Error
 from ...protocol.types import NodeKind
 from ..members import Members
 from ..tables import Tables
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 Then = Callable[[], None]
 
@@ -84,7 +87,8 @@ class Confirmation:
 
 
 @handles(ConfirmTerm.Answer, sender=(NodeKind.STORAGE, NodeKind.MASTER))
-def said(master: Any, peer: Peer, answer: ConfirmTerm.Answer, round: ConfirmationRound) -> None:
+def said(master: 'Master', peer: Peer, answer: ConfirmTerm.Answer,
+         round: ConfirmationRound) -> None:
     if not answer.confirmed:
         if master.leads:
             master.begin_again('%s has promised a higher term' % master.members.describe(peer.id))

@@ -7,7 +7,7 @@ lead, or an operator wants another one to lead (docs/design/masters.md).
                 if it was told to, else it is one of the others
 """
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ...cluster.context import Context, Gathering
 from ...cluster.ids import node_order
@@ -20,6 +20,9 @@ from ..announcements import ordered
 from ..members import Members
 from ..tables import Tables
 from .redirection import Redirection
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 RUNNING = ClusterState.RUNNING
 HAND_OVER = 'hand over'         # timer
@@ -209,7 +212,7 @@ class HandOver(Context):
 
 
 @handles(SetPrimary, sender=NodeKind.ADMIN)
-def set_primary(master: Any, peer: Peer, packet: SetPrimary, request_id: int) -> None:
+def set_primary(master: 'Master', peer: Peer, packet: SetPrimary, request_id: int) -> None:
     master.status.check_runs()
     id = packet.master
     if id != master.id and id not in master.members.masters():

@@ -1,6 +1,7 @@
 """What a master remembers: for life if it has a state file, else as long as its process runs
 (docs/design/masters.md)."""
-from typing import Any
+from collections.abc import Callable
+from typing import Any, Protocol
 
 from ...cluster.downgrade import going_back_text, obstacles_in, of_stored, oldest_reader, stored
 from ...cluster.partition_table import of_first_version
@@ -18,10 +19,14 @@ class StateError(Exception):
     """The state can't be used by this master; the message says why."""
 
 
+class Store(Protocol):
+    def load(self) -> dict[str, Any] | None: ...
+    def save(self, values: dict[str, Any], /) -> None: ...
+
+
 class State:
-    """Named values as attributes; `put` changes them, and `commit` makes them durable in `store`,
-    which has `load()`, a dictionary or None, and `save(dictionary)`.  Without a store nothing is
-    durable, and this master has no vote.
+    """Named values as attributes; `put` changes them, and `commit` makes them durable in `store`.
+    Without a store nothing is durable, and this master has no vote.
 
     `obstacles` say why older releases cannot open the store; `log(text)` is called when they
     change.
@@ -52,7 +57,8 @@ class State:
     members: tuple[Member, ...]
     in_force: Any
 
-    def __init__(self, store, cluster, identity, log=lambda text: None):
+    def __init__(self, store: Store | None, cluster: str, identity: bytes,
+                 log: Callable[[str], object] = lambda text: None) -> None:
         self._store, self._log = store, log
         values = self.NAMES | {'cluster': cluster, 'identity': identity}
         found = store.load() if store is not None else None
@@ -70,7 +76,7 @@ class State:
         # Then it is to be committed in the format that it needs now.
         self.is_converted = self._changed = found is not None and format != self.format
 
-    def _check(self, found, cluster):
+    def _check(self, found: dict[str, Any], cluster: str) -> None:
         if found.get('format', 0) > FORMAT:
             raise StateError('the state was written by a later version of NEO (format %d, this'
                              ' version knows %d)' % (found['format'], FORMAT))
@@ -84,15 +90,15 @@ class State:
                 found['cluster'], cluster))
 
     @property
-    def is_durable(self):
+    def is_durable(self) -> bool:
         return self._store is not None
 
     @property
-    def is_member(self):
+    def is_member(self) -> bool:
         """Does it belong to a cluster?  One of which no table was ever in force was not created."""
         return self.in_force is not None
 
-    def put(self, **values):
+    def put(self, **values: Any) -> None:
         for name, value in values.items():
             assert name in self.NAMES
             setattr(self, name, value)
@@ -103,26 +109,26 @@ class State:
             if self.is_durable:
                 self._log(self.going_back)
 
-    def commit(self):
+    def commit(self) -> None:
         if self._changed and self._store is not None:
             self._store.save(self.as_stored())
         self._changed = False
 
-    def as_stored(self):
+    def as_stored(self) -> dict[str, Any]:
         """The dictionary for the store."""
         return {name: getattr(self, name) for name in self.NAMES} | {
             'table': stored(self.table), 'in_force': stored(self.in_force)}
 
     @property
-    def format(self):
+    def format(self) -> int:
         return FORMATS[oldest_reader(self.obstacles)]
 
     @property
-    def going_back(self):
+    def going_back(self) -> str:
         """Whether that is possible, in words."""
         return going_back_text('state file', self.obstacles)
 
-    def takes(self, packet):
+    def takes(self, packet: WriteTable) -> bool:
         """Is this WriteTable of the same cluster as the one it knows, and not of the past?"""
         assert type(packet) is WriteTable
         key = TableKey(packet.table.term, packet.table.ptid)

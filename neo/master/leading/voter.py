@@ -2,14 +2,22 @@
 term, keeps tables, and says what it has.  One with a state file is a voter; of another one, the
 promise lasts as long as its process."""
 import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
-from ...cluster.node import Refused, handles
+from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.partition_table import FORGETS, would_forget
 from ...cluster.quorum import grants_term
 from ...protocol import limits
 from ...protocol.packets import (Canvass, ClusterStateChanged, CompareMasters, ConfirmTerm,
                                  RequestTerm, TableInForce, TakeOver, WriteTable)
-from ...protocol.types import ClusterState, Copies, ErrorCode, NodeKind, TableKey
+from ...protocol.types import ClusterState, Copies, ErrorCode, NodeKind, Table, TableKey
+from ..members import Members
+from .peer_masters import Fellow
+from .state import State
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 MASTER = NodeKind.MASTER
 FOREVER = float('inf')
@@ -18,59 +26,60 @@ FOREVER = float('inf')
 class Voter:
     """Whom this master follows.  `on_loss(reason)` is called when that one is gone."""
 
-    def __init__(self, node, state, members, on_loss):
+    def __init__(self, node: Node, state: State, members: Members,
+                 on_loss: Callable[[str], None]) -> None:
         self._node, self._state, self._members, self._on_loss = node, state, members, on_loss
-        self.leader = None              # Peer that was promised the highest term, while it is there
-        self.written = {}               # TableKey -> Table, of that term, not in force yet
+        self.leader: Peer | None = None     # was promised the highest term, and is connected
+        self.written: dict[TableKey, Table] = {}    # of that term, not committed yet
         self._until = 0.0               # how long it is a candidate that others let try
 
-    def is_led(self, asker=None):
+    def is_led(self, asker: Fellow | None = None) -> bool:
         """Is there a primary, or somebody who is about to be one, other than this Fellow?"""
         return (self.leader is not None and self.leader.data is not asker
                 and not self.leader.silent and self._node.now < self._until)
 
     @property
-    def primary(self):
+    def primary(self) -> Peer | None:
         """Peer of the one that was elected, or None."""
         return self.leader if self._until == FOREVER else None
 
-    def check_leads(self, peer):
+    def check_leads(self, peer: Peer) -> None:
         if peer is not self.leader:
             raise Refused(ErrorCode.NOT_READY, 'term %d was promised to another master'
                           % self._state.term)
 
-    def stand(self, term):
+    def stand(self, term: int) -> None:
         """For itself, it votes as well."""
         self.leader, self._until = None, 0.0
         self._state.put(term=term, candidate=self._state.identity)
         self._node.durable()
 
-    def obey(self, peer):
+    def obey(self, peer: Peer) -> None:
         self.leader, self.written = peer, {}
         self._until = self._node.now + limits.CANDIDATE_TIME
 
-    def elected(self):
+    def elected(self) -> None:
         self._until = FOREVER
 
-    def doubt(self):
+    def doubt(self) -> None:
         """It does not lead any more, or not yet."""
         self._until = 0.0
 
-    def lost(self, peer):
+    def lost(self, peer: Peer) -> None:
         if peer is self.leader:
             self.leader = None
             self._on_loss('%s is gone' % self._members.describe(peer.id))
 
 
 @handles(CompareMasters, sender=MASTER)
-def compare_masters(master, peer, packet, request_id):
+def compare_masters(master: 'Master', peer: Peer, packet: CompareMasters, request_id: int) -> None:
     master.links.compare(peer, packet)
     master.answer(peer, request_id, CompareMasters.Answer(
         master.state.identity, master.state.is_durable, master.name, master.protection))
 
 
 @handles(Canvass, sender=MASTER)
-def canvass(master, peer, packet, request_id):
+def canvass(master: 'Master', peer: Peer, packet: Canvass, request_id: int) -> None:
     state = master.state
     master.answer(peer, request_id, Canvass.Answer(
         state.term, master.leads or master.voter.is_led(peer.data),
@@ -79,12 +88,12 @@ def canvass(master, peer, packet, request_id):
 
 
 @handles(ConfirmTerm, sender=MASTER)
-def confirm_term(master, peer, packet, request_id):
+def confirm_term(master: 'Master', peer: Peer, packet: ConfirmTerm, request_id: int) -> None:
     master.answer(peer, request_id, ConfirmTerm.Answer(packet.term == master.state.term))
 
 
 @handles(RequestTerm, sender=MASTER)
-def request_term(master, peer, packet, request_id):
+def request_term(master: 'Master', peer: Peer, packet: RequestTerm, request_id: int) -> None:
     state = master.state
     if would_forget(peer, state.table):
         raise Refused(ErrorCode.VERSION, FORGETS)
@@ -107,7 +116,7 @@ def request_term(master, peer, packet, request_id):
 
 
 @handles(WriteTable, sender=MASTER)
-def write_table(master, peer, packet, request_id):
+def write_table(master: 'Master', peer: Peer, packet: WriteTable, request_id: int) -> None:
     master.voter.check_leads(peer)
     state, members, table = master.state, master.members, packet.table
     key = TableKey(table.term, table.ptid)
@@ -136,7 +145,7 @@ def write_table(master, peer, packet, request_id):
 
 
 @handles(TableInForce, sender=MASTER)
-def table_in_force(master, peer, packet, request_id):
+def table_in_force(master: 'Master', peer: Peer, packet: TableInForce, request_id: int) -> None:
     if peer is not master.voter.leader:
         return                          # it does not know yet that another term has begun
     written = master.voter.written
@@ -152,7 +161,8 @@ def table_in_force(master, peer, packet, request_id):
 
 
 @handles(ClusterStateChanged, sender=MASTER)
-def cluster_state_changed(master, peer, packet, request_id):
+def cluster_state_changed(master: 'Master', peer: Peer, packet: ClusterStateChanged,
+                          request_id: int) -> None:
     leader = master.voter.leader
     if peer is not leader and (
             packet.state != ClusterState.STOPPING or master.serves or leader is not None):
@@ -171,7 +181,7 @@ def cluster_state_changed(master, peer, packet, request_id):
 
 
 @handles(TakeOver, sender=MASTER)
-def take_over(master, peer, packet, request_id):
+def take_over(master: 'Master', peer: Peer, packet: TakeOver, request_id: int) -> None:
     if peer is not master.voter.leader or master.phase != ClusterState.RECOVERING:
         raise Refused(ErrorCode.NOT_READY, 'it follows another master')
     master.tables.learn()

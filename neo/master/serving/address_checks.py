@@ -9,7 +9,7 @@ from typing import Any
 from ...cluster.context import Context
 from ...cluster.node import Node, Peer
 from ...protocol import limits
-from ...protocol.packets import ProbeStorage
+from ...protocol.packets import Error, ProbeStorage
 from ..members import Members
 from ..storages import Storages
 
@@ -49,7 +49,7 @@ class Probe(Context):
             self.due = node.now + (RETRY if self.failure else 0)
         self._on_answer()
 
-    def refused(self, node: Node, peer: Peer, error: Any) -> None:
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
         self.due = node.now
 
 

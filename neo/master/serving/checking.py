@@ -17,17 +17,27 @@ named as right: that goes on with another primary.  All else that was ordered is
 """
 import logging
 from collections import Counter, deque
+from collections.abc import Callable, Collection
 
 from ...cluster.context import Context
 from ...cluster.formatting import rows_text
+from ...cluster.node import Node, Peer
 from ...protocol import limits
-from ...protocol.packets import Digest, FoundEqual
+from ...protocol.packets import Digest, Error, FoundEqual
 from ...protocol.types import MAX_TID, ClusterState, Dispute, RecordPosition
+from ..announcements import Announcements
+from ..members import Members
+from ..tables import Tables
 from .condemned_cells import Untouched, condemned
+from .departing_cells import Departures
+from .packing import Packing
+from .transactions import Transactions
 
 CHECK = 'check'                 # timer
 MEND = 'mend'                   # timer
 NOTHING: dict = {}
+Origins = dict[str, dict[str, tuple[int, int]]]     # storage -> source -> tids copied from it
+Digests = dict[str, tuple[int, bytes]]              # storage -> count and digest
 ATTEMPTS = 5                    # a row whose storages come and go is given up then …
 TOO_MANY = 500                    # where so many records of a row are broken, it is copied
 PATIENCE = 5.0                  # seconds that a check waits until a storage has mended a record …
@@ -43,20 +53,22 @@ class Task:
 
     __slots__ = 'row', 'reference', 'start', 'last', 'ordered', 'attempts'
 
-    def __init__(self, row, reference=None, start=0, last=MAX_TID, ordered=True):
+    def __init__(self, row: int, reference: str | None = None, start: int = 0, last: int = MAX_TID,
+                 ordered: bool = True) -> None:
         self.row, self.reference = row, reference
         self.start, self.last, self.ordered = start, last, ordered
         self.attempts = 0
 
     @property
-    def is_whole(self):
+    def is_whole(self) -> bool:
         return self.start == 0 and self.last >= MAX_TID
 
 
 class Comparison(Context):
     """A row on its way; the context of its Digests."""
 
-    def __init__(self, checking, task, peers, start, last, said):
+    def __init__(self, checking: 'Checking', task: Task, peers: dict[str, Peer], start: int,
+                 last: int, said: int) -> None:
         self._checking, self.task = checking, task
         self.is_whole = task.is_whole and start == 0
         self.peers = peers              # {id: Peer} of its readable cells
@@ -66,33 +78,33 @@ class Comparison(Context):
             min(last, said) + 1, None)
         self.metadata = True            # they come first, then the records
         self.start = self.stop = self.first     # of the range that is asked for
-        self._answers = {}              # id -> Digest.Answer
-        self._waiting = set()           # ids
+        self._answers: dict[str, Digest.Answer] = {}
+        self._waiting: set[str] = set()
         self._asked_at = 0.0
-        self.bad = set()                # ids of cells that are not as they should be
+        self.bad: set[str] = set()      # storages whose copy is wrong
         self.unclear = False            # there is a difference of which nobody knows who is right
-        self.mended = set()             # ids of cells with records that were broken, or still are …
-        self.broken = set()             # … these: who has them can not be reached from there
+        self.mended: set[str] = set()   # storages that had corrupt records
+        self.broken: set[str] = set()   # those that still have: they reach no intact copy
         self._mended = 0                # how many records that were
-        self._until = None              # the one at `start` is waited for till then
+        self._until: float | None = None    # deadline for the repair of the record at `start`
 
-    def ask(self, node):
+    def ask(self, node: Node) -> None:
         """For the next range, as far as each of them goes."""
         self._asked_at, self._answers = node.now, {}
         self.stop = self.known if self._is_known() else self.end
         self._ask(node, self.peers)
 
-    def _is_known(self):
+    def _is_known(self) -> bool:
         return self.start.place < self.known.place
 
-    def _ask(self, node, ids):
+    def _ask(self, node: Node, ids: Collection[str]) -> None:
         packet = Digest(self.task.row, self.metadata, self.start, self.stop)
         self._waiting = set(ids)
         for id in ids:
             node.ask(self.peers[id], packet, self)
 
     # -- as the context of its requests ---------------------------------------------------------
-    def answered(self, node, peer, answer):
+    def answered(self, node: Node, peer: Peer, answer: Digest.Answer) -> None:
         if self._checking.current is not self:
             return
         if not self.start.place < answer.next.place <= self.stop.place:
@@ -103,7 +115,7 @@ class Comparison(Context):
         if not self._waiting:
             self._align(node)
 
-    def _align(self, node):
+    def _align(self, node: Node) -> None:
         """They end where the first of them does."""
         self.stop = min([it.next for it in self._answers.values()], key=lambda it: it.place)
         further = [id for id, it in self._answers.items() if it.next.place > self.stop.place]
@@ -132,7 +144,7 @@ class Comparison(Context):
             self.metadata, self.start = False, self.first
         self._checking.go_on(node.now - self._asked_at)
 
-    def _waits(self, node):
+    def _waits(self, node: Node) -> bool:
         """The same range is asked for again, unless that goes on for too long."""
         if self._until is None:
             self._until = node.now + PATIENCE
@@ -141,19 +153,20 @@ class Comparison(Context):
         return node.now < self._until
 
     @property
-    def ended(self):
+    def ended(self) -> bool:
         return not self.metadata and self.start.place >= self.end.place
 
-    def refused(self, node, peer, error):
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
         if self._checking.current is self:
             self._checking.again('%s: %s' % (peer.id, error.message))
 
-    def lost(self, node, peer):
+    def lost(self, node: Node, peer: Peer) -> None:
         if self._checking.current is self:
             self._checking.again('the connection to %s was lost' % peer.id)
 
 
-def verdict(answers, reference=None, origins=NOTHING, span=(0, MAX_TID)):
+def verdict(answers: dict[str, Digest.Answer], reference: str | None = None,
+            origins: Origins = NOTHING, span: tuple[int, int] = (0, MAX_TID)) -> set[str] | None:
     """Ids of those whose {id: Digest.Answer} of one range is wrong, or None where nobody knows: the
     reference is right, or else what more than half of those have that are not broken.  Who has
     copied some of it from another one is no witness for that: `span` are the first and the last tid
@@ -173,11 +186,11 @@ def verdict(answers, reference=None, origins=NOTHING, span=(0, MAX_TID)):
     return {id for id in answers if found.get(id) != right}
 
 
-def _witnesses(found, origins, first, last):
+def _witnesses(found: Digests, origins: Origins, first: int, last: int) -> Digests:
     """Of those that have the same, and it from each other or from the same one, only one."""
     sources = {id: {id, *[other for other, (since, upto) in origins.get(id, NOTHING).items()
                           if since <= last and first <= upto]} for id in found}
-    witnesses = {}
+    witnesses: Digests = {}
     for id, content in found.items():
         if not any(content == there and sources[id] & sources[other]
                    for other, there in witnesses.items()):
@@ -189,21 +202,23 @@ class Checking:
     """Of one term, while the cluster serves; one row at a time.  `on_change()` is called when cells
     need not stay for it any more."""
 
-    def __init__(self, node, members, tables, announcements, transactions, packing, departures,
-                 on_change):
+    def __init__(self, node: Node, members: Members, tables: Tables, announcements: Announcements,
+                 transactions: Transactions, packing: Packing, departures: Departures,
+                 on_change: Callable[[], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._announcements, self._transactions = announcements, transactions
         self._packing, self._departures, self._on_change = packing, departures, on_change
         table = tables.in_force
         self._pack = table.last_pack    # as of which rows are compared
-        self._tasks = deque([Task(*it, ordered=False) for it in table.disputes
-                             if it.right in table.rows[it.row]])
-        self.current = None             # Comparison
+        self._tasks = deque([Task(row, right, first, last, ordered=False)
+                             for row, right, first, last in table.disputes
+                             if right in table.rows[row]])
+        self.current: Comparison | None = None
         self._count = 0                 # rows that the operator has ordered …
         self._left = 0                  # … and how many of them are not compared yet
         self._found = 0                 # cells that were found to be wrong or in doubt, of these
         self._in_part = False           # what was committed before a pack was not compared
-        self._alone = []                # rows of which only one copy could be read
+        self._alone: list[int] = []     # partitions with only one readable copy
         self._untouched = Untouched(table)
         # Rows of which nobody knows who is right.
         self.doubtful = {it.row for it in table.disputes if it.right is None}
@@ -214,16 +229,16 @@ class Checking:
         # Cells that could not be read when others were compared: (row, storage, first
         # tid, last one) -> who is right, as the operator has said, or None.  If that is the same
         # storage, the others were not compared with it yet.
-        self._unread = {}
+        self._unread: dict[tuple[int, str, int, int], str | None] = {}
 
     # -- what is to be done ---------------------------------------------------------------------
     @property
-    def progress(self):
+    def progress(self) -> str:
         """Of what the operator has ordered, in words; empty when nothing is."""
         return self._left and '%d of %d partitions have been compared' % (
             self._count - self._left, self._count) or ''
 
-    def order(self, tasks):
+    def order(self, tasks: list[Task]) -> None:
         """The operator wants these rows compared."""
         self._forget_references(tasks)
         self._said.update({task.row: self._transactions.last_told for task in tasks
@@ -236,13 +251,13 @@ class Checking:
         self._found, self._in_part, self._alone = 0, False, []
         self._begin()
 
-    def _forget_references(self, tasks):
+    def _forget_references(self, tasks: list[Task]) -> None:
         """What the operator has said of these rows before does not count any more, but for a copy
         with which nothing was compared yet, unless another one is named now."""
         asked = {task.row for task in tasks}
         rows = {task.row for task in tasks if task.reference is not None}
-        self._unread = {(row, id, *span): None if row in rows or row in asked and id != right
-                        else right for (row, id, *span), right in self._unread.items()}
+        self._unread = {key: None if key[0] in rows or key[0] in asked and key[1] != right
+                        else right for key, right in self._unread.items()}
         if self.current is not None and self.current.task.row in rows:
             self._tasks.appendleft(self.current.task)
             self.current = None
@@ -250,7 +265,7 @@ class Checking:
             if task.row in rows:
                 task.reference = None
 
-    def suspect(self, row, tid, id):
+    def suspect(self, row: int, tid: int, id: str) -> None:
         """A client has found what `tid` has written in this cell to be broken."""
         readable = self._tables.in_force.readable[row]
         if id in readable and len(readable) > 1 and tid <= self._transactions.last_told and (
@@ -259,7 +274,7 @@ class Checking:
             self._tasks.appendleft(Task(row, None, tid, tid, ordered=False))
             self._begin()
 
-    def read(self, rows):
+    def read(self, rows: list[int]) -> None:
         """What is broken in these has to be known before a copy goes."""
         if self._node.now >= self._rests_until and self._packing.is_over():
             queued = {task.row for task in self._all_tasks() if task.is_whole}
@@ -269,23 +284,23 @@ class Checking:
             if self._tasks:
                 self._begin()
 
-    def _begin(self):
+    def _begin(self) -> None:
         self._tasks = deque(sorted(self._tasks, key=self._can_wait))
         if self.current is None:
             self.go_on()
 
-    def _can_wait(self, task):
+    def _can_wait(self, task: Task) -> bool:
         """Not what a client has found broken, nor a row from which a copy is to go: packs and new
         orders could keep that from ever getting its turn."""
         return task.start != task.last and not self._departures.is_left(
             self._tables.newest, task.row)
 
     # -- one row after the other ------------------------------------------------------------------
-    def go_on(self, busy=0.0):
+    def go_on(self, busy: float = 0.0) -> None:
         """The last range took `busy` seconds."""
         current = self.current
         if current is not None and current.ended:
-            if not current.bad and self._has_changed():
+            if not current.bad and self._has_changed(current):
                 self.again('its cells are changing')
                 return
             self._conclude(current)
@@ -297,7 +312,7 @@ class Checking:
             pause = min(busy, limits.FILL_BUSY) * (1 / limits.CHECK_SHARE - 1)
             self._node.set_timer(CHECK, self._node.now + pause)
 
-    def _next(self):
+    def _next(self) -> Comparison | None:
         while self._tasks:
             task = self._tasks.popleft()
             table, storages = self._tables.in_force, self._members.storages
@@ -314,11 +329,13 @@ class Checking:
             elif task.reference is not None and start > task.start:
                 self._put_off(task, 'a pack is running')
             elif peers and start <= last:
-                return Comparison(self, task, peers, start, last, self._said.get(task.row))
+                return Comparison(self, task, peers, start, last, self._said.get(task.row, 0))
             self._done(task)
+        return None
 
-    def again(self, reason):
+    def again(self, reason: str) -> None:
         """Storages or the table have changed meanwhile."""
+        assert self.current is not None
         task, self.current = self.current.task, None
         task.attempts += 1
         if task.attempts < ATTEMPTS:
@@ -332,29 +349,29 @@ class Checking:
         if self.current is not None:
             self._node.set_timer(CHECK, self._node.now + AGAIN)
 
-    def timer(self):
+    def timer(self) -> None:
         current = self.current
         if self._node.phase != ClusterState.RUNNING:
             return
         if current is None:
             self.resume()
-        elif self._has_changed():
+        elif self._has_changed(current):
             self.again('its cells are changing')
         else:
             current.ask(self._node)
 
-    def _has_changed(self):
+    def _has_changed(self, current: Comparison) -> bool:
         """Are the cells that can be read now others than those that are compared?"""
-        readable = set(self._tables.in_force.readable[self.current.task.row])
-        return self.current.peers.keys() != readable.intersection(self._members.storages)
+        readable = set(self._tables.in_force.readable[current.task.row])
+        return current.peers.keys() != readable.intersection(self._members.storages)
 
-    def held_rows(self):
+    def held_rows(self) -> set[int]:
         """Those that are compared with a copy that the operator has named.  No cell becomes
         readable there until that is done: it might be as wrong as others, and the one that is right
         might go for it."""
         return {task.row for task in self._all_tasks() if task.reference is not None}
 
-    def disputes(self):
+    def disputes(self) -> tuple[Dispute, ...]:
         """What is still to be compared with copies that the operator has named, and where he has to
         name one.  Nobody waits for storages that are away."""
         rows, present = self._tables.newest.rows, self._members.storages
@@ -367,20 +384,20 @@ class Checking:
                       for task in self._all_tasks() if task.reference is not None})
         return tuple(sorted(found.values()))
 
-    def _all_tasks(self):
+    def _all_tasks(self) -> list[Task]:
         return [*[it.task for it in (self.current,) if it is not None], *self._tasks]
 
-    def _put_off(self, task, reason):
+    def _put_off(self, task: Task, reason: str) -> None:
         """For good, unless the operator has said which copy is right."""
         self._found += task.ordered
         later = task.reference is not None
-        if later:
+        if task.reference is not None:
             self._unread[task.row, task.reference, task.start, task.last] = task.reference
         if task.ordered or not later:
             self._node.log('partition %d %s: %s', task.row, 'will be compared later' if later else
                            'cannot be compared', reason, level=logging.WARNING)
 
-    def _settle(self):
+    def _settle(self) -> None:
         """Another comparison may have ended: cells that stayed for it may go, and another primary
         has nothing to do with it."""
         if self.current is None and self._node.phase == ClusterState.RUNNING:
@@ -391,14 +408,14 @@ class Checking:
                 self._node.set_timer(CHECK, self._rests_until)
         self._on_change()
 
-    def _done(self, task):
+    def _done(self, task: Task) -> None:
         if task.ordered:
             self._left -= 1
             if not self._left:
                 self._node.log('the check of %d partitions has finished:'
                                ' %s', self._count, self._result())
 
-    def _result(self):
+    def _result(self) -> str:
         """Of what the operator has ordered, in words."""
         if self._found:
             text = '%d copies are wrong or in doubt' % self._found
@@ -413,7 +430,7 @@ class Checking:
         return text
 
     # -- what comes of it -------------------------------------------------------------------------
-    def _conclude(self, comparison):
+    def _conclude(self, comparison: Comparison) -> None:
         node, task = self._node, comparison.task
         bad, ids = comparison.bad, set(comparison.peers)
         row, doubtful = task.row, comparison.unclear or bad == ids
@@ -436,7 +453,7 @@ class Checking:
             node.log('partition %d on %s is wrong: replicating it again from %s', row,
                      ', '.join(sorted(bad)), ', '.join(sorted(ids - bad)), level=logging.WARNING)
             # Who is right, and can't be read now, has nothing of these.
-            right = {it.right for it in self.disputes() if it.row == row}
+            right = {it.right for it in self.disputes() if it.row == row and it.right is not None}
             good = (ids | right) - bad
             self._tables.when_in_force(lambda: self._condemn(row, bad, good))
             if not task.is_whole:       # others may have copied from it what is wrong elsewhere
@@ -450,14 +467,14 @@ class Checking:
                 self._forget_broken(comparison.peers[id], row, task.start, task.last)
         self._done(task)
 
-    def _condemn(self, row, bad, good):
+    def _condemn(self, row: int, bad: set[str], good: set[str]) -> None:
         """Others than the `good` cells may be as wrong as the `bad` ones."""
         table = self._tables.newest
         cells = condemned(table, self._members.storages, row, bad, good, self._untouched)
         if cells and self._node.phase == ClusterState.RUNNING:
             self._tables.write(table.condemned(cells))
 
-    def _tell_doubts(self, rows):
+    def _tell_doubts(self, rows: Collection[int]) -> None:
         """To the operator: which copies can't be trusted?"""
         for id, peer in self._members.storages.items():
             there = {row for row in rows if row in self.doubtful
@@ -467,35 +484,36 @@ class Checking:
                 peer.data.doubtful = doubtful
                 self._announcements.condition_changed(peer)
 
-    def _watch(self, task, good):
+    def _watch(self, task: Task, good: set[str]) -> None:
         """What can't be read yet is compared with these when it can.  That they are equal does not
         mean that they are right: all may have copied from one that has lost something."""
         for id in self._tables.newest.rows[task.row]:
             if id not in good:
                 self._unread[task.row, id, task.start, task.last] = task.reference
 
-    def resume(self):
+    def resume(self) -> None:
         """What had to wait for something else."""
         self._look_at_unread()
         self._on_change()
 
-    def _look_at_unread(self):
+    def _look_at_unread(self) -> None:
         """Which of what could not be compared can be now?"""
-        table, tasks = self._tables.in_force, {}
-        for row, id, *span in list(self._unread):
+        table = self._tables.in_force
+        tasks: dict[tuple[int, int, int], str | None] = {}
+        for row, id, first, last in list(self._unread):
             if id in table.readable[row]:
-                right = self._unread.pop((row, id, *span))
-                tasks[row, *span] = tasks.get((row, *span)) or right
+                right = self._unread.pop((row, id, first, last))
+                tasks[row, first, last] = tasks.get((row, first, last)) or right
             elif id not in table.rows[row]:
-                del self._unread[row, id, *span]
-        self._tasks.extend([Task(row, right, *span, ordered=False)
-                            for (row, *span), right in tasks.items()])
+                del self._unread[row, id, first, last]
+        self._tasks.extend([Task(row, right, first, last, ordered=False)
+                            for (row, first, last), right in tasks.items()])
         if self._tasks:
             self._begin()
         elif table.disputes != self.disputes():
             self._tables.when_in_force(self._settle)
 
-    def table_changed(self):
+    def table_changed(self) -> None:
         """There is another one in force, or a storage holds it."""
         table = self._tables.in_force
         self._untouched.table_changed(table, self._members.storages)
@@ -508,7 +526,7 @@ class Checking:
             if self.current is not None:
                 self.again('a pack begins')
 
-    def mend(self):
+    def mend(self) -> None:
         """Fill what is corrupted, where its storage is there and knows that it is."""
         tables = self._tables
         if self._node.phase != ClusterState.RUNNING or tables.pending:
@@ -522,7 +540,7 @@ class Checking:
             for row, id in cells:
                 self._forget_broken(storages[id], row)
 
-    def _forget_broken(self, peer, row, first=0, last=MAX_TID):
+    def _forget_broken(self, peer: Peer, row: int, first: int = 0, last: int = MAX_TID) -> None:
         """What clients have found there, from one tid to another, is whole."""
         partitions = self._tables.in_force.partitions
         left = {(oid, tid): None for oid, tid in peer.data.broken
@@ -531,12 +549,12 @@ class Checking:
             peer.data.broken = left
             self._announcements.condition_changed(peer)
 
-    def give_up(self):
+    def give_up(self) -> None:
         """The term is over: what is asked leads to nothing any more."""
         self.current = None
 
 
-def found_equal(node, peers, row, end):
+def found_equal(node: Node, peers: Collection[Peer], row: int, end: int) -> None:
     """It does not matter any more who has copied it from whom, unless somebody has copied something
     since the comparison began: what is at `end` or later was not compared."""
     if any(upto >= end for peer in peers

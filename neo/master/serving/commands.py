@@ -3,27 +3,35 @@
 An order that changes the cluster is looked at whole, against the newest table, and refused in words
 before anything has changed.  It is answered when the table that it makes is in force.
 """
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Any
+
 from ...cluster import balance
 from ...cluster.context import Gathering
 from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
 from ...cluster.moves import moves_text
-from ...cluster.node import Refused, handles, refused
+from ...cluster.node import Node, Peer, Refused, handles, refused
+from ...cluster.partition_table import PartitionTable
 from ...protocol.limits import MAX_REPLICAS
 from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, KillNode, Leave,
                                  SetClusterState, SetReplicas, Shrink, Tweak)
-from ...protocol.types import CellState, ClusterState, ErrorCode, NodeKind
+from ...protocol.types import CellState, CheckedRow, ClusterState, ErrorCode, NodeKind
 from ..announcements import ordered
 from . import departing_cells
 from .checking import Task
 from .dropped_storages import dismiss
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 ADMIN = NodeKind.ADMIN
 
 
 # -- the cluster as a whole -------------------------------------------------------------------
 @handles(SetClusterState, sender=ADMIN)
-def set_cluster_state(master, peer, packet, request_id):
+def set_cluster_state(master: 'Master', peer: Peer, packet: SetClusterState,
+                      request_id: int) -> None:
     state = ClusterState(packet.state)
     if state == ClusterState.RUNNING:
         start(master, peer, packet, request_id)
@@ -41,7 +49,7 @@ def set_cluster_state(master, peer, packet, request_id):
                       ' STOPPING_BACKUP, not to %s', state.name)
 
 
-def start(master, peer, packet, request_id):
+def start(master: 'Master', peer: Peer, packet: SetClusterState, request_id: int) -> None:
     if master.phase == ClusterState.STOPPING:
         raise refused('the cluster is stopping')
     if master.phase == ClusterState.RUNNING:
@@ -58,7 +66,7 @@ def start(master, peer, packet, request_id):
 
 
 @handles(DescribeIds, sender=ADMIN)
-def describe_ids(master, peer, packet, request_id):
+def describe_ids(master: 'Master', peer: Peer, packet: DescribeIds, request_id: int) -> None:
     serving = master.serving
     master.answer(peer, request_id, DescribeIds.Answer(
         master.cluster.id,
@@ -71,14 +79,14 @@ def describe_ids(master, peer, packet, request_id):
 
 
 @handles(Check, sender=ADMIN)
-def check(master, peer, packet, request_id):
+def check(master: 'Master', peer: Peer, packet: Check, request_id: int) -> None:
     master.status.check_runs()
     if packet.min_tid > packet.max_tid:
         raise refused('the first TID is above the last one')
     checking = master.serving.checking
     if checking.progress:
         raise refused('another check is in progress: %s', checking.progress)
-    rows = {}
+    rows: dict[int, str | None] = {}
     for asked in packet.rows:
         rows.update(dict.fromkeys(*checked(master.tables.in_force, asked)))
     ordered(master, peer, 'the check of %s begins', rows_text(sorted(rows)))
@@ -93,7 +101,7 @@ def check(master, peer, packet, request_id):
         master.serving.orders.write(peer, request_id, newest.with_disputes(disputes), answer)
 
 
-def check_text(table, rows):
+def check_text(table: PartitionTable, rows: list[int]) -> str:
     """What a check of these rows does."""
     alone = [row for row in rows if len(table.readable[row]) == 1]
     text = '%s: %s. To see what cannot be repaired: neoctl print summary' % (
@@ -105,14 +113,14 @@ def check_text(table, rows):
     return text
 
 
-def checked(table, asked):
+def checked(table: PartitionTable, asked: CheckedRow) -> tuple[Collection[int], str | None]:
     """`(rows, reference)` of one that the operator has named; a reference is one where it can be
     read."""
     row, reference = asked
     if row is not None and row >= table.partitions:
         raise refused('there is no partition %d: the cluster has partitions 0 to'
                       ' %d', row, table.partitions - 1)
-    rows = range(table.partitions) if row is None else [row]
+    rows = list(range(table.partitions)) if row is None else [row]
     if reference is not None:
         rows = [row for row in rows if reference in table.readable[row]]
         if not rows:
@@ -123,7 +131,7 @@ def checked(table, asked):
 
 # -- which storages, and what they have ---------------------------------------------------------
 @handles(AddStorages, sender=ADMIN)
-def add(master, peer, packet, request_id):
+def add(master: 'Master', peer: Peer, packet: AddStorages, request_id: int) -> None:
     master.status.check_runs()
     storages = master.storages
     waiting = [id for id in storages.all() if not storages.belongs(id)]
@@ -145,7 +153,7 @@ def add(master, peer, packet, request_id):
     master.members.set_added(ids, True)
     ordered(master, peer, '%s %s added', ', '.join(ids), 'is' if len(ids) == 1 else 'are')
 
-    def tell():
+    def tell() -> None:
         for id in ids:
             master.announcements.changed(id)
     master.serving.orders.write(peer, request_id, master.tables.newest.next(), AddStorages.Answer(
@@ -154,7 +162,7 @@ def add(master, peer, packet, request_id):
 
 
 @handles(Tweak, sender=ADMIN)
-def tweak(master, peer, packet, request_id):
+def tweak(master: 'Master', peer: Peer, packet: Tweak, request_id: int) -> None:
     master.status.check_runs()
     for id in packet.leaving:
         master.storages.check(id)
@@ -193,7 +201,7 @@ def tweak(master, peer, packet, request_id):
 
 
 @handles(DropStorage, sender=ADMIN)
-def drop(master, peer, packet, request_id):
+def drop(master: 'Master', peer: Peer, packet: DropStorage, request_id: int) -> None:
     master.status.check_runs()
     id = packet.node
     master.storages.check(id)
@@ -222,7 +230,7 @@ def drop(master, peer, packet, request_id):
 
 
 @handles(SetReplicas, sender=ADMIN)
-def set_replicas(master, peer, packet, request_id):
+def set_replicas(master: 'Master', peer: Peer, packet: SetReplicas, request_id: int) -> None:
     master.status.check_runs()
     replicas, before = packet.replicas, master.tables.newest
     count = len(master.storages.staying(before.leaving))
@@ -243,12 +251,12 @@ def set_replicas(master, peer, packet, request_id):
 
 
 @handles(Shrink, sender=ADMIN)
-def shrink(master, peer, packet, request_id):
+def shrink(master: 'Master', peer: Peer, packet: Shrink, request_id: int) -> None:
     master.status.check_runs()
     storages = [storage for id, storage in master.members.storages.items()
                 if master.storages.is_ready(id)]
 
-    def done(master, answers):
+    def done(master: Node, answers: dict[Peer, Any]) -> None:
         if peer.connection in master.peers:
             master.answer(peer, request_id, Shrink.Answer('; '.join(
                 '%s: %s' % (storage.id, 'connection lost' if answer is None else answer.message)
@@ -259,7 +267,7 @@ def shrink(master, peer, packet, request_id):
 
 
 @handles(KillNode, sender=ADMIN)
-def kill(master, peer, packet, request_id):
+def kill(master: 'Master', peer: Peer, packet: KillNode, request_id: int) -> None:
     id = packet.node
     node = master.members.joined.get(id)
     if id == master.id:

@@ -1,30 +1,41 @@
 """What a running master does for its clients: ids, and the end of transactions."""
 import logging
+from collections.abc import Callable
 from functools import partial
+from typing import TYPE_CHECKING
 
 from ...cluster.ids import highest_oid, tid_text, without_chunks
-from ...cluster.node import Refused, handles
+from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.roles import gives_orders
 from ...cluster.timelines import binding
 from ...protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
-from ...protocol.packets import (ClientIsSilent, Finish, Invalidate, Lock, MayBeAhead, Sync,
+from ...protocol.packets import (ClientIsSilent, Error, Finish, Invalidate, Lock, MayBeAhead, Sync,
                                  TakeOids, TakeTtids, Unlock)
 from ...protocol.types import CHUNKS, MAX_TID, MOST_AHEAD, ClusterState, ErrorCode, NodeKind
 from .. import outdating
+from ..members import Members
 from ..status import SERVING
+from ..storages import Storages
+from ..tables import Cell, Tables
+from .clock import Clock
+from .outcomes import Outcomes
+from .transactions import Finishing, Transactions
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 CLIENT = NodeKind.CLIENT
 RUNNING = ClusterState.RUNNING
 
 
 # -- ids ------------------------------------------------------------------------------------
-def check_count(count, most, what):
+def check_count(count: int, most: int, what: str) -> None:
     if not 0 < count <= most:
         raise Refused(ErrorCode.REFUSED, 'cannot handle %d %s in one request' % (count, what))
 
 
 @handles(TakeTtids, sender=CLIENT, phase=RUNNING)
-def take_ttids(master, peer, packet, request_id):
+def take_ttids(master: 'Master', peer: Peer, packet: TakeTtids, request_id: int) -> None:
     check_count(packet.count, MAX_TTIDS_AHEAD, 'ttids')
     if master.hand_over.begun:
         raise Refused(ErrorCode.NOT_READY, 'another master takes over')
@@ -37,16 +48,16 @@ def take_ttids(master, peer, packet, request_id):
 
 
 @handles(TakeOids, sender=CLIENT, phase=RUNNING)
-def take_oids(master, peer, packet, request_id):
+def take_oids(master: 'Master', peer: Peer, packet: TakeOids, request_id: int) -> None:
     check_count(packet.count, MAX_OIDS_AHEAD, 'oids')
     master.serving.oids.ask(peer, request_id, packet.count)
 
 
 @handles(Sync, sender=CLIENT, phase=SERVING)
-def sync(master, peer, packet, request_id):
+def sync(master: 'Master', peer: Peer, packet: Sync, request_id: int) -> None:
     serving = master.serving
 
-    def confirmed():
+    def confirmed() -> None:
         if peer.connection in master.peers:
             master.answer(peer, request_id, Sync.Answer(serving.following.last_shown))
     serving.confirmation.ask(confirmed)
@@ -54,7 +65,7 @@ def sync(master, peer, packet, request_id):
 
 # -- the end of a transaction -----------------------------------------------------------------
 @handles(Finish, sender=CLIENT, phase=SERVING)
-def finish(master, peer, packet, request_id):
+def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> None:
     serving, tables = master.serving, master.tables
     transactions, ttid = serving.transactions, packet.ttid
     if ttid not in peer.data.ttids:
@@ -95,14 +106,14 @@ def finish(master, peer, packet, request_id):
     if table.out_of_date:
         voted = {storage.id for storage in storages}
         serving.filling.missed(written, voted, packet.table, first, last)
-    packet = Lock(ttid, first, last, tuple(sorted(written)))
-    transaction.asked, transaction.rows = master.now, packet.rows
+    lock = Lock(ttid, first, last, tuple(sorted(written)))
+    transaction.asked, transaction.rows = master.now, lock.rows
     transaction.missed_by = partial(serving.filling.missed_by, written, first, last)
     for storage in storages:
-        master.ask(storage, packet, transaction)
+        master.ask(storage, lock, transaction)
 
 
-def check_oids(packet, most):
+def check_oids(packet: Finish, most: int) -> int:
     """The highest oid of an object that it has written."""
     highest = 0
     for oids in (packet.oids, *[imported.oids for imported in packet.imposed]):
@@ -115,12 +126,13 @@ def check_oids(packet, most):
     return highest
 
 
-def highest_chunk(packet):
+def highest_chunk(packet: Finish) -> int:
     """The number of it.  A follower brings those that another primary has given."""
     return max([max(imported.oids, default=0) % CHUNKS for imported in packet.imposed], default=0)
 
 
-def check_imposed(node, tables, transactions, clock, packet, may_be_ahead):
+def check_imposed(node: Node, tables: Tables, transactions: Transactions, clock: Clock,
+                  packet: Finish, may_be_ahead: bool) -> None:
     if packet.oids:
         raise Refused(ErrorCode.REFUSED, 'the import contains oids that belong to no tid')
     last = transactions.last
@@ -151,11 +163,12 @@ def check_imposed(node, tables, transactions, clock, packet, may_be_ahead):
 
 
 @handles(MayBeAhead, sender=CLIENT)
-def import_may_be_ahead(master, peer, packet, request_id):
+def import_may_be_ahead(master: 'Master', peer: Peer, packet: MayBeAhead, request_id: int) -> None:
     peer.data.may_be_ahead = gives_orders(peer.role)
 
 
-def votes(members, storages, tables, packet, touched):
+def votes(members: Members, storages: Storages, tables: Tables, packet: Finish,
+          touched: set[int]) -> tuple[list[Peer], dict[Cell, str]]:
     """`(storages, missing)`: the Peers of all that voted, in their present session, and for the
     readable cells, (row, storage), of touched rows that did not, why (docs/architecture.md, "Life
     of a transaction").  What a storage has voted is what the table that the client has routed by
@@ -180,7 +193,7 @@ def votes(members, storages, tables, packet, touched):
     return list(voted.values()), missing
 
 
-def rows(packet, partitions):
+def rows(packet: Finish, partitions: int) -> tuple[set[int], set[int]]:
     """`(written, touched)`: the rows of its oids and metadata, and with those only checked."""
     written = {oid % partitions for oid in packet.oids}
     if not packet.imposed:
@@ -197,15 +210,16 @@ class Commits:
     """Of one term: what becomes of transactions on which all their storages have said what they
     can."""
 
-    def __init__(self, node, members, tables, outcomes, begin_again):
+    def __init__(self, node: Node, members: Members, tables: Tables, outcomes: Outcomes,
+                 begin_again: Callable[[str], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._outcomes, self._begin_again = outcomes, begin_again
 
-    def tell(self, transaction):
+    def tell(self, transaction: Finishing) -> None:
         """Everybody may hear of it, and then its storages may show it."""
         node, client = self._node, transaction.client
         if transaction.refusal is not None:
-            self._fail(transaction)
+            self._fail(transaction, *transaction.refusal)
             return
         if client.connection in node.peers:
             node.answer(client, transaction.request_id, Finish.Answer(
@@ -217,14 +231,13 @@ class Commits:
             for peer in self._members.clients.values():
                 if peer is not client:
                     node.send(peer, packet)
-        packet = Unlock(transaction.ttid)
+        unlock = Unlock(transaction.ttid)
         for storage in transaction.storages:
-            node.send(storage, packet)
+            node.send(storage, unlock)
         self._outcomes.known(transaction.ttid, transaction.tid)
 
-    def _fail(self, transaction):
+    def _fail(self, transaction: Finishing, storage: Peer, error: Error) -> None:
         """Somebody has not voted as its client says."""
-        storage, error = transaction.refusal
         client = transaction.client
         if transaction.storages:
             # Others have locked it, and are of a version in which only a recovery ends that.
@@ -238,7 +251,7 @@ class Commits:
 
 # -- clients that keep others waiting -----------------------------------------------------------
 @handles(ClientIsSilent, sender=NodeKind.STORAGE)
-def client_is_silent(master, peer, packet, request_id):
+def client_is_silent(master: 'Master', peer: Peer, packet: ClientIsSilent, request_id: int) -> None:
     client = master.members.clients.get(packet.client)
     if client is None:
         return                          # it has gone meanwhile

@@ -1,5 +1,6 @@
 """How a primary reports and adopts the facts of a history (docs/design/history.md)."""
-from typing import Any
+
+from typing import TYPE_CHECKING
 
 from ...cluster.ids import highest_oid, tid_text
 from ...cluster.node import Peer, Refused, handles, refused
@@ -9,14 +10,17 @@ from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ...protocol.versions import NEO_2_2
 from ..announcements import ordered
 
+if TYPE_CHECKING:
+    from ..node import Master
+
 
 @handles(NextOid, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def next_oid(master: Any, peer: Peer, packet: NextOid, request_id: int) -> None:
+def next_oid(master: 'Master', peer: Peer, packet: NextOid, request_id: int) -> None:
     master.answer(peer, request_id, NextOid.Answer(master.serving.oids.next))
 
 
 @handles(AdoptFacts, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def adopt_facts(master: Any, peer: Peer, packet: AdoptFacts, request_id: int) -> None:
+def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: int) -> None:
     if packet.restoring is not None:
         _mark_restore(master, peer, packet.restoring, request_id)
         return
@@ -52,7 +56,7 @@ def adopt_facts(master: Any, peer: Peer, packet: AdoptFacts, request_id: int) ->
         serving.oids.flush(answer)
 
 
-def _mark_restore(master: Any, peer: Peer, restoring: bool, request_id: int) -> None:
+def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int) -> None:
     table = master.tables.newest
     if table.follows:
         raise Refused(ErrorCode.READ_ONLY, read_only_text(table))

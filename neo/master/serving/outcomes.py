@@ -1,5 +1,5 @@
 """What became of a transaction: for clients who have lost the answer to *finish*."""
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ...cluster.ids import term_of
 from ...cluster.node import Node, Peer, Refused, handles
@@ -10,6 +10,9 @@ from ...protocol.versions import NEO_2_1
 from ..round import Poll
 from ..status import SERVING
 from ..tables import Tables
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 
 class Outcomes:
@@ -53,7 +56,7 @@ class Outcomes:
 
 
 @handles(WhatBecameOf, sender=NodeKind.CLIENT, phase=SERVING)
-def what_became_of(master: Any, peer: Peer, packet: WhatBecameOf, request_id: int) -> None:
+def what_became_of(master: 'Master', peer: Peer, packet: WhatBecameOf, request_id: int) -> None:
     ttid = packet.ttid
     outcomes = master.serving.outcomes
     if term_of(ttid) > master.term:

@@ -8,18 +8,28 @@
 
 The table is all there is to remember: another primary goes on where this one was.
 """
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
 from ...cluster.facts import packed_so_far
 from ...cluster.ids import node_order, tid_text
-from ...cluster.node import Refused, handles, refused
-from ...cluster.partition_table import read_only_text
+from ...cluster.node import Node, Peer, Refused, handles, refused
+from ...cluster.partition_table import PartitionTable, read_only_text
 from ...cluster.timelines import binding, is_removed
 from ...protocol import limits
 from ...protocol.packets import OrderPack, PackAdvanced, PackProgress, SetPackGc
-from ...protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind, Pack
+from ...protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind, Pack, TableKey
 from ...protocol.types import Packing as Progress
 from ...protocol.versions import NEO_2_1, NEO_2_2
 from ..announcements import ordered
+from ..members import Members
 from ..past_cells import BEFORE_ALL
+from ..tables import Tables
+from .blocking_clients import BlockingClients
+from .transactions import Transactions
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 DONE = 1000                     # thousandths
 COLLECTS = 'packs remove unreferenced objects'
@@ -31,22 +41,23 @@ class Packing:
     """Of one term, while the cluster serves.  `is_filling()`: are rows being copied by somebody who
     gets further with that?"""
 
-    def __init__(self, node, members, tables, transactions, blocking, is_filling):
+    def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
+                 blocking: BlockingClients, is_filling: Callable[[], bool]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking, self._is_filling = transactions, blocking, is_filling
         table = tables.in_force
         self._due = table.packed > packed_so_far(table.last_pack)   # the next table with a pack
         self._packed = table.packed     # by the table in force …
         self._since = table.key         # … and the first one of this term that has said so
-        self._upto = None               # what had its tid when all clients knew that
+        self._upto: int | None = None   # the last tid given when all clients knew of the pack
         self._collected = 0             # up to where nothing refers to what was collected
-        self._undos = {}                # Peer of a client -> TableKey: see TableTaken
-        self._progress = {}             # Peer -> PackProgress
-        self._first = {}                # Peer -> (when, done): its first one of this pack
-        self._orders = {}               # (Peer, request id) of clients that wait -> None
+        self._undos: dict[Peer, TableKey] = {}      # by client: see TableTaken
+        self._progress: dict[Peer, PackProgress] = {}
+        self._first: dict[Peer, tuple[float, int]] = {}     # the first report: when, and `done`
+        self._orders: dict[tuple[Peer, int], None] = {}     # waiting clients, with request ids
 
     # -- the order ------------------------------------------------------------------------------
-    def order(self, peer, request_id, packet):
+    def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
         table = self._tables.newest
         if packet.tid > table.packed:
             if not self.is_over():
@@ -59,13 +70,13 @@ class Packing:
         self._orders[peer, request_id] = None
         self.go_on()
 
-    def take(self, table, pack):
+    def take(self, table: PartitionTable, pack: Pack) -> PartitionTable:
         """That of the upstream cluster, when `is_over`: the table with which it begins."""
         self._due = True
         self._collected = max(self._collected, pack.collected)
         return table.to_be_packed(pack.tid)
 
-    def adopt(self, table, packed, collected):
+    def adopt(self, table: PartitionTable, packed: int, collected: int) -> PartitionTable:
         """Return the table in which a copy has the pack of its source, when `is_over`.  Only a
         cluster that has run a pack of its own, or is being upgraded, removes anything for that."""
         packed, collected = max(packed, table.packed), max(collected, table.last_pack.collected)
@@ -75,13 +86,13 @@ class Packing:
             return self.take(table, Pack(packed, 0, collected))
         return table.with_adopted_pack(packed, collected)
 
-    def table_changed(self):
+    def table_changed(self) -> None:
         table = self._tables.in_force
         if table.packed > self._packed:
             self._packed, self._since = table.packed, table.key
         self.go_on()
 
-    def go_on(self):
+    def go_on(self) -> None:
         """Clients have taken a table, transactions were told, or storages have come further."""
         if self._collected > self._tables.newest.last_pack.collected and self.is_over():
             self._due = True            # once more, for what was collected since
@@ -96,7 +107,7 @@ class Packing:
             self._tables.write(self._tables.newest.with_pack(
                 self._transactions.last_told, self._collected))
 
-    def _is_known(self):
+    def _is_known(self) -> bool:
         """Can nothing be undone any more by who does not know of it?"""
         clients = self._members.clients.values()
         self._undos = {peer: key for peer, key in self._undos.items() if peer in clients}
@@ -106,26 +117,26 @@ class Packing:
             self._upto = self._transactions.last_in_finish
         return self._transactions.are_over(self._upto)
 
-    def taken(self, peer, key):
+    def taken(self, peer: Peer, key: TableKey) -> None:
         """No undo of this client is routed by an older table."""
         self._undos[peer] = max(self._undos.get(peer, BEFORE_ALL), key)
 
-    def taken_by(self, peer):
+    def taken_by(self, peer: Peer) -> TableKey:
         return max(self._undos.get(peer, BEFORE_ALL), peer.data.taken)
 
-    def waits_for(self):
+    def waits_for(self) -> TableKey:
         """Whose undos are routed by a table older than this one keeps a pack waiting."""
         return self._since if self._due else BEFORE_ALL
 
     # -- its end --------------------------------------------------------------------------------
-    def is_over(self):
+    def is_over(self) -> bool:
         """Have all storages that are there removed what they had to?"""
         table = self._tables.in_force
         if self._due or self._tables.newest.last_pack != table.last_pack:
             return False
         return all(it.done == DONE for it in self.progress())
 
-    def progress(self):
+    def progress(self) -> tuple[Progress, ...]:
         """A types.Packing of each storage that is there, if there was any pack."""
         table = self._tables.in_force
         if table.last_pack == NO_PACK:
@@ -137,14 +148,14 @@ class Packing:
                       if it.pack == table.last_pack else Progress(peer.id, 0, 0)
                       for peer, it in found.items()])
 
-    def _left(self, peer, done):
+    def _left(self, peer: Peer, done: int) -> int | None:
         """Seconds, by how fast it has got on since this primary heard of it first."""
         since, then = self._first.get(peer, (0.0, done))
         if not then < done < DONE:
             return None
         return int((self._node.now - since) * (DONE - done) / (done - then))
 
-    def _answer(self):
+    def _answer(self) -> None:
         if self._orders and self.is_over():
             orders, self._orders = self._orders, {}
             removed = _removed(self.progress())
@@ -155,13 +166,13 @@ class Packing:
                 if peer.connection in node.peers:
                     node.answer(peer, request_id, OrderPack.Answer(removed))
 
-    def left(self, peer):
+    def left(self, peer: Peer) -> None:
         """A storage is gone."""
         self._progress.pop(peer, None)
         self._first.pop(peer, None)
         self.go_on()
 
-    def advanced(self, peer, packet):
+    def advanced(self, peer: Peer, packet: PackProgress) -> None:
         before = self._progress.get(peer)
         if packet.pack != self._tables.in_force.last_pack:
             return                      # it speaks of the past
@@ -178,12 +189,12 @@ class Packing:
         self.go_on()
 
 
-def _removed(progress):
+def _removed(progress: tuple[Progress, ...]) -> int:
     return min(MAX_ID, sum(it.removed for it in progress))      # whatever storages say
 
 
 @handles(OrderPack, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def order_pack(master, peer, packet, request_id):
+def order_pack(master: 'Master', peer: Peer, packet: OrderPack, request_id: int) -> None:
     last_told = master.serving.transactions.last_told
     if master.tables.newest.follows:
         raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
@@ -205,7 +216,7 @@ def order_pack(master, peer, packet, request_id):
 
 
 @handles(SetPackGc, sender=(NodeKind.ADMIN, NodeKind.CLIENT))
-def set_pack_gc(master, peer, packet, request_id):
+def set_pack_gc(master: 'Master', peer: Peer, packet: SetPackGc, request_id: int) -> None:
     master.status.check_runs()
     table, collects = master.tables.newest, packet.collects
     if collects and peer.kind == NodeKind.CLIENT:
@@ -228,7 +239,7 @@ def set_pack_gc(master, peer, packet, request_id):
 
 
 @handles(PackProgress, sender=NodeKind.STORAGE)
-def pack_advanced(master, peer, packet, request_id):
+def pack_advanced(master: 'Master', peer: Peer, packet: PackProgress, request_id: int) -> None:
     if master.serving is not None:      # else the cluster does not serve any more
         master.serving.packing.advanced(peer, packet)
         if master.serving.packing.is_over():

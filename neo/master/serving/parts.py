@@ -1,5 +1,6 @@
 """What exists only while the cluster is served."""
-from typing import Any
+
+from typing import TYPE_CHECKING
 
 from ...cluster.node import Peer
 from ...protocol.types import ClusterState, NodeKind, TableKey
@@ -26,6 +27,9 @@ from .standby import Following
 from .transactions import Finishing, Transactions
 from .truncation import Truncation
 
+if TYPE_CHECKING:
+    from ..node import Master
+
 
 class Serving:
     """Of one term.  `last_told` is the highest tid that anybody has heard of, `last_given` the
@@ -35,7 +39,7 @@ class Serving:
 
     filling: Filling                    # which others need that are made before it
 
-    def __init__(self, master: Any, last_told: int, last_given: int, next_oid: int) -> None:
+    def __init__(self, master: 'Master', last_told: int, last_given: int, next_oid: int) -> None:
         node, members, tables = master, master.members, master.tables
         storages, announcements = master.storages, master.announcements
         self._master, self._is_over = master, False

@@ -9,6 +9,7 @@ from ...protocol.packets import AddStorages, Ping
 from ...protocol.types import ErrorCode
 from ..tables import Tables
 
+
 class PendingOrders:
     """Of one term."""
 

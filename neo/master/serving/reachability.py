@@ -10,7 +10,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ...cluster.addresses import readable
 from ...cluster.node import Node, Peer, handles
@@ -23,6 +23,9 @@ from ..members import Members
 from ..storages import Storages
 from ..tables import Tables
 from .address_checks import AddressChecks, is_quiet
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 REACH = 'reach'                 # timer
 NAMED = 3                       # nodes that a report names; the others are counted
@@ -353,12 +356,13 @@ def _some(names: list[str]) -> str:
 
 
 @handles(CannotReach, sender=NodeKind.CLIENT)
-def cannot_reach(master: Any, peer: Peer, packet: CannotReach, request_id: int) -> None:
+def cannot_reach(master: 'Master', peer: Peer, packet: CannotReach, request_id: int) -> None:
     if master.serving is not None:
         master.serving.reachability.complain(peer, packet)
 
 
 @handles(ClientRedirected, sender=NodeKind.MASTER)
-def client_redirected(master: Any, peer: Peer, packet: ClientRedirected, request_id: int) -> None:
+def client_redirected(master: 'Master', peer: Peer, packet: ClientRedirected,
+                      request_id: int) -> None:
     if master.phase == ClusterState.RUNNING:
         master.serving.reachability.redirected(peer, packet)

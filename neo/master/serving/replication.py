@@ -10,12 +10,25 @@
 
 Of a cell that was there before, *finish* says whether what is committed has been written to it.
 """
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING
+
 from ...cluster.balance import settled
-from ...cluster.node import handles
+from ...cluster.node import Node, Peer, handles
+from ...cluster.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Fill, Filled, FillProgress
-from ...protocol.types import NodeKind
 from ...protocol.types import Filling as Progress
+from ...protocol.types import NodeKind, TableKey
+from ..tables import Tables
+from .checking import Checking
+from .departing_cells import Departures
+from .kept_cells import KeptCells
+from .oids import Oids
+from .transactions import Transactions
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 FILL = 'fill'                   # timer
 # A cell that is new is copied to when no transaction is open that does not write there, or after so
@@ -28,43 +41,43 @@ class Cell:
 
     __slots__ = 'upto', 'since', 'missed'
 
-    def __init__(self, missed):
-        self.upto = None                # it was told to copy up to this tid; None: not yet
-        self.since = 0                  # it was not told yet to copy from this tid; None: it was
+    def __init__(self, missed: int) -> None:
+        self.upto: int | None = None    # replication was requested up to this tid; None: not yet
+        self.since: int | None = 0      # it must still be requested from this tid; None: it was
         self.missed = missed            # the last transaction that was committed without it
 
 
 class Filling:
     """Of one term, while the cluster serves."""
 
-    def __init__(self, node, tables, transactions, oids, checking, departures, kept_cells,
-                 is_barred):
+    def __init__(self, node: Node, tables: Tables, transactions: Transactions, oids: Oids,
+                 checking: Checking, departures: Departures, kept_cells: KeptCells,
+                 is_barred: Callable[[Peer], bool]) -> None:
         self._node, self._tables = node, tables
         self._transactions, self._oids = transactions, oids
         self._checking, self._departures, self._kept_cells = checking, departures, kept_cells
         self._is_barred = is_barred     # of a Peer: it is not known to be reachable
         self._table = tables.in_force   # that was looked at last
-        # (row, storage) -> (TableKey, when): not yet written to by all, who are waited for until
-        # then.
-        self._new = {}
-        self._cells = {}                # Peer -> {row: Cell}
-        self._late = {}                 # Peers some of whose cells have to be told again
-        self._ready = {}                # (row, storage) -> None: filled, and not in a table yet
-        self._progress = {}             # Peer -> (FillProgress, when it began)
-        self._moved = {}                # Peer -> when it had new rows, or has come further
+        # Cells that not all clients write to yet: the table that added each, and a deadline.
+        self._new: dict[tuple[int, str], tuple[TableKey, float]] = {}
+        self._cells: dict[Peer, dict[int, Cell]] = {}       # by storage and partition
+        self._late: dict[Peer, None] = {}       # storages that need another request
+        self._ready: dict[tuple[int, str], None] = {}       # caught up, and not in a table yet
+        self._progress: dict[Peer, tuple[FillProgress, float]] = {}     # with the start time
+        self._moved: dict[Peer, float] = {}     # when it last got new partitions, or progressed
 
     # -- who is there -------------------------------------------------------------------------
-    def came(self, peer):
+    def came(self, peer: Peer) -> None:
         """It holds the table in force, and whatever it had unfinished has ended."""
         self._cells.setdefault(peer, {})
         self._look(peer)
 
-    def holds(self, peer):
+    def holds(self, peer: Peer) -> None:
         """It has the table in force only now."""
         if peer in self._cells:
             self._look(peer)
 
-    def left(self, peer):
+    def left(self, peer: Peer) -> None:
         self._cells.pop(peer, None)
         self._late.pop(peer, None)
         self._progress.pop(peer, None)
@@ -72,11 +85,11 @@ class Filling:
         for cell in [cell for cell in self._ready if cell[1] == peer.id]:
             del self._ready[cell]
 
-    def storages(self):
+    def storages(self) -> list[Peer]:
         """Peers some of whose cells are being filled."""
         return [peer for peer, cells in self._cells.items() if cells]
 
-    def table_changed(self):
+    def table_changed(self) -> None:
         former, self._table = self._table, self._tables.in_force
         self._kept_cells.table_changed()
         if former.last_pack != self._table.last_pack:
@@ -97,19 +110,19 @@ class Filling:
         self._departures.table_changed()
         self.settle()
 
-    def taken(self):
+    def taken(self) -> None:
         """Some client routes by a newer table, or is gone, or is not waited for any more."""
         self._look_at_new()
         self._write()
 
-    def _look_at_new(self):
+    def _look_at_new(self) -> None:
         if self._new:
             oldest = self._kept_cells.oldest()
             self._new = {cell: (key, until) for cell, (key, until) in self._new.items()
                          if key > oldest and until > self._node.now}
             self.told()
 
-    def _drop(self, peer, table):
+    def _drop(self, peer: Peer, table: PartitionTable) -> None:
         """Cells that it does not fill any more by this table, whether it has heard of that or not:
         what it says of them is of the past."""
         cells = self._cells[peer]
@@ -117,7 +130,7 @@ class Filling:
             del cells[row]
             self._ready.pop((row, peer.id), None)
 
-    def _look(self, peer):
+    def _look(self, peer: Peer) -> None:
         """Which of its cells are out of date by the table in force?  It hears of none before it
         holds that table itself."""
         if not peer.data.holds(self._tables.in_force):
@@ -132,7 +145,7 @@ class Filling:
         self._order(peer)
 
     # -- orders ---------------------------------------------------------------------------------
-    def _order(self, peer):
+    def _order(self, peer: Peer) -> None:
         """Tell it what it has not been told, as far as that can be copied by now."""
         if not peer.data.holds(self._tables.in_force):
             return                      # it would not know what that is about
@@ -141,7 +154,7 @@ class Filling:
             return                      # until `resume`
         transactions = self._transactions
         told = transactions.last_told
-        orders = {}                     # since -> rows
+        orders: dict[int, list[int]] = {}       # first tid -> partitions
         for row, cell in self._cells[peer].items():
             if cell.since is not None:
                 if transactions.are_over(cell.missed) and (row, peer.id) not in self._new:
@@ -154,13 +167,14 @@ class Filling:
             self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(rows)), since, told,
                                        self._oids.reserved_up_to))
 
-    def resume(self):
+    def resume(self) -> None:
         """Continue with the storages that are no longer barred."""
         for peer in self.storages():
             self._order(peer)
         self._write()
 
-    def missed(self, rows, storages, key, first, tid):
+    def missed(self, rows: Collection[int], storages: set[str], key: TableKey, first: int,
+               tid: int) -> None:
         """A transaction writes in these rows, with tids from `first` to `tid`; `storages` have
         voted what they were given by the table with that key."""
         given = self._tables.past.was_given
@@ -169,7 +183,7 @@ class Filling:
                 self.missed_by([row for row in rows if peer.id not in storages
                                 or not given(row, peer.id, key)], first, tid, peer)
 
-    def missed_by(self, rows, first, tid, peer):
+    def missed_by(self, rows: Collection[int], first: int, tid: int, peer: Peer) -> None:
         """The same of one storage, maybe after later transactions."""
         cells = self._cells.get(peer, {})
         for row in rows:
@@ -180,31 +194,31 @@ class Filling:
                 self._late[peer] = None
                 self._ready.pop((row, peer.id), None)
 
-    def told(self):
+    def told(self) -> None:
         """More transactions have been told."""
         for peer in list(self._late):
             self._order(peer)
 
     # -- for the operator -----------------------------------------------------------------------
-    def advanced(self, peer, packet):
-        before, began = self._progress.get(peer, (None, None))
+    def advanced(self, peer: Peer, packet: FillProgress) -> None:
+        before, began = self._progress.get(peer, (None, 0.0))
         if before is None or packet.done < before.done:
             began = self._node.now
         self._progress[peer] = packet, began
         self._moved[peer] = self._node.now
 
-    def goes_on(self):
+    def goes_on(self) -> bool:
         """Are rows being copied by somebody who gets further with that?"""
         now = self._node.now
         return any(now - self._moved[peer] < limits.FILL_STUCK for peer in self.storages())
 
-    def progress(self):
+    def progress(self) -> tuple[Progress, ...]:
         """A `types.Filling` of each storage that has told how far it has come."""
         return tuple(Progress(peer.id, packet.bytes, left(packet.done, self._node.now - began))
                      for peer, (packet, began) in self._progress.items() if self._cells.get(peer))
 
     # -- their end --------------------------------------------------------------------------------
-    def filled(self, peer, rows, upto):
+    def filled(self, peer: Peer, rows: Collection[int], upto: int) -> None:
         cells = self._cells.get(peer, {})
         for row in rows:
             cell = cells.get(row)
@@ -212,12 +226,12 @@ class Filling:
                 self._ready[row, peer.id] = None
         self._write()
 
-    def settle(self):
+    def settle(self) -> None:
         """Rows may have been compared or mended that had to stay as they were."""
         self._kept_cells.look_again()
         self._write()
 
-    def _write(self):
+    def _write(self) -> None:
         """Those that are ready are up to date with one table, once no other is under way, and if no
         check needs their row as it is."""
         if self._tables.pending:
@@ -241,17 +255,18 @@ class Filling:
 
 
 @handles(Filled, sender=NodeKind.STORAGE)
-def rows_are_filled(master, peer, packet, request_id):
+def rows_are_filled(master: 'Master', peer: Peer, packet: Filled, request_id: int) -> None:
     if master.serving is not None:      # else the cluster does not serve any more
         master.serving.filling.filled(peer, packet.rows, packet.upto)
 
 
 @handles(FillProgress, sender=NodeKind.STORAGE)
-def rows_are_being_filled(master, peer, packet, request_id):
+def rows_are_being_filled(master: 'Master', peer: Peer, packet: FillProgress,
+                          request_id: int) -> None:
     if master.serving is not None:
         master.serving.filling.advanced(peer, packet)
 
 
-def left(done, seconds):
+def left(done: int, seconds: float) -> int | None:
     """Seconds until all is done, when so many thousandths have taken `seconds`."""
     return int(max(0, seconds) * max(0, 1000 - done) / done) if done else None

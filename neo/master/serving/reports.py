@@ -1,7 +1,8 @@
 """What clients tell of themselves and of storages, and storages of clients."""
 import logging
+from typing import TYPE_CHECKING
 
-from ...cluster.node import handles
+from ...cluster.node import Peer, handles
 from ...protocol.limits import MAX_MESSAGE
 from ...protocol.packets import (ConditionChanged, CopiedFrom, FoundBroken, ProtectionTold,
                                  TableTaken, TransactionBlocks, UndosTaken)
@@ -9,22 +10,25 @@ from ...protocol.types import NodeKind
 from ..past_cells import BEFORE_ALL
 from ..status import SERVING
 
+if TYPE_CHECKING:
+    from ..node import Master
+
 CLIENT = NodeKind.CLIENT
 PLACES = 1000                   # so many broken revisions of one storage are told apart
 
 
 @handles(TableTaken, sender=CLIENT, phase=SERVING)
-def table_taken(master, peer, packet, request_id):
+def table_taken(master: 'Master', peer: Peer, packet: TableTaken, request_id: int) -> None:
     master.serving.taken(peer, packet.key)
 
 
 @handles(UndosTaken, sender=CLIENT, phase=SERVING)
-def undos_taken(master, peer, packet, request_id):
+def undos_taken(master: 'Master', peer: Peer, packet: UndosTaken, request_id: int) -> None:
     master.serving.taken(peer, BEFORE_ALL, packet.key)
 
 
 @handles(FoundBroken, sender=CLIENT)
-def found_broken(master, peer, packet, request_id):
+def found_broken(master: 'Master', peer: Peer, packet: FoundBroken, request_id: int) -> None:
     storage = master.members.storages.get(packet.storage)
     if storage is None:
         return                          # it has gone meanwhile
@@ -42,7 +46,8 @@ def found_broken(master, peer, packet, request_id):
 
 
 @handles(ConditionChanged, sender=NodeKind.STORAGE)
-def condition_changed(master, peer, packet, request_id):
+def condition_changed(master: 'Master', peer: Peer, packet: ConditionChanged,
+                      request_id: int) -> None:
     # Also if this master does not lead yet: it is not said again when it does.
     peer.data.condition, peer.data.disk = packet.condition, packet.disk
     peer.data.lacks, peer.data.without = packet.broken, packet.without
@@ -55,7 +60,7 @@ def condition_changed(master, peer, packet, request_id):
 
 
 @handles(ProtectionTold, sender=(NodeKind.ADMIN, NodeKind.MASTER))
-def protection_told(master, peer, packet, request_id):
+def protection_told(master: 'Master', peer: Peer, packet: ProtectionTold, request_id: int) -> None:
     peer.data.protection = packet.protection
     peer.data.condition = packet.condition[:MAX_MESSAGE]
     if peer.kind == NodeKind.MASTER:
@@ -65,15 +70,16 @@ def protection_told(master, peer, packet, request_id):
 
 
 @handles(CopiedFrom, sender=NodeKind.STORAGE)
-def copied_from(master, peer, packet, request_id):
-    found = {}
+def copied_from(master: 'Master', peer: Peer, packet: CopiedFrom, request_id: int) -> None:
+    found: dict[int, dict[str, list[int]]] = {}
     for row, id, *span in packet.origins:
         found.setdefault(row, {})[id] = span
     peer.data.origins.update(found)
 
 
 @handles(TransactionBlocks, sender=NodeKind.STORAGE)
-def transaction_blocks(master, peer, packet, request_id):
+def transaction_blocks(master: 'Master', peer: Peer, packet: TransactionBlocks,
+                       request_id: int) -> None:
     client = master.members.clients.get(packet.client)
     if client is not None and master.serving is not None:       # else it has gone meanwhile
         master.serving.blocking.blocks(client, packet.ttid, packet.seconds)

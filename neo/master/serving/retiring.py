@@ -9,7 +9,8 @@
 
 The table is all there is to remember: another primary goes on where this one was.
 """
-from typing import Any
+
+from typing import TYPE_CHECKING
 
 from ...cluster import balance
 from ...cluster.formatting import rows_text
@@ -29,6 +30,9 @@ from .dropped_storages import DroppedStorages
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
 from .pending_commands import PendingOrders
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 
 class Retiring:
@@ -147,7 +151,7 @@ def future_text(table: PartitionTable, id: str) -> str:
 
 
 @handles(Retire, sender=NodeKind.ADMIN)
-def retire(master: Any, peer: Peer, packet: Retire, request_id: int) -> None:
+def retire(master: 'Master', peer: Peer, packet: Retire, request_id: int) -> None:
     master.status.check_runs()
     ids = sorted(set(packet.nodes), key=node_order)
     for id in ids:
@@ -158,7 +162,7 @@ def retire(master: Any, peer: Peer, packet: Retire, request_id: int) -> None:
         master.serving.retiring.order(peer, request_id, ids, packet.drained)
 
 
-def keep(master: Any, peer: Peer, packet: Retire, request_id: int) -> None:
+def keep(master: 'Master', peer: Peer, packet: Retire, request_id: int) -> None:
     """They are not to leave after all, or can have rows again."""
     serving, before = master.serving, master.tables.newest
     ids = sorted(set(packet.nodes), key=node_order)

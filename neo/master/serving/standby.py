@@ -1,6 +1,7 @@
 """A cluster that follows another one: who may write in it, what is shown of it, and how that begins
 and ends (docs/design/standby.md).  The copying is done by a client."""
-from typing import Any
+
+from typing import TYPE_CHECKING
 
 from ...cluster.ids import node_order, tid_text, time_of
 from ...cluster.node import Node, Peer, Refused, handles, refused
@@ -17,6 +18,9 @@ from .packing import Packing
 from .pending_commands import PendingOrders
 from .transactions import Transactions
 from .truncation import Order, Truncation
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 START = 'start following'       # timer
 FRESH = 2.0                     # seconds for which it is believed that nothing is missing
@@ -235,7 +239,7 @@ class Following:
 
 
 @handles(Follow, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def follow(master: Any, peer: Peer, packet: Follow, request_id: int) -> None:
+def follow(master: 'Master', peer: Peer, packet: Follow, request_id: int) -> None:
     if not gives_orders(peer.role):
         raise refused('replicating from another cluster requires an admin node certificate')
     serving = master.serving
@@ -245,11 +249,11 @@ def follow(master: Any, peer: Peer, packet: Follow, request_id: int) -> None:
 
 
 @handles(PlanFollowing, sender=NodeKind.ADMIN)
-def plan_following(master: Any, peer: Peer, packet: PlanFollowing, request_id: int) -> None:
+def plan_following(master: 'Master', peer: Peer, packet: PlanFollowing, request_id: int) -> None:
     master.status.check_runs()
     master.serving.following.start(peer, request_id, dry_run=True)
 
 
 @handles(SetUpstream, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def set_upstream(master: Any, peer: Peer, packet: SetUpstream, request_id: int) -> None:
+def set_upstream(master: 'Master', peer: Peer, packet: SetUpstream, request_id: int) -> None:
     master.serving.following.change(peer, request_id, packet)

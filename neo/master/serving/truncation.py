@@ -7,7 +7,7 @@
                (starting/removal.py)
 """
 from collections.abc import Collection
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ...cluster.context import Gathering
 from ...cluster.ids import tid_text
@@ -21,6 +21,9 @@ from ..members import Members
 from ..tables import Tables
 from .packing import Packing
 from .transactions import Transactions
+
+if TYPE_CHECKING:
+    from ..node import Master
 
 
 class Order(NamedTuple):
@@ -113,15 +116,15 @@ class Truncation:
 
 
 @handles(Truncate, sender=NodeKind.ADMIN)
-def truncate(master: Any, peer: Peer, packet: Truncate, request_id: int) -> None:
+def truncate(master: 'Master', peer: Peer, packet: Truncate, request_id: int) -> None:
     master.status.check_runs()
     master.serving.truncation.check(packet.tid)
 
-    def found(master: Any, answers: dict[Peer, Any]) -> None:
+    def found(master: Node, answers: dict[Peer, Any]) -> None:
         # What the storages have said may be of another term; it is true all the same.
         master.handle_late(order, [(peer, answers.values(), request_id)])
 
-    def order(master: Any, peer: Peer, answers: Collection[Any], request_id: int) -> None:
+    def order(master: 'Master', peer: Peer, answers: Collection[Any], request_id: int) -> None:
         master.status.check_runs()
         master.serving.truncation.order(peer, request_id, packet.tid, answers)
     Gathering(master, {storage: last_before(storage, packet.tid)

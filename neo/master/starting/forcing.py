@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 from operator import itemgetter
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ...cluster.facts import packed_so_far
 from ...cluster.formatting import rows_text
@@ -32,6 +32,9 @@ from . import in_doubt
 from .obstacles import waiting_for
 from .start_requests import ForcedStart, StartOrders
 
+if TYPE_CHECKING:
+    from ..node import Master
+
 Row = dict[str, CellState]      # id of a storage -> its cell
 States = dict[str, Any]         # id of a storage -> its RequestTerm.Answer
 Copies = dict[str, int]         # id of a storage -> tid up to which it has everything of a row
@@ -42,7 +45,8 @@ SHOWN = 3                       # of several records that are lost, so many are 
 
 
 @handles(ForceStart, PlanForcedStart, sender=NodeKind.ADMIN)
-def force(master: Any, peer: Peer, packet: ForceStart | PlanForcedStart, request_id: int) -> None:
+def force(master: Master, peer: Peer, packet: ForceStart | PlanForcedStart,
+          request_id: int) -> None:
     is_question = type(packet) is PlanForcedStart
     reason = ''
     if master.phase != ClusterState.RECOVERING or master.tables.pending:
@@ -122,8 +126,8 @@ class Forcing:
 
 def _last(state: Any) -> int:
     """The highest tid that a storage knows of."""
-    return max([state.last_tid] + [it.tid for it in state.told]
-               + [it.tid for it in state.unfinished if it.tid is not None])
+    locked = [it.tid for it in state.unfinished if it.tid is not None]
+    return max([state.last_tid, *locked, *[it.tid for it in state.told]])
 
 
 class Plan:
@@ -210,7 +214,7 @@ class Plan:
                 ', …' * (len(named) > SHOWN)))
         if len(named) < len(self.broken):
             texts.append('more records of %s may be corrupt in every connected copy' % (
-                rows_text([row for tid, row in self.broken if not tid])))
+                rows_text([row for tid, row in self.broken if not tid and row is not None])))
         return '; '.join(texts) or 'nothing is known to be lost'
 
 

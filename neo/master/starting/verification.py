@@ -25,7 +25,7 @@ from ..round import Obedience, Poll, Round
 from ..status import Status
 from ..tables import Cell, Tables
 from . import in_doubt
-from .removal import remove, removal, there
+from .removal import removal, remove, there
 from .start_requests import StartOrders
 
 # Who is left out by a forced start may have given more oids, of which clients still have objects.
@@ -74,7 +74,7 @@ class Verification:
         spans: dict[str, list[Span]] = {}
         for locked in self.locked:
             for id in sorted(locked.uncertain, key=node_order):
-                spans.setdefault(id, []).append(Span(*locked.it[:3]))
+                spans.setdefault(id, []).append(Span._make(locked.it[:3]))
         storages = self._members.storages
         Poll(self._node, self._tables, {storages[id]: FindTransactions(tuple(asked))
                                         for id, asked in spans.items()}, self._found)
@@ -150,7 +150,8 @@ class Verification:
         states = [self._states[id] for id in table.readers() if id in self._states]
         tids = []
         for state in states:
-            finished = [RowTid(row, it.tid) for it in in_doubt.locked_by(state).values()
+            finished = [RowTid(row, in_doubt.tid_of(it))
+                        for it in in_doubt.locked_by(state).values()
                         if it.ttid in kept for row in it.rows]
             tids += [RowTid(it.row, tid) for it in [*state.told, *finished]
                      for tid in there(table.cuts, state.history, [it.tid])]

@@ -26,7 +26,8 @@ class Checked(Desk):
         self.told = self.talk.node.serving.transactions.last_told
 
     def check(self, *rows, first=0, last=MAX_TID):
-        self.admin.say(Check([CheckedRow(*row) for row in rows or [(None, None)]], first, last))
+        asked = tuple(CheckedRow(*row) for row in rows or [(None, None)])
+        self.admin.say(Check(asked, first, last))
 
     def tick(self):
         for name in [name for name in self.talk.timers if name in ('check', 'mend')]:

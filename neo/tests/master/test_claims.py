@@ -7,8 +7,8 @@ from neo.protocol.limits import MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD, MAX_TTIDS_OPEN
 from neo.protocol.packets import (ClientIsSilent, DropLocked, Error, Finish, Invalidate, Lock,
                                   MayBeAhead, NodesChanged, RequestTerm, ReserveOids, Settle,
                                   TakeOids, TakeTtids)
-from neo.protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD,
-                                ClusterState, ErrorCode)
+from neo.protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD, Ballot,
+                                ClusterState, ErrorCode, TableKey)
 from neo.protocol.versions import NEO_2_0, PRESENT
 
 from .conversation import (Conversation, begin, finish, grant, lock, never_voted, refusal, running,
@@ -69,7 +69,8 @@ def test_a_vote_of_who_has_no_cell_does_not_matter(other):
     """It may have been taken out of the table meanwhile."""
     talk, storages = running(2, replicas=1)
     client = talk.client()
-    client.say(Finish(begin(client), (1, 1), (1,), (), (('S1', 1), ('S2', 2), (other, 3)), ()))
+    voted = Ballot('S1', 1), Ballot('S2', 2), Ballot(other, 3)
+    client.say(Finish(begin(client), TableKey(1, 1), (1,), (), voted, ()))
     for storage in storages:
         lock(storage)
     assert client.hears(Finish.Answer)

@@ -183,7 +183,7 @@ def test_what_was_copied_behind_the_end_of_a_check_was_not_compared(later):
         orders = [second.take(Fill)[0] for _ in range(2)]
         copied = max(order.upto for order in orders)
         assert copied > desk.told
-    second.say(CopiedFrom([Origin(1, 'S1', copied, copied)]))
+    second.say(CopiedFrom((Origin(1, 'S1', copied, copied),)))
     if later:
         for order in orders:
             second.say(Filled(order.rows, order.upto))

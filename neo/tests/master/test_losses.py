@@ -37,8 +37,9 @@ def test_a_storage_lost_while_it_is_waited_for(request_kind, lost, replicas):
         table = write(other).table
         assert all(Cell(storages[lost].id, OUT) in row for row in table.rows)
         kinds = [type(packet) for packet, _ in client.heard]
-        answers = {Lock: Finish, ReserveOids: TakeOids, WhatBecameOf: WhatBecameOf}
-        assert kinds.index(TableChanged) < kinds.index(answers[request_kind].Answer)
+        answers = {Lock: Finish.Answer, ReserveOids: TakeOids.Answer,
+                   WhatBecameOf: WhatBecameOf.Answer}
+        assert kinds.index(TableChanged) < kinds.index(answers[request_kind])
     else:
         # What is answered late belongs to the past.
         assert not client.open and other.open

@@ -5,7 +5,7 @@ import pytest
 
 from neo.protocol.packets import (AddStorages, Check, DropStorage, ForceStart, KillNode, Retire,
                                   SetClusterState, SetPackGc, SetReplicas, Shrink, Truncate, Tweak)
-from neo.protocol.types import ClusterState
+from neo.protocol.types import CheckedRow, ClusterState
 
 from .conversation import Conversation, Desk, grant
 from .test_forcing import UP, Alone, cells
@@ -46,7 +46,7 @@ def test_one_leaves_when_others_have_its_rows_or_stays() -> None:
 @pytest.mark.parametrize('packet, line', [
     (SetReplicas(1), 'the number of replicas is now 1, it was 0'),
     (SetPackGc(False), 'packs remove old revisions only, and keep unreferenced objects'),
-    (Check(((None, None),), 0, 1), 'the check of partitions 0-3 begins'),
+    (Check((CheckedRow(None, None),), 0, 1), 'the check of partitions 0-3 begins'),
     (Shrink(), 'shrinking the databases of S1, S2'),
     (SetClusterState(ClusterState.STOPPING), 'stopping the cluster')])
 def test_one_line(packet: Any, line: str) -> None:
