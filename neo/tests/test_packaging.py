@@ -26,11 +26,12 @@ def test_sdist_and_wheel(tmp_path: Path) -> None:
     source = shutil.copytree(ROOT, tmp_path / 'source', ignore=lambda directory, names: [
         name for name in names if name == '__pycache__' or directory == str(ROOT) and (
             name.startswith('.') or name.endswith('.egg-info') or name in ('var', 'build'))])
-    with tarfile.open(build('sdist', source, tmp_path / 'sdist')) as sdist:
+    archive = build('sdist', source, tmp_path / 'sdist')
+    with tarfile.open(archive) as sdist:
         names = {name.partition('/')[2] for name in sdist.getnames()}
     assert files(source, 'neo', 'docs', 'deploy') | {'CHANGES', 'neo.conf'} <= names
 
-    shutil.unpack_archive(*(tmp_path / 'sdist').iterdir(), tmp_path / 'unpacked')
+    shutil.unpack_archive(archive, tmp_path / 'unpacked')
     unpacked, = (tmp_path / 'unpacked').iterdir()
     with zipfile.ZipFile(build('wheel', unpacked, tmp_path / 'wheel')) as wheel:
         wheel.extractall(tmp_path / 'installed')
