@@ -7,7 +7,7 @@ from ..protocol.packets import ConditionChanged
 from ..protocol.types import DiskShortage, ErrorCode, Protection
 
 PLACES = 1000                   # so many broken places are told apart
-BROKEN = 'broken data'          # condition
+BROKEN = 'corrupt data'         # condition
 
 
 class Conditions:
@@ -32,7 +32,7 @@ class Conditions:
             if is_news:
                 self._node.log('%s', text, level=logging.WARNING)
         elif self._texts.pop(name, None):
-            self._node.log('solved: %s', name)
+            self._node.log('resolved: %s', name)
         self.tell()
 
     def change_disk(self, text, full=False):
@@ -68,8 +68,8 @@ class Conditions:
 
     def _broken_text(self):
         count = len(self._broken)
-        return 'broken data%s: %s' % (' in %d places, the last one' % count if count > 1 else '',
-                                      next(reversed(self._broken)))
+        return 'corrupt data%s: %s' % (' in %d places, most recently' % count if count > 1 else '',
+                                       next(reversed(self._broken)))
 
     def filled(self, rows):
         """These have been copied from elsewhere."""
@@ -92,5 +92,5 @@ class Conditions:
 
 
 def broken_text(tid, oid):
-    return ('the metadata of transaction %#x are broken' % tid if oid is None
-            else 'object %#x is broken at %#x' % (oid, tid))
+    return ('the metadata of transaction %#x is corrupt' % tid if oid is None
+            else 'object %#x is corrupt at %#x' % (oid, tid))

@@ -26,8 +26,8 @@ PACKED = 'p'                    # ZODB's status of a transaction that a pack has
 def _advice(space: DiskSpace, wanted: int) -> str:
     """Describe the disk, and how the operator can get `wanted` bytes free."""
     missing = wanted - space.free + max(0, space.kept - space.reserved)
-    return ('%s has %s free, beside %s kept in reserve and %s promised to open transactions. Free'
-            ' %s there, let the disk grow, add a storage, or run neoctl pack --days 7' % (
+    return ('%s has %s free, besides %s kept in reserve and %s promised to open transactions. Free'
+            ' %s there, enlarge the disk, add a storage, or run neoctl pack --days 7' % (
                 space.path, *map(size_text, (*space[1:4], missing))))
 
 
@@ -120,9 +120,9 @@ class Space:
     def _describe(self) -> str:
         # Admin nodes of NEO 2.1 parse the first words: see cluster/wording_2_1.py.
         if self._refuses:
-            return 'disk full: what is written to rows without another copy is refused'
+            return 'disk full: writes to partitions that have no other copy are refused'
         if self.full:
-            return ('disk full: clients write to the other copies. It catches up once %s are free'
+            return ('disk full: clients write to the other copies. It catches up once %s is free'
                     % size_text(limits.SPACE_BACK))
         return 'disk nearly full'
 

@@ -180,8 +180,8 @@ class PackSlices:
         return (oid, 0) if oid <= MAX_ID else None
 
     def _finish(self) -> None:
-        self._node.log('%d rows are packed up to %s: %d revisions were removed', len(self._active),
-                       tid_text(packed_so_far(self.pack)), self._removed)
+        self._node.log('packed %d partitions up to %s: %d revisions were removed',
+                       len(self._active), tid_text(packed_so_far(self.pack)), self._removed)
         partitions, again = set(self._active), self._to_be_packed_again()
         if again < partitions:          # else it would meet the same data again
             self._forget_passed(again)

@@ -16,7 +16,7 @@ LOOKED_UP = 100         # objects, before it is looked whether the answer is lon
 
 
 def not_readable(node, row):
-    return Refused(ErrorCode.NOT_HERE, '%s has no readable cell of row %d' % (node.id, row))
+    return Refused(ErrorCode.NOT_HERE, '%s has no readable cell of partition %d' % (node.id, row))
 
 
 def must_wait(node, peer, packet, request_id):
@@ -137,7 +137,7 @@ def check_packed(node, packet):
     pack = node.table.last_pack
     if packet.start <= max(pack.tid, packet.packed.tid) and (
             pack != packet.packed or node.packing.lacks(packet.rows)):
-        raise Refused(ErrorCode.NOT_READY, 'these rows are being packed')
+        raise Refused(ErrorCode.NOT_READY, 'these partitions are being packed')
 
 
 @handles(ListTransactions, sender=(CLIENT, STORAGE), phase=RUNNING)

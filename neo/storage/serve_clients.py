@@ -25,12 +25,12 @@ def identify(node, peer, packet, request_id):
         node.links.identify(node, peer, packet, request_id)
         return
     if packet.kind != CLIENT:
-        raise Refused(ErrorCode.REFUSED, 'a storage serves clients and storages only')
+        raise Refused(ErrorCode.REFUSED, 'a storage accepts only clients and storages')
     if packet.id is None:
         raise Refused(ErrorCode.REFUSED, 'this is a storage, not a master')
     if packet.cluster != node.cluster or (
             node.state.cluster_id is not None and packet.cluster_id != node.state.cluster_id):
-        raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is a storage of another cluster')
+        raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this storage belongs to another cluster')
     if packet.id[0] != 'C':
         raise Refused(ErrorCode.REFUSED, 'a client has to get its id from the primary master first')
     if not admit(node, peer, packet, request_id):
@@ -52,7 +52,7 @@ def admit(node, peer, packet, request_id):
     if client.identity is None:
         client.identity = packet.identity       # a master of the former release does not tell it
     elif client.identity != packet.identity:
-        raise Refused(ErrorCode.NOT_READY, '%s is another client' % packet.id)
+        raise Refused(ErrorCode.NOT_READY, '%s is the id of another client' % packet.id)
     if client.peer is not None:
         # It has lost its former connection, and this node has not heard of that yet.
         former = client.peer
@@ -123,9 +123,9 @@ def forget(node, transactions):
 def park(node, peer, packet, request_id, ttid):
     """Serve this again when transaction `ttid` is unlocked."""
     if peer.outgoing:
-        raise ProtocolError('%s from who was asked itself' % type(packet).__name__)
+        raise ProtocolError('unexpected %s on an outgoing connection' % type(packet).__name__)
     if peer.data.parked >= limits.MAX_PARKED:
-        raise Refused(ErrorCode.NOT_READY, 'too many reads wait for commits in progress')
+        raise Refused(ErrorCode.NOT_READY, 'too many reads are waiting for commits in progress')
     peer.data.parked += 1
     node.parked.setdefault(ttid, []).append((peer, packet, request_id))
 

@@ -28,8 +28,8 @@ RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
 def joined(node, peer, answer, context):
     state = node.state
     if state.is_member and answer.cluster_id not in (None, state.cluster_id):
-        _refused(node, peer, 'the database belongs to another cluster called %s than the master'
-                 % node.cluster)
+        _refused(node, peer, 'the database belongs to another cluster than the master, although'
+                 ' both are called %s' % node.cluster)
         return
     node.accept(peer, MASTER, answer.id)
     node.joined(peer, answer.your_id, answer.session)
@@ -85,7 +85,7 @@ def request_term(node, peer, packet, request_id):
         backups.report(node, peer)
         serve_clients.admit_waiting(node)
     else:
-        node.log('%s is refused term %d: this storage has promised term %d to another master', peer,
+        node.log('refused %s term %d: this storage has promised term %d to another master', peer,
                  packet.term, state.term)
     node.durable()
     engine = node.engine
@@ -102,7 +102,7 @@ def write_table(node, peer, packet, request_id):
     state, table = node.state, packet.table
     key = TableKey(table.term, table.ptid)
     if table.term != node.term:
-        raise Refused(ErrorCode.REFUSED, 'the table is of term %d, and term %d was promised since'
+        raise Refused(ErrorCode.REFUSED, 'the table is from term %d, but term %d has since begun'
                       % (table.term, node.term))
     if state.is_member:
         if state.cluster_id != packet.cluster_id or not knows(
@@ -114,12 +114,12 @@ def write_table(node, peer, packet, request_id):
             raise Refused(ErrorCode.REFUSED, 'the cluster has %d partitions, not %d'
                           % (state.partitions, packet.partitions))
         if tuple(state.table_key) > tuple(key):
-            raise Refused(ErrorCode.REFUSED, 'this storage has a later table')
+            raise Refused(ErrorCode.REFUSED, 'this storage has a newer partition table')
     if any(member.id == node.id and member.identity != state.identity
            for member in packet.members):
         raise Refused(ErrorCode.REFUSED, '%s is the id of another storage' % node.id)
     if len(table.rows) != packet.partitions or not packet.partitions:
-        raise Refused(ErrorCode.REFUSED, 'a table of %d rows for %d partitions'
+        raise Refused(ErrorCode.REFUSED, 'the table has %d partitions instead of %d'
                       % (len(table.rows), packet.partitions))
     state.put(cluster_id=packet.cluster_id, id=node.id, partitions=packet.partitions, table=table,
               members=packet.members)
@@ -157,7 +157,7 @@ def put_in_force(node, written):
     state.put(in_force=table)
     added = is_added(node, written.members)
     if added and not node.belonged and node.phase == RUNNING:
-        node.log('%s is added to the cluster', node.id)
+        node.log('%s was added to the cluster', node.id)
     node.belonged |= added
     node.lazily()
     node.use_table(PartitionTable.unpack(table))
@@ -178,10 +178,10 @@ def tell_changes(node, before, after):
     if moves:
         node.log('the partition table has changed: %s', moves)
     elif id in before.out_of_date and id not in after.out_of_date:
-        node.log('all rows are up to date')
+        node.log('all partitions are up to date')
     if (id in before.leaving) != (id in after.leaving) and id in after.storages():
-        node.log('%s gives its rows to other storages' if (
-            id in after.leaving) else '%s keeps its rows', id)
+        node.log('%s is moving its partitions to other storages' if (
+            id in after.leaving) else '%s keeps its partitions', id)
 
 
 @handles(TableChanged, sender=MASTER)
@@ -189,7 +189,7 @@ def table_changed(node, peer, packet, request_id):
     if node.term is None or node.state.table is None:
         return                          # all is told again to who has written a table
     if len(packet.table.rows) != node.state.partitions:
-        raise ProtocolError('a table of %d rows' % len(packet.table.rows))
+        raise ProtocolError('unexpected table with %d partitions' % len(packet.table.rows))
     node.use_table(PartitionTable.unpack(packet.table))
 
 
@@ -198,10 +198,10 @@ def settle(node, peer, packet, request_id):
     obeyed(node, peer)
     for kept in packet.keep:
         if kept.first is None or kept.tid is None or not kept.first <= kept.tid <= MAX_TID:
-            raise Refused(ErrorCode.REFUSED, '%r can\'t be kept' % (kept,))
+            raise Refused(ErrorCode.REFUSED, '%r cannot be kept' % (kept,))
     transactions = node.transactions
     if transactions.kept and node.preparing.queue:
-        raise Refused(ErrorCode.NOT_READY, 'unfinished transactions are being settled already')
+        raise Refused(ErrorCode.NOT_READY, 'unfinished transactions are already being resolved')
     node.reservations.committed([kept.ttid for kept in packet.keep])
     left = transactions.settle(packet.keep, node.state.partitions)
     node.tidy()
@@ -243,9 +243,9 @@ def find_transactions(node, peer, packet, request_id):
 def remove_above(node, peer, packet, request_id):
     obeyed(node, peer)
     if node.transactions.kept:
-        raise Refused(ErrorCode.REFUSED, 'unfinished transactions have to be settled first')
+        raise Refused(ErrorCode.REFUSED, 'unfinished transactions must be resolved first')
     if node.table is None:
-        raise Refused(ErrorCode.REFUSED, 'there is no table that tells what was removed')
+        raise Refused(ErrorCode.REFUSED, 'no partition table records this truncation')
     truncation.lower_watermarks(node)
     # Oids of what is removed are not given again.
     node.state.put(history=packet.history, oid_mark=node.state.next_oid())
@@ -264,7 +264,7 @@ def remove_above(node, peer, packet, request_id):
 def reserve_oids(node, peer, packet, request_id):
     obeyed(node, peer)
     if packet.mark > MAX_OID:
-        raise Refused(ErrorCode.REFUSED, 'the mark of oids can\'t be %#x' % packet.mark)
+        raise Refused(ErrorCode.REFUSED, 'the oid mark %#x is out of range' % packet.mark)
     if packet.mark > node.state.oid_mark:
         node.state.put(oid_mark=packet.mark)
     node.durable()
@@ -346,7 +346,7 @@ def nodes_changed(node, peer, packet, request_id):
 @handles(Fill, sender=MASTER, phase=RUNNING)
 def fill(node, peer, packet, request_id):
     if packet.upto > MAX_TID:           # what is asked of others ends behind it
-        raise ProtocolError('no transaction is %#x' % packet.upto)
+        raise ProtocolError('tid %#x is out of range' % packet.upto)
     if packet.oid_mark > node.state.oid_mark:
         node.state.put(oid_mark=packet.oid_mark)
         node.lazily()
@@ -360,7 +360,7 @@ def lock(node, peer, packet, request_id):
     transactions, ttid = node.transactions, packet.ttid
     txn = transactions.by_ttid.get(ttid)
     if txn is not None and txn.tid is not None:
-        raise Refused(ErrorCode.REFUSED, 'transaction %#x has its tid already' % ttid)
+        raise Refused(ErrorCode.REFUSED, 'transaction %#x already has a tid' % ttid)
     if txn is None or txn.state is not VOTED:
         raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x was not voted here' % ttid)
     try:

@@ -16,9 +16,9 @@ def shrink(node, peer, packet, request_id):
         node.log('shrinking the database: it has %s of unused space', size_text(unused))
         node.want_slices(SHRINK)
     else:
-        node.log('the database has no space to give back')
+        node.log('the database has no space to release')
     node.answer(peer, request_id, Shrink.Answer(
-        '%s are given back' % size_text(unused) if unused else 'there is nothing to give back'))
+        'releasing %s' % size_text(unused) if unused else 'there is nothing to release'))
 
 
 def slice(node, amount):

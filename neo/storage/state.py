@@ -15,9 +15,9 @@ TABLES = 'table', 'in_force'
 # Values that older releases do not read and must not ignore, with the first release that knows
 # each.  They may ignore `origins`, `passed`, `marked` and `unmarked`.
 OBSTACLES = {
-    'broken': ('records are broken', NEO_2_1),
-    'unnamed': ('records are broken', NEO_2_1),
-    'doubted': ('a copy that was found wrong is being made anew', NEO_2_1),
+    'broken': ('records are corrupt', NEO_2_1),
+    'unnamed': ('records are corrupt', NEO_2_1),
+    'doubted': ('a copy that failed a check is being replicated again', NEO_2_1),
 }
 
 

@@ -118,7 +118,7 @@ class Silence:
             self._node.ask(peer, DoesWait(txn.ttid), Question(self, txn))
 
     def report(self, client: Client,
-               why: str = 'blocks other transactions, and does not answer') -> None:
+               why: str = 'blocks other transactions and does not respond') -> None:
         """Ask the primary to disconnect the client."""
         node = self._node
         if not client.reported and node.master is not None:

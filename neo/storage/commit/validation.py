@@ -12,22 +12,22 @@ from .transaction import OPEN, RESERVED
 
 
 def not_here(node, row):
-    return Refused(ErrorCode.NOT_HERE, '%s has no cell of row %d' % (node.id, row))
+    return Refused(ErrorCode.NOT_HERE, '%s has no cell of partition %d' % (node.id, row))
 
 
 def too_high(oid, most):
-    return refused('object %#x is above the highest one that can be stored now, %#x', oid, most)
+    return refused('object %#x is above the highest oid that can be stored now, %#x', oid, most)
 
 
 def own(node, peer, ttid):
     """The transaction of this client that is still open, or None."""
     txn = node.transactions.by_ttid.get(ttid)
     if txn is not None and txn.state is RESERVED:
-        raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x is of another term' % ttid)
+        raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x is from another term' % ttid)
     if txn is not None:
         if txn.client is not peer.data:
             # One of them has made up the ttid, and the other one is to get another one.
-            raise Refused(ErrorCode.RETRY, 'transaction %#x is of another client' % ttid)
+            raise Refused(ErrorCode.RETRY, 'transaction %#x belongs to another client' % ttid)
         if txn.tid is not None:
             raise refused('transaction %#x is being finished', ttid)
     return txn
@@ -37,15 +37,15 @@ def open_for_stores(node, peer, packet):
     """The same; no stores come by the ttid of another term, nor more than one client may have."""
     client, ttid, amounts = peer.data, packet.ttid, node.amounts
     if client.locked + len(packet.records) + 2 * len(packet.checks) > amounts.max_locked:
-        raise refused('a client can lock %d objects at a storage, and no more: commit in smaller'
+        raise refused('a client can lock at most %d objects on a storage: commit in smaller'
                       ' transactions', amounts.max_locked)
     txn = own(node, peer, ttid)
     if txn is None:
         if len(client.transactions) >= amounts.max_open:
-            raise refused('a client can have %d open transactions at a storage, and no more',
+            raise refused('a client can have at most %d open transactions on a storage',
                           amounts.max_open)
         if term_of(ttid) != node.term:
-            raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x is of another term' % ttid)
+            raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x is from another term' % ttid)
         if node.draining and not _may_be_successor(client, packet):
             raise Refused(ErrorCode.NOT_READY, 'the cluster is stopping')
     return txn
@@ -76,7 +76,7 @@ def stores(node, peer, txn, packet):
         if oid % CHUNKS > most:
             raise too_high(oid, most)
         if tid is not None and not 0 < tid <= MAX_TID:
-            raise refused('object %#x with tid %#x: that is out of range', oid, tid)
+            raise refused('object %#x has tid %#x, which is out of range', oid, tid)
         if data is not None:
             size += len(data)
             if checksum(data) != sum:
@@ -117,7 +117,7 @@ def vote(node, peer, txn, packet):
     """Is all here that its client says it has stored here, and do its metadata fit it?  Returns
     the bytes of the metadata."""
     if txn is not None and txn.state is not OPEN:
-        raise refused('transaction %#x is being voted already', packet.ttid)
+        raise refused('transaction %#x is already being voted', packet.ttid)
     records = packet.records
     held = {record.oid for record in records}
     imposed = set()
@@ -132,7 +132,7 @@ def vote(node, peer, txn, packet):
     size = _metadata(node, packet, held, imposed)
     kept = peer.data.described - (0 if txn is None else txn.described)
     if kept + size > node.amounts.client_in_memory:
-        raise refused('the votes of this client have %d bytes of metadata already, and can have %d',
+        raise refused('the votes of this client already hold %d bytes of metadata; the limit is %d',
                       kept, node.amounts.client_in_memory)
     return size
 
@@ -147,7 +147,7 @@ def _metadata(node, packet, held, imposed):
         elif not last < tid <= MAX_TID:
             raise refused('transaction %#x imposes tid %#x after %#x', packet.ttid, tid, last)
         elif held and not imposed:
-            raise refused('the metadata of transaction %#x impose a tid, and its records do not',
+            raise refused('the metadata of transaction %#x imposes a tid, but its records do not',
                           packet.ttid)
         last = tid or 0
         row = (packet.ttid if tid is None else tid) % partitions
@@ -156,7 +156,8 @@ def _metadata(node, packet, held, imposed):
         one = len(user) + len(description) + len(extension) + 9 * len(oids)
         if one > node.engine.longest_metadata:
             raise refused('transaction %#x has %d objects, and %d bytes of metadata: this storage'
-                          ' can keep %d', packet.ttid, len(oids), one, node.engine.longest_metadata)
+                          ' can store at most %d', packet.ttid, len(oids), one,
+                          node.engine.longest_metadata)
         size += one
     if imposed:
         # Where a cell is new, clients that do not know of it yet send nothing.
@@ -174,7 +175,7 @@ def lock(node, txn, packet):
     client has stored here?"""
     first, tid, partitions = packet.first, packet.tid, node.partitions
     if not node.transactions.last_tid < first <= tid <= MAX_TID:
-        raise refused('tid %#x to %#x after %#x', first, tid, node.transactions.last_tid)
+        raise refused('tids %#x to %#x cannot follow %#x', first, tid, node.transactions.last_tid)
     if not txn.fits(first, tid):
         raise refused('transaction %#x has imposed tids %#x to %#x here, not %#x to %#x',
                       txn.ttid, min(txn.imposed), max(txn.imposed), first, tid)
@@ -185,8 +186,8 @@ def lock(node, txn, packet):
     rows = packet.rows if len(packet.rows) < 10 else set(packet.rows)
     for oid in txn.writes:
         if oid % partitions not in rows:
-            raise refused('transaction %#x has written in row %d as well', txn.ttid,
+            raise refused('transaction %#x also wrote to partition %d', txn.ttid,
                           oid % partitions)
     for row in rows:
         if row >= partitions:
-            raise refused('there is no row %d', row)
+            raise refused('there is no partition %d', row)

@@ -12,7 +12,7 @@ def adapter_of(adapter, database):
         local = database.startswith(('file:', '/', './', '../'))
         return 'MySQL' if '@' in database and not local else 'SQLite'
     if adapter not in ADAPTERS:
-        raise EngineError('unknown adapter %r; there are %s' % (adapter, ', '.join(ADAPTERS)))
+        raise EngineError('unknown adapter %r; choose from %s' % (adapter, ', '.join(ADAPTERS)))
     return adapter
 
 

@@ -179,7 +179,7 @@ class MemoryEngine(MemoryReads):
     # -- named values ---------------------------------------------------------------------
     def get(self, name):
         if name in self.broken:
-            raise BrokenData('the value of %s is broken' % name)
+            raise BrokenData('the value of %s is corrupt' % name)
         return self._values.get(name)
 
     def put(self, name, value):
@@ -419,7 +419,7 @@ class MemoryEngine(MemoryReads):
                 if (tid, oid) in self.broken:
                     if removed:
                         return Packed(before, removed, tuple(oids))
-                    raise BrokenData('object %#x is broken at %#x' % (oid, tid), (tid, oid))
+                    raise BrokenData('object %#x is corrupt at %#x' % (oid, tid), (tid, oid))
                 if self._is_deletion(oid, tid):
                     oids[oid] = None
                 self._give_data(oid, tid)

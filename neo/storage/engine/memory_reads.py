@@ -31,7 +31,7 @@ class MemoryReads(Engine):
         BrokenData."""
         found = self._found(oid, tid)
         if (tid, oid) in self.broken or checksum(found[2]) != found[1]:
-            raise BrokenData('object %#x is broken at %#x' % (oid, tid), (tid, oid))
+            raise BrokenData('object %#x is corrupt at %#x' % (oid, tid), (tid, oid))
         return found
 
     def _found(self, oid, tid):
@@ -51,8 +51,8 @@ class MemoryReads(Engine):
             elif there < at and self._points_to_deletion(oid, at, there):
                 break
             else:
-                raise BrokenData('object %#x is broken at %#x: the revision that this undo restores'
-                                 ' is missing' % (oid, tid), (tid, oid))
+                raise BrokenData('object %#x is corrupt at %#x: the revision that this undo'
+                                 ' restores is missing' % (oid, tid), (tid, oid))
         return revision if data is None else (encoding, sum, data, data_tid)
 
     def small(self, oids, before):
@@ -102,7 +102,7 @@ class MemoryReads(Engine):
                 if (tid, None) in self.broken or self._transactions[tid].ttid == UNREADABLE_TTID:
                     if found:
                         return found, found[-1].tid + 1
-                    raise BrokenData('the metadata of transaction %#x are broken' % tid,
+                    raise BrokenData('the metadata of transaction %#x is corrupt' % tid,
                                      (tid, None))
                 found.append(self._transactions[tid])
                 size += size_of(found[-1])

@@ -288,7 +288,7 @@ def _lock(server):
         return
     used = '%s is used by another process' % server.name
     if longest > LOCK_TIMEOUT:
-        LOGGER.warning('%s; waiting for it, %d s at most', used, longest - LOCK_TIMEOUT)
+        LOGGER.warning('%s; waiting for up to %d s', used, longest - LOCK_TIMEOUT)
         if lock(longest - LOCK_TIMEOUT):
             return
     raise EngineError(used)
@@ -329,7 +329,7 @@ def _is_there(server):
         schema.check_version(server.name, version)
         lacking = schema.TABLES.keys() - tables.keys()
         if lacking:
-            raise EngineError('%s is only a part of a database: the table %s is missing'
+            raise EngineError('%s is incomplete: the table %s is missing'
                               % (server.name, min(lacking)))
         return True
     for name, comment in sorted(tables.items()):
@@ -351,7 +351,7 @@ def _engine_of(server, wanted, is_there):
                             " DATABASE() AND table_name = 'config'").fetchone()
     engine = {name.lower(): name for name in ENGINES}.get(found.lower())
     if engine is None or wanted not in (None, engine):
-        raise EngineError('%s has tables of the engine %s, not of %s, and keeps them: for others,'
+        raise EngineError('%s has %s tables, not %s, and keeps them: to change the engine,'
                           ' add a storage with an empty database'
                           % (server.name, engine or found, wanted or ' or '.join(ENGINES)))
     return engine

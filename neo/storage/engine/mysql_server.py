@@ -74,10 +74,10 @@ def parse(database):
     settings = dict(parse_qsl(parts['settings'] or '', keep_blank_values=True))
     for key, value in settings.items():
         if key not in SETTINGS:
-            raise EngineError('--database: unknown key %r; there are %s'
+            raise EngineError('--database: unknown key %r; valid keys are %s'
                               % (key, ', '.join(SETTINGS)))
         if SETTINGS[key] and value not in SETTINGS[key]:
-            raise EngineError('--database: %s can not be %r, but %s'
+            raise EngineError('--database: %s cannot be %r; use %s'
                               % (key, value, _choice(SETTINGS[key])))
     password = parts['password']
     return Address(
@@ -157,7 +157,7 @@ def _tls_files(settings):
              if key.startswith('ssl-')}
     for key, path in files.items():
         if not os.access(path, os.R_OK):
-            raise EngineError("--database: ssl-%s: %s can't be read" % (key, path))
+            raise EngineError("--database: ssl-%s: cannot read %s" % (key, path))
     return files
 
 
@@ -255,7 +255,7 @@ class Server:
                     raise self.explain(error) from error
                 if not told:
                     LOGGER.warning(
-                        '%s; waiting for it, %d s at most', self.explain(error), self.wait)
+                        '%s; waiting for up to %d s', self.explain(error), self.wait)
                     told = True
             time.sleep(RETRY)
 
@@ -269,7 +269,7 @@ class Server:
         self.kind, self.version = 'MariaDB' if 'MariaDB' in version else 'MySQL', version.partition(
             '-')[0]
         if tuple(map(int, self.version.split('.')[:2])) < OLDEST[self.kind]:
-            raise EngineError('%s: the server is %s %s, and must be %d.%d or later' % (
+            raise EngineError('%s: the server is %s %s; %d.%d or later is required' % (
                 self.name, self.kind, self.version, *OLDEST[self.kind]))
         self.execute('SET SESSION ' + OWN_SETTINGS[self.kind])
 
@@ -293,7 +293,7 @@ class Server:
         """The EngineError for what the driver or the system has raised."""
         return EngineError('%s: %s%s%s' % (
             self.name, error.args[-1] if error.args else error,
-            ' (it has to exist, and its user needs all rights there)' * (_code(error) in DENIED),
+            ' (it must exist, and the user needs all privileges on it)' * (_code(error) in DENIED),
             ' (the disk of the server is full)' * is_full(error)))
 
     # -- statements -----------------------------------------------------------------------------
@@ -315,8 +315,8 @@ class Server:
         """Later, but before anything that is executed."""
         text = _bind(text, values)
         if len(text) >= self.packet:
-            raise EngineError('%s: %d MB have to be sent at once: max_allowed_packet of the server'
-                              ' is too small for that' % (self.name, len(text) // 10 ** 6 + 1))
+            raise EngineError('%s: cannot send %d MB in one packet: raise max_allowed_packet on'
+                              ' the server' % (self.name, len(text) // 10 ** 6 + 1))
         if self._size + len(text) > WAITING and self._texts:
             self._send()
         self._texts.append(text)

@@ -1,5 +1,5 @@
-"""Settings of a MySQL or MariaDB server with which commits could be lost: it is refused, or there
-is a warning."""
+"""MySQL and MariaDB settings that could lose commits: the server is refused, or a warning is
+logged."""
 import logging
 
 from ...protocol.limits import MiB
@@ -13,22 +13,19 @@ DURABLE = {'InnoDB': 'innodb_flush_log_at_trx_commit', 'RocksDB': 'rocksdb_flush
 LOGGED = 'sync_binlog'
 # MariaDB syncs even more often with this one.
 ALSO_DURABLE = 'innodb_flush_log_at_trx_commit', '3'
-GALERA = ('it is a node of Galera (wsrep_on), whose locks hold on one node only: a second storage'
-          ' could use the same database by way of another one. Use a server that is not replicated:'
-          ' copies are what NEO makes')
-GROUP = ('it is set up for Group Replication (group_replication_group_name), whose locks hold on'
-         ' one member only: a second storage could use the same database by way of another one. Use'
-         ' a server that is not replicated: copies are what NEO makes')
-NO_LOG = ('its redo log is switched off, and a crash can break the whole database: ALTER INSTANCE'
+REPLICATED = (', whose locks hold on one node only: a second storage could use the same database'
+              ' through another node. Use a server without replication: NEO makes its own copies')
+GALERA = 'it is a node of Galera (wsrep_on)' + REPLICATED
+GROUP = 'it is set up for Group Replication (group_replication_group_name)' + REPLICATED
+NO_LOG = ('its redo log is disabled, so a crash can corrupt the whole database: run ALTER INSTANCE'
           ' ENABLE INNODB REDO_LOG')
-
 NO_SYNC = 'it syncs nothing to the disk (innodb_flush_method): remove that setting'
-HALF_PAGES = ('%s: innodb_doublewrite of the server is %s: a power cut can break the database,'
-              ' unless the file system writes pages as a whole')
+HALF_PAGES = ('%s: innodb_doublewrite of the server is %s: a power failure can corrupt the'
+              ' database, unless the file system writes pages atomically')
 
 
 def check_kind(server: Server, is_there: bool) -> None:
-    """Refuse what a new database should not be on; one that is there is needed."""
+    """Refuse an unsafe server for a new database; only warn if the database exists."""
     found = dict(server.execute("SHOW GLOBAL VARIABLES WHERE Variable_name IN"
                                 " ('wsrep_on', 'group_replication_group_name',"
                                 " 'innodb_flush_method')").fetchall()
@@ -42,12 +39,12 @@ def check_kind(server: Server, is_there: bool) -> None:
         doubts.append(NO_SYNC)
     for doubt in doubts:
         if not is_there:
-            raise EngineError('%s: the server can not be used: %s' % (server.name, doubt))
+            raise EngineError('%s: the server cannot be used: %s' % (server.name, doubt))
         LOGGER.warning('%s: the server should not be used: %s', server.name, doubt)
 
 
 def check_settings(server: Server, engine: str) -> None:
-    """Refuse what could lose what was committed, or is too small."""
+    """Refuse settings that could lose commits, or are too small."""
     if server.packet < LEAST_PACKET:
         raise EngineError('%s: max_allowed_packet of the server is %.1f MiB, and must be %d MiB or'
                           ' more' % (server.name, server.packet / MiB, LEAST_PACKET // MiB))
@@ -62,6 +59,6 @@ def check_settings(server: Server, engine: str) -> None:
         is_durable = known[name] == '1' or (
             server.kind == 'MariaDB' and (name, known[name]) == ALSO_DURABLE)
         if not is_durable and server.wants_durability:
-            raise EngineError('%s: %s of the server is %s, and what was committed could be lost'
-                              ' when its machine goes down: set it to 1, or add ?durable=no to'
+            raise EngineError('%s: %s of the server is %s, so commits could be lost if'
+                              ' its machine crashes: set it to 1, or add ?durable=no to'
                               ' --database' % (server.name, name, known[name]))

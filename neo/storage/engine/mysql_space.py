@@ -209,7 +209,7 @@ class ProbedReserve(ServerReserve):
             found = self._probe(size)
         except NotConnected as error:
             if not self._has_warned:
-                LOGGER.warning('%s; the disk is not probed until that is over', error)
+                LOGGER.warning('%s; the disk is not probed until this is resolved', error)
             self._has_warned = True
             return size if self._found is None else min(size, self._known)
         self._has_warned = False
@@ -341,14 +341,14 @@ def space_of(server: Server, address: Address, answered: Callable[[], None]) -> 
     size, execute = found[0] or 0 if found else 0, partial(_execute, address)
     if disk is not None:
         return ServerReserve(name, disk, size, execute)
-    why = 'the database has no ?probe=yes'
+    why = '--database does not have ?probe=yes'
     if address.settings.get('probe') == 'yes':
         try:
             return ProbedReserve(name, partial(probe, address, answered), size, execute)
         except EngineError as error:
             why = str(error)
-    LOGGER.warning('how much space is free on the disk of %s is not known (%s). Watch it: this'
-                   ' storage ends when it is full (docs/mysql.md#a-full-disk)', host, why)
+    LOGGER.warning('the free disk space on %s is unknown (%s). Monitor it: this storage exits'
+                   ' when the disk is full (docs/mysql.md#a-full-disk)', host, why)
     return Promises()
 
 

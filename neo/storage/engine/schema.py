@@ -186,11 +186,11 @@ STATEMENTS = dict(
 def check_version(path, version):
     """EngineError if a database with this version of the schema can't be used."""
     if version > VERSION:
-        raise EngineError('%s was made by a newer version of NEO (schema %d, here %d)'
+        raise EngineError('%s was created by a newer version of NEO (schema %d, expected %d)'
                           % (path, version, VERSION))
     if version < VERSION:
-        raise EngineError('%s was made by a version of NEO that was never released (schema %d,'
-                          ' here %d)' % (path, version, VERSION))
+        raise EngineError('%s was created by an unreleased version of NEO (schema %d, expected'
+                          ' %d)' % (path, version, VERSION))
 
 
 class Dialect:

@@ -77,7 +77,7 @@ class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
             yield fields
 
     def _lost(self):
-        return EngineError('%s: what is known of locked transactions is broken' % self.path)
+        return EngineError('%s: the journal of locked transactions is corrupt' % self.path)
 
     def _change(self):
         """To be called before anything is changed."""
@@ -143,7 +143,7 @@ class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
     def get(self, name):
         # A broken row may have lost its name: it could be any that is missing.
         if self._broken_values and name not in self._values:
-            raise BrokenData('%s: the value of %s, or of another name, is broken'
+            raise BrokenData('%s: the value of %s, or of another name, is corrupt'
                              % (self.path, name))
         return self._values.get(name)
 

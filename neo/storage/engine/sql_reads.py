@@ -73,7 +73,7 @@ class SqlReads(Engine):
                 return encoding, sum, data, data_tid
         except TypeError:
             pass                        # neither data nor nothing
-        raise BrokenData('%s: object %#x is broken at %#x' % (self.path, oid, at), (tid, oid))
+        raise BrokenData('%s: object %#x is corrupt at %#x' % (self.path, oid, at), (tid, oid))
 
     def _follow(self, oid, tid, data_tid):
         """`(its tid, encoding, checksum, data, large)` of the revision pointed to, None if it
@@ -170,7 +170,7 @@ class SqlReads(Engine):
         if large is not None:
             size = self._large_size(large)
             if size is None:
-                raise BrokenData('%s: object %#x is broken at %#x' % (self.path, oid, tid),
+                raise BrokenData('%s: object %#x is corrupt at %#x' % (self.path, oid, tid),
                                  (tid, oid))
         return size or 0
 
@@ -210,7 +210,7 @@ class SqlReads(Engine):
                 for row in cursor:
                     metadata = read_metadata(row)
                     if metadata is None:
-                        raise BrokenData('%s: the metadata of transaction %#x are broken'
+                        raise BrokenData('%s: the metadata of transaction %#x is corrupt'
                                          % (self.path, row[0]), (row[0], None))
                     found.append(metadata)
                     size += sum(map(len, row[3:7]))
@@ -341,7 +341,7 @@ class SqlReads(Engine):
         """What to raise for an error that harms one call."""
         if isinstance(error, BrokenData):
             return error
-        return BrokenData('%s is broken%s: %s' % (
+        return BrokenData('%s is corrupt%s: %s' % (
             self.path, '' if position is None else ' at %#x' % position[0], error), position)
 
     def find(self, first, tid):
@@ -388,7 +388,7 @@ class SqlReads(Engine):
 
 def lost_target(path, position):
     tid, oid = position
-    return BrokenData('%s: object %#x is broken at %#x: the revision that this undo restores is'
+    return BrokenData('%s: object %#x is corrupt at %#x: the revision that this undo restores is'
                       ' missing' % (path, oid, tid), position)
 
 

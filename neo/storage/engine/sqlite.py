@@ -102,7 +102,7 @@ def parse(database):
 
 def _setting(database, key, value):
     if key not in SETTINGS:
-        raise EngineError('%r: unknown key %r; there are %s'
+        raise EngineError('%r: unknown key %r; valid keys are %s'
                           % (database, key, ', '.join(sorted(SETTINGS))))
     allowed = SETTINGS[key]
     if allowed is None:
@@ -165,7 +165,8 @@ class SqliteEngine(SqlEngine):
                                 partial(_version_of, self.path))
             for name in left_behind(self.path):
                 LOGGER.warning('%s was set aside when %s was replaced while in use, and may have'
-                               ' later commits. Delete it once nobody needs it', name, self.path)
+                               ' later commits. Delete it once it is no longer needed',
+                               name, self.path)
         except BaseException as error:
             self.close()
             if isinstance(error, (sqlite3.Error, OSError)):
@@ -225,7 +226,7 @@ class SqliteEngine(SqlEngine):
         if getattr(error, 'sqlite_errorcode', None) == sqlite3.SQLITE_FULL:
             space = self._space.space()
             explained = EngineError(
-                '%s: %.1f MiB are free, %.1f MiB are kept in reserve, %.1f MiB were promised'
+                '%s: %.1f MiB free, %.1f MiB kept in reserve, %.1f MiB promised'
                 % (explained, *[size / MiB for size in space[1:4]]))
         self._failed = str(explained)
         return explained
@@ -310,7 +311,7 @@ def _connect(path, settings):
         execute('PRAGMA locking_mode = EXCLUSIVE')
         mode, = execute('PRAGMA journal_mode = %s' % settings['journal_mode']).fetchone()
         if mode.decode().upper() != settings['journal_mode']:
-            raise EngineError('%s: journal_mode can not be %s here'
+            raise EngineError('%s: journal_mode cannot be %s here'
                               % (path, settings['journal_mode']))
         # With a rollback journal, readers would get in otherwise.
         execute('BEGIN EXCLUSIVE')
@@ -398,7 +399,7 @@ def _ids(path):
                 connection.execute('PRAGMA user_version').fetchone()[0])
     except sqlite3.DatabaseError as error:
         if error.sqlite_errorcode & 0xff == sqlite3.SQLITE_NOTADB:
-            raise EngineError('%s is not a database of NEO' % path)
+            raise EngineError('%s is not a NEO database' % path)
         raise
     finally:
         connection.close()
@@ -415,7 +416,7 @@ def _version_of(path):
 
 def _check_ids(path, application_id, version):
     if application_id != APPLICATION_ID:
-        raise EngineError('%s is not a database of NEO, but of another application' % path)
+        raise EngineError('%s is not a NEO database: it belongs to another application' % path)
     schema.check_version(path, version)
 
 
@@ -423,11 +424,11 @@ def _create(path):
     """Make an empty database, whole or not at all."""
     folder, name = os.path.split(path)
     if not os.path.isdir(folder):
-        raise EngineError('%s: there is no folder %s' % (path, folder))
+        raise EngineError('%s: directory %s does not exist' % (path, folder))
     for log in (path + '-wal', path + '-journal'):
         # SQLite would apply it to the new database.
         if os.path.exists(log) and os.path.getsize(log):
-            raise EngineError('%s exists without its database: put that back' % log)
+            raise EngineError('%s exists without its database: restore the database file' % log)
     for aside in left_behind(path):
         raise EngineError('%s was removed or overwritten while in use, and %s is what was left. Put'
                           ' a database there, or delete that file to start with an empty one'
@@ -479,7 +480,7 @@ def check(database, engine, wait):
     path, _ = parse(database)
     folder = os.path.dirname(path)
     if not os.path.isdir(folder):
-        raise EngineError('%s: there is no folder %s' % (path, folder))
+        raise EngineError('%s: directory %s does not exist' % (path, folder))
     try:
         there = os.path.exists(path) and os.path.getsize(path)
         if there:
@@ -518,7 +519,7 @@ def reset(database):
 
 def _delete(path):
     if _ids(path)[0] != APPLICATION_ID:
-        raise EngineError('%s is not a database of NEO, it is not deleted' % path)
+        raise EngineError('%s is not a NEO database, and was not deleted' % path)
     connection = sqlite3.connect(_uri(path), uri=True, timeout=0, isolation_level=None)
     try:
         try:

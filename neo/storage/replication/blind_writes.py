@@ -62,8 +62,8 @@ class Blind:
             txn.blind -= self._partitions - transactions.doubted
         elif txn.state is VOTED and (
                 node.now - self._conflicts.setdefault(txn, node.now) >= FILL_PATIENCE):
-            self._silence.report(txn.client, 'keeps rows from becoming readable, by transaction %#x'
-                                 ' that conflicts with them' % txn.ttid)
+            self._silence.report(txn.client, 'keeps partitions from becoming readable: its'
+                                 ' transaction %#x conflicts with them' % txn.ttid)
         self._left.pop()
         self._oids = None
         if not self._left:

@@ -24,7 +24,7 @@ class Compared:
 
     def asked(self, row):
         if not self._rows:
-            self._node.log('the primary compares rows with other copies')
+            self._node.log('the primary is comparing partitions with other copies')
         self._rows.add(row)
         self._node.set_timer(COMPARED, self._node.now + QUIET)
 
@@ -40,10 +40,10 @@ def digest(node, peer, packet, request_id):
         raise not_readable(node, packet.row)
     # The primary asks for what was told, and has said before that it is.
     if node.transactions.locked_below(_end(packet.stop)) is not None:
-        raise Refused(ErrorCode.NOT_READY, 'something below is locked')
+        raise Refused(ErrorCode.NOT_READY, 'an earlier transaction is still locked')
     if packet.start.tid <= node.table.last_pack.last and node.packing.lacks([packet.row]):
         # What was in the way of a pack is mended, and others have removed more.
-        raise Refused(ErrorCode.NOT_READY, 'row %d is still being packed' % packet.row)
+        raise Refused(ErrorCode.NOT_READY, 'partition %d is still being packed' % packet.row)
     node.compared.asked(packet.row)
     answer = _metadata if packet.metadata else _records
     try:

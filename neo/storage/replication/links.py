@@ -103,7 +103,7 @@ class Links:
         """Answer a ProbeStorage once it is known whether that storage can be reached."""
         link = self.known.get(id)
         if link is None:
-            raise Refused(ErrorCode.NOT_READY, '%s is not announced here' % id)
+            raise Refused(ErrorCode.NOT_READY, '%s has not been announced here' % id)
         link.probes.append((master, request_id))
         if link.peer is not None:
             link.answer_probes(node, 'no answer' if link.peer.silent else None)
@@ -154,12 +154,12 @@ class Links:
         if packet.id is None:
             raise Refused(ErrorCode.NOT_READY, 'this is a storage, not a master')
         if packet.cluster != node.cluster or packet.cluster_id != state.cluster_id:
-            raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is a storage of another cluster')
+            raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this storage belongs to another cluster')
         if packet.identity == node.identity:
             raise Refused(ErrorCode.NOT_READY, 'that address leads back to %s' % node.id)
         if node.phase != ClusterState.RUNNING or packet.term != node.term or (
                 packet.id not in self.known):
-            raise Refused(ErrorCode.NOT_READY, '%s is not announced here in term %d' % (
+            raise Refused(ErrorCode.NOT_READY, '%s has not been announced here in term %d' % (
                 packet.id, packet.term))
         peer.data = Reader()
         node.accept(peer, NodeKind.STORAGE, packet.id)

@@ -236,7 +236,7 @@ class Repair:
             self._damage.hopeless.add(partition)        # the next check has it replicated again
             self._conditions.broken(error)
             return
-        node.log('%s is %s', 'transaction %#x' % tid if oid is None else 'object %#x at %#x' % (
+        node.log('%s was %s', 'transaction %#x' % tid if oid is None else 'object %#x at %#x' % (
             oid, tid), 'repaired' if found else 'removed: no other copy has it')
         self._forget(place)
 

@@ -20,7 +20,7 @@ from .throttle import pause_after
 from .validation import before, wrong_with
 
 FILL = 'fill'                   # timer
-NOT_COPIED = 'rows that can\'t be copied'      # condition
+NOT_COPIED = 'stalled replication'      # condition
 # Bytes, at worst, that wait for a commit while no client could wait for it: each costs less then.
 COMMIT_QUIET = 32 * limits.MiB
 WAIT = 0.5                      # seconds until a source is looked for again
@@ -380,7 +380,7 @@ class Filling:
         if self._stuck_at is None:
             self._stuck_at = node.now
         elif self._is_stuck(node):
-            self._say(node, '%s can\'t be copied here: %s' % (
+            self._say(node, 'cannot replicate %s: %s' % (
                 rows_text(sorted(rows)), self._sources.describe(rows)))
 
     def _is_stuck(self, node):
@@ -392,14 +392,14 @@ class Filling:
             node.durable()
             node.set_timer(FILL, node.now)
             return
-        self._say(node, 'no space for the next %s of rows to copy' % size_text(size))
+        self._say(node, 'no space to replicate the next %s' % size_text(size))
         self._until = node.now + limits.SPACE_INTERVAL
         node.set_timer(FILL, self._until)
 
     def broken(self, node, error):
         """What is here can't be replaced; perhaps that was the disk, for a moment."""
         self._conditions.broken(error)
-        self._say(node, 'its database is damaged, and nothing can be copied there. If this stays,'
+        self._say(node, 'its database is damaged, so replication has stalled. If this persists,'
                   ' drop this storage, remove its database (neostorage --reset), and add it again')
         self._until = node.now + limits.SPACE_INTERVAL
         node.set_timer(FILL, self._until)

@@ -51,7 +51,7 @@ class Sources:
         failure = self._failures.setdefault(id, Failure())
         if reason != failure.reason:
             failure.reason = reason
-            self._node.log('rows can\'t be copied from %s: %s', id, reason)
+            self._node.log('cannot replicate from %s: %s', id, reason)
         failure.corrupt, failure.skippable = corrupt, corrupt and not skipped
         failure.until = self._node.now + (CORRUPT if corrupt else failure.back_off.next())
 

@@ -18,7 +18,7 @@ def wrong_with(answer, packet, partitions):
     if type(packet) is ListRecords:
         return _wrong_with_records(answer, packet, rows, partitions)
     if not rows.issuperset([it.row for it in answer.told]):
-        return 'it answered for rows that were not requested'
+        return 'it answered for partitions that were not requested'
     return None
 
 
@@ -34,7 +34,7 @@ def _wrong_with_transactions(answer, packet, rows, partitions):
             tids or not packet.around or not packet.start <= broken < packet.stop
             or broken % partitions not in rows
             or next != (None if broken + 1 == packet.stop else broken + 1)):
-        return 'it reported broken data that was not requested'
+        return 'it reported corrupt data that was not requested'
     return None
 
 
@@ -47,7 +47,7 @@ def _wrong_with_records(answer, packet, rows, partitions):
         return 'it sent records that were not requested'
     if answer.broken and (keys or not packet.around or next is None or next.after_oid is None
                           or next.after_oid % partitions not in rows):
-        return 'it reported broken data that was not requested'
+        return 'it reported corrupt data that was not requested'
     for record in answer.records:
         if checksum(record.data) != record.checksum:
             return 'object %#x at %#x does not match its checksum' % (record.oid, record.tid)

@@ -66,7 +66,7 @@ METADATA = pytest.mark.parametrize('column, value', [
 def test_a_broken_record(path, oid, column, value):
     change(path, 'UPDATE obj SET %s = ? WHERE oid = ? AND tid = 30' % column, value, oid)
     engine = SqliteEngine(path)
-    with pytest.raises(BrokenData, match='object %#x is broken at 0x1e' % oid) as caught:
+    with pytest.raises(BrokenData, match='object %#x is corrupt at 0x1e' % oid) as caught:
         engine.load(oid, 31)
     assert path in str(caught.value)
     check_all_but(engine, record=(30, oid))
@@ -96,7 +96,7 @@ def test_data_that_another_record_points_to_are_broken(path):
     engine.close()
     change(path, 'UPDATE obj SET data = ? WHERE oid = 31 AND tid = 30', b'something else')
     engine = SqliteEngine(path)
-    with pytest.raises(BrokenData, match='object 0x1f is broken at 0x1e'):
+    with pytest.raises(BrokenData, match='object 0x1f is corrupt at 0x1e'):
         engine.load(31, 91)
     with pytest.raises(BrokenData) as caught:
         engine.records(61, None, 100, 1, (0,), 9, 9999)
@@ -167,7 +167,7 @@ def test_broken_large_data_are_replaced(path):
 def test_a_broken_named_value(path, column, value):
     change(path, "UPDATE config SET %s = ? WHERE name = 'table'" % column, value)
     engine = SqliteEngine(path)
-    with pytest.raises(BrokenData, match='the value of table, or of another name, is broken'):
+    with pytest.raises(BrokenData, match='the value of table, or of another name, is corrupt'):
         engine.get('table')
     # It could be any that was lost.
     with pytest.raises(BrokenData):
@@ -190,7 +190,7 @@ def test_a_broken_named_value(path, column, value):
     "INSERT INTO hidden (first, last, checksum) VALUES (1, 60, x'00')"])
 def test_what_is_needed_at_a_start_is_one_line(path, statement):
     change(path, statement)
-    with pytest.raises(EngineError, match='of locked transactions is broken') as caught:
+    with pytest.raises(EngineError, match='of locked transactions is corrupt') as caught:
         SqliteEngine(path)
     assert path in str(caught.value) and '\n' not in str(caught.value)
 
@@ -342,7 +342,7 @@ def test_what_can_not_be_cleaned_stays(path):
     for _ in range(2):
         engine = SqliteEngine(path)
         assert engine.needs_cleaning
-        with pytest.raises(BrokenData, match='is broken'):
+        with pytest.raises(BrokenData, match='is corrupt'):
             while engine.clean(6):
                 engine.commit()
         assert not engine.needs_cleaning and not engine.clean(5)
@@ -360,10 +360,10 @@ def test_what_can_not_be_cleaned_stays(path):
 def test_what_can_not_be_removed_or_replaced_stays(path, table, page):
     break_page(path, table, page)
     engine = SqliteEngine(path)
-    with pytest.raises(BrokenData, match='is broken'):
+    with pytest.raises(BrokenData, match='is corrupt'):
         engine.replace_records((0, -1), (COUNT - 1, MAX_ID), 1, (0,), [])
     after = 0, -1
-    with pytest.raises(BrokenData, match='is broken'):
+    with pytest.raises(BrokenData, match='is corrupt'):
         while after is not None:
             after = engine.remove_records(after, 1, (0,), 6)
     lock(engine, 90, 90, [metadata(1)], [record(5, b'new')])
@@ -377,7 +377,7 @@ def test_what_can_not_be_removed_or_replaced_stays(path, table, page):
 def test_what_can_not_be_packed_stays(path, table, page):
     break_page(path, table, page)
     engine = SqliteEngine(path)
-    with pytest.raises(BrokenData, match='is broken'):
+    with pytest.raises(BrokenData, match='is corrupt'):
         pack_all(engine, Pack(50, 50, 50))
     lock(engine, 90, 90, [metadata(1)], [record(500, b'new')])
     engine.commit()

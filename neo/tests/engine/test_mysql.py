@@ -94,7 +94,7 @@ def test_a_database_that_is_used_a_little_longer(database, caplog):
     with pytest.raises(EngineError, match='is used by another process'):
         MysqlEngine(database, wait=4)
     message, = caplog.messages
-    assert 'is used by another process; waiting for it, 2 s at most' in message
+    assert 'is used by another process; waiting for up to 2 s' in message
     first.close()
 
 
@@ -189,7 +189,7 @@ def test_more_syncs_than_needed(server, database):
 def check_doubted(server, database, said, caplog):
     """The server is refused for a new database, and used for one that is there."""
     for use in MysqlEngine, lambda it: adapters.check('MySQL', it):
-        with pytest.raises(EngineError, match='can not be used: ' + said):
+        with pytest.raises(EngineError, match='cannot be used: ' + said):
             use(server.new_database())
     caplog.clear()
     MysqlEngine(database).close()
@@ -231,7 +231,7 @@ def test_a_server_that_syncs_nothing(caplog):
         server.start('--skip-innodb-doublewrite')
         caplog.clear()
         MysqlEngine(database).close()
-        assert 'innodb_doublewrite of the server is OFF: a power cut' in caplog.text
+        assert 'innodb_doublewrite of the server is OFF: a power failure' in caplog.text
 
 
 def test_a_redo_log_that_is_switched_off(server, caplog):
@@ -241,7 +241,7 @@ def test_a_redo_log_that_is_switched_off(server, caplog):
     if 'MariaDB' not in server.execute('SELECT VERSION()')[0][0]:
         server.execute('ALTER INSTANCE DISABLE INNODB REDO_LOG')
         try:
-            check_doubted(server, database, 'its redo log is switched off', caplog)
+            check_doubted(server, database, 'its redo log is disabled', caplog)
             MysqlEngine(server.new_database() + '?durable=no').close()
         finally:
             server.execute('ALTER INSTANCE ENABLE INNODB REDO_LOG')
@@ -290,7 +290,7 @@ def test_settings_for_people(server, database, name, value, usual):
 
 def test_more_than_the_server_takes_at_once(server, database):
     engine = MysqlEngine(database)
-    with pytest.raises(EngineError, match='23 MB .*: max_allowed_packet .* is too small'):
+    with pytest.raises(EngineError, match='23 MB .*: raise max_allowed_packet'):
         add(engine, 1, 1, [metadata(user=bytes(16 * MiB))], [])
     engine.close()
 
@@ -305,7 +305,7 @@ def test_rights(server, tables, rights):
     server.execute("DROP USER IF EXISTS 'reader'@'localhost'",
                    "CREATE USER 'reader'@'localhost' IDENTIFIED BY 'secret'",
                    "GRANT %s ON %s.* TO 'reader'@'localhost'" % (rights, name))
-    for password, said in (('secret', '[Cc]ommand denied.*needs all rights'),
+    for password, said in (('secret', '[Cc]ommand denied.*needs all privileges'),
                            ('wrong', 'Access denied')):
         for use in lambda it: adapters.check('MySQL', it), MysqlEngine:
             with pytest.raises(EngineError, match=said) as raised:
@@ -330,7 +330,7 @@ def test_tables_keep_their_engine():
         for use in MysqlEngine, lambda it: adapters.check('MySQL', it):
             with pytest.raises(EngineError, match='rocksdb_flush_log_at_trx_commit .* is 2'):
                 use(database)
-        with pytest.raises(EngineError, match='tables of the engine RocksDB, not of InnoDB'):
+        with pytest.raises(EngineError, match='has RocksDB tables, not InnoDB'):
             MysqlEngine(database, 'InnoDB')
 
 
@@ -352,7 +352,7 @@ def test_a_server_that_ends(caplog):
         assert not caplog.messages
         with pytest.raises(EngineError):
             MysqlEngine(database, wait=2)
-        assert [message.endswith('waiting for it, 2 s at most') for message in caplog.messages] == [
+        assert [message.endswith('waiting for up to 2 s') for message in caplog.messages] == [
             True]
         server.start()
         engine = MysqlEngine(database, wait=30)
@@ -463,7 +463,7 @@ def test_a_machine_that_goes_down_frees_its_database(server, database):
 
 def test_an_old_server():
     with MariaDB('--version=10.5.9-MariaDB') as server:
-        with pytest.raises(EngineError, match='is MariaDB 10.5.9, and must be 10.6 or later'):
+        with pytest.raises(EngineError, match='is MariaDB 10.5.9; 10.6 or later is required'):
             MysqlEngine(server.database())
 
 
@@ -536,6 +536,6 @@ def test_an_encrypted_connection(tmp_path):
             engine.close()
             with pytest.raises(EngineError):
                 MysqlEngine('%s&ssl-ca=%s' % (database, Path('/etc/ssl/certs/ca-certificates.crt')))
-            with pytest.raises(EngineError, match="ssl-ca: /no/where can't be read"):
+            with pytest.raises(EngineError, match="ssl-ca: cannot read /no/where"):
                 MysqlEngine(database + '&ssl-ca=/no/where')
     port.close()

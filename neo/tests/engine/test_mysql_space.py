@@ -245,5 +245,5 @@ def test_probes_are_asked_for_and_not_logged(tmp_path: Any, caplog: Any) -> None
         small.server.execute('CREATE USER neo@localhost', 'GRANT ALL ON neo1.* TO neo@localhost')
         engine = MysqlEngine(database.replace('root', 'neo', 1))
         assert engine.space() is None and commit(engine, 1)
-        assert 'may not set sql_log_bin' in caplog.text and 'ends when it is full' in caplog.text
+        assert 'may not set sql_log_bin' in caplog.text and 'when the disk is full' in caplog.text
         engine.close()

@@ -152,10 +152,10 @@ def bad_schema_page(path):
 
 
 @pytest.mark.parametrize('make, message', [
-    (foreign, 'another application'), (newer, 'newer version'), (older, 'never released'),
-    (text, 'not a database of NEO'),
-    (short, 'not a database of NEO'), (no_magic, 'not a database of NEO'),
-    (bad_page_size, 'not a database of NEO'), (bad_schema_page, 'corrupted')])
+    (foreign, 'another application'), (newer, 'newer version'), (older, 'unreleased'),
+    (text, 'not a NEO database'),
+    (short, 'not a NEO database'), (no_magic, 'not a NEO database'),
+    (bad_page_size, 'not a NEO database'), (bad_schema_page, 'corrupted')])
 def test_what_is_not_ours_or_not_whole_is_left_alone(path, tmp_path, make, message):
     make(path)
     before = files(tmp_path)
@@ -166,7 +166,7 @@ def test_what_is_not_ours_or_not_whole_is_left_alone(path, tmp_path, make, messa
 
 
 def test_a_folder_is_not_made(tmp_path):
-    with pytest.raises(EngineError, match='there is no folder'):
+    with pytest.raises(EngineError, match='directory .* does not exist'):
         SqliteEngine(str(tmp_path / 'folder' / 'data.sqlite'))
     with pytest.raises(EngineError, match='not the path of a file'):
         SqliteEngine(str(tmp_path))
@@ -286,7 +286,7 @@ def test_reset(path, tmp_path):
 def test_reset_spares_what_is_not_ours(path, tmp_path, make):
     make(path)
     before = files(tmp_path)
-    with pytest.raises(EngineError, match='is not a database of NEO'):
+    with pytest.raises(EngineError, match='is not a NEO database'):
         reset(None, path)
     assert files(tmp_path) == before
 

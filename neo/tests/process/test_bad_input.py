@@ -123,11 +123,11 @@ def test_foreign_databases(cluster):
         connection.commit()
     before = other.read_bytes()
     said, = start_storage(cluster, other)
-    assert 'not a database of NEO' in said
+    assert 'not a NEO database' in said
     text = cluster.directory / 'text'
     text.write_text('This is no database. ' * 100)
     said, = start_storage(cluster, text)
-    assert 'not a database of NEO' in said
+    assert 'not a NEO database' in said
     assert other.read_bytes() == before
     assert text.read_text().startswith('This is')
     said, = start_storage(cluster, '/nowhere/at/all.sqlite')
@@ -198,5 +198,5 @@ def test_a_damaged_database_takes_no_copies():
         storage.start()
         wait_for(lambda: '2 running' in cluster.ctl('print', 'summary')[0], 'it is back')
         cluster.ctl('check', ':')
-        wait_for(lambda: 'its database is damaged, and nothing can be copied' in cluster.ctl(
+        wait_for(lambda: 'its database is damaged, so replication has stalled' in cluster.ctl(
             'print', 'summary')[0], 'it is told')

@@ -134,7 +134,7 @@ def test_databases_that_are_not_ours(run, tmp_path):
             assert str(tmp_path / name) in line
             assert (tmp_path / name).read_bytes() == before
     line = one_line(run('neostorage', '-c', 'test', '-d', 'no/where'), 'neostorage')
-    assert 'no folder' in line
+    assert 'directory' in line and 'does not exist' in line
 
 
 def test_a_database_in_use(run, tmp_path, free):

@@ -43,7 +43,7 @@ def test_the_last_copy_refuses_stores_and_serves_reads_and_packs(small: Any) -> 
                 change(last + 1)
                 last += 1
         assert last and read() == DATA + b'%d' % last
-        assert re.search('trouble .*disk full: what is written to rows without another copy is'
+        assert re.search('trouble .*disk full: writes to partitions that have no other copy are'
                          ' refused', summary(cluster))
 
         small.disk.fill()               # others take the rest

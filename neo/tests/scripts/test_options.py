@@ -411,8 +411,8 @@ def test_a_database_by_default():
     (['-a', 'MySQL', '-d', 'db@/'], 'expected [USER[:PASSWORD]@]DATABASE'),
     (['-d', 'x.sqlite', '-e', 'InnoDB'], 'SQLite has no choice of engines'),
     (['-d', 'file:x?nonsense=1'], "'file:x?nonsense=1': unknown key 'nonsense'"),
-    (['-d', 'no/where/x.sqlite'], 'there is no folder'),
-    (['-d', __file__], 'is not a database of NEO'),
+    (['-d', 'no/where/x.sqlite'], 'no/where does not exist'),
+    (['-d', __file__], 'is not a NEO database'),
 ])
 def test_what_neostorage_refuses(arguments, said):
     with pytest.raises((UsageError, EngineError), match=re.escape(said)):

@@ -105,7 +105,7 @@ def test_a_storage_copies_all_but_what_is_broken_in_the_only_copy() -> None:
     sim.neoctl.ask(Tweak(('S1',), False))
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.storages() == ('S2',))
     sim.run_for(1)
-    assert 'object 0x2 is broken at ' in sim.neoctl.conditions()['S2']
+    assert 'object 0x2 is corrupt at ' in sim.neoctl.conditions()['S2']
     with sim.world.machines['S2'].disk.unobserved() as engine:
         assert engine.load(2, sim.tids[3])[0] == sim.tids[2]
         with pytest.raises(Broken):

@@ -64,7 +64,7 @@ def test_a_copy_that_catches_up_stays_until_others_are_mended(order: Any) -> Non
     sim = without_s2()
     sim.neoctl.compare()
     comes_back_cut_off(sim, order)
-    assert sim.run_for(60, lambda: 'broken data' not in str(sim.neoctl.conditions()))
+    assert sim.run_for(60, lambda: 'corrupt data' not in str(sim.neoctl.conditions()))
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.storages() == ('S1', 'S3'))
     assert content(sim, 'S1') == content(sim, 'S3') == sim.expected
 

@@ -214,7 +214,7 @@ def test_what_was_broken_is_not_any_more_when_it_is_filled():
     script.commit(script.client(), script.m, TTID, 100, record(1))
     script.engine.broken.add((100, 1))
     assert script.client().load(1).error == ErrorCode.BROKEN_DATA
-    assert script.m.take(ConditionChanged).condition.startswith('broken data')
+    assert script.m.take(ConditionChanged).condition.startswith('corrupt data')
     into_force(script, 2, BAD)
     into_force(script, 3, OUT)
     assert not script.m.hears(ConditionChanged)

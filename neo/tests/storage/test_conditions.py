@@ -51,7 +51,7 @@ def test_stores_are_refused_that_do_not_fit(small):
     assert answer.error == ErrorCode.FULL
     # It says where, what is free, and what is kept.
     for words in ('no space for 2.5 MiB more', 'memory has 2.0 MiB', '64.0 MiB kept in reserve',
-                  '1.0 MiB promised', 'Free 64.5 MiB there, let the disk grow, add a storage, or'
+                  '1.0 MiB promised', 'Free 64.5 MiB there, enlarge the disk, add a storage, or'
                   ' run neoctl pack --days 7'):
         assert words in answer.message
     assert answer.message in small.logged
@@ -115,9 +115,9 @@ def test_the_operator_hears_of_a_disk_that_gets_full_and_of_space_again():
     engine.capacity -= limits.SPACE_LOW + MiB
     script.wait(limits.SPACE_INTERVAL)
     text, = heard(master)
-    assert text == ('disk nearly full: memory has 1023.0 MiB free, beside 64.0 MiB kept in reserve'
-                    ' and 0 bytes promised to open transactions. Free 1.0 MiB there, let the disk'
-                    ' grow, add a storage, or run neoctl pack --days 7')
+    assert text == ('disk nearly full: memory has 1023.0 MiB free, besides 64.0 MiB kept in reserve'
+                    ' and 0 bytes promised to open transactions. Free 1.0 MiB there, enlarge the'
+                    ' disk, add a storage, or run neoctl pack --days 7')
     assert text in script.logged
     engine.capacity -= MiB
     script.wait(limits.SPACE_INTERVAL * 3)
@@ -228,10 +228,11 @@ def test_it_is_said_once_per_place(cracked):
     cracked.engine.oids = {1, 2}
     for _ in range(5):
         assert cracked.a.load(1).error == ErrorCode.BROKEN_DATA
-    assert heard(cracked.m) == ['broken data: object 0x1 can\'t be read']
+    assert heard(cracked.m) == ['corrupt data: object 0x1 can\'t be read']
     cracked.a.load(2)
-    assert heard(cracked.m) == ['broken data in 2 places, the last one: object 0x2 can\'t be read']
-    assert len([line for line in cracked.logged if 'broken' in line]) == 2
+    assert heard(cracked.m) == [
+        'corrupt data in 2 places, most recently: object 0x2 can\'t be read']
+    assert len([line for line in cracked.logged if 'corrupt' in line]) == 2
     assert cracked.a.load(3).tid == 103
 
 
@@ -352,5 +353,5 @@ def test_what_can_not_be_cleaned_is_said(tmp_path):
     script = Script(SqliteEngine(path))
     while script.node.background:
         script.step(events.Slice(6))
-    assert script.exit is None and 'is broken' in script.node.conditions.text
+    assert script.exit is None and 'is corrupt' in script.node.conditions.text
     script.engine.close()

@@ -67,7 +67,7 @@ def test_it_was_full_when_the_other_copy_was_left_behind(script: Any) -> None:
     table = cells(1, 2, 'UUUU')
     put_in_force(script, table._replace(rows=tuple([row[:1] for row in table.rows])))
     assert script.a.ask(Store(TTID + 1, (record(1, data=BIG),), ())).error == ErrorCode.FULL
-    assert 'is refused' in script.node.conditions.text
+    assert 'are refused' in script.node.conditions.text
 
 
 def test_it_comes_back_with_room_for_what_it_missed_and_a_margin(script: Any) -> None:

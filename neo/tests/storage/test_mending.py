@@ -84,7 +84,7 @@ def test_a_broken_record_is_mended_from_others(script: Any) -> None:
     before = samples.all_records(script.engine)
     script.engine.broken.add((12, 1))
     assert script.a.load(1, 13).error == ErrorCode.BROKEN_DATA
-    assert conditions(script) == [('broken data: object 0x1 is broken at 0xc', (1,))]
+    assert conditions(script) == [('corrupt data: object 0x1 is corrupt at 0xc', (1,))]
     connect(script, script.s2, script.s3)
     assert script.a.load(1, 13).data == b'12' and samples.all_records(script.engine) == before
     assert [type(packet) for packet in script.s2.asked + script.s3.asked] == 2 * [ListRecords]
@@ -113,7 +113,7 @@ def test_what_is_broken_is_known_after_a_crash(script: Any) -> None:
     script.wait(limits.LAZY_COMMIT + 1)
     script.crash()
     script.m = script.join()
-    assert conditions(script) == [('broken data: object 0x1 is broken at 0xc', (1,))]
+    assert conditions(script) == [('corrupt data: object 0x1 is corrupt at 0xc', (1,))]
 
 
 def test_one_that_can_not_be_reached_is_not_waited_for(script: Any) -> None:

@@ -125,7 +125,7 @@ def test_a_corrupt_record_holds_back_only_its_own_partition(script: Any) -> None
 def test_a_repair_leaves_the_other_records_of_the_transaction(script: Any) -> None:
     asked(script, 12, 5)
     connect(script, script.s2, script.s3)
-    assert same(script) and 'object 0x5 at 0xc is repaired' in script.logged
+    assert same(script) and 'object 0x5 at 0xc was repaired' in script.logged
 
 
 def test_a_record_that_does_not_match_its_checksum_is_not_put_in(script: Any) -> None:
@@ -220,7 +220,7 @@ def test_a_corrupt_record_is_removed_only_after_its_partition_is_packed(script: 
     assert (11, 1) in script.engine.broken
     script.slices()
     script.wait(1)
-    assert 'object 0x1 at 0xb is removed: no other copy has it' in script.logged
+    assert 'object 0x1 at 0xb was removed: no other copy has it' in script.logged
 
 
 # -- when it asks ---------------------------------------------------------------------------------

@@ -165,7 +165,7 @@ def test_what_is_broken_stays(tmp_path):
     script = Script(SqliteEngine(path))
     again(script, 'U.U.')
     assert script.slices(8) > 2
-    assert any('is broken' in line for line in script.logged)
+    assert any('is corrupt' in line for line in script.logged)
     assert script.node.state.leftovers == (1, 3)
     script.make_durable()
     script.announce('C9')

@@ -147,7 +147,7 @@ def test_what_is_broken_stays_and_the_rest_goes(script):
     assert revisions(script)[0] == 5 and 5 < revisions(script)[1] < 10
     assert revisions(script)[3:] == [5, 5]
     assert told(script)[-1].done == 1000
-    assert 'broken' in script.m.take(ConditionChanged).condition
+    assert 'corrupt' in script.m.take(ConditionChanged).condition
 
 
 def test_what_is_broken_does_not_keep_parts_of_blobs(script):
@@ -197,14 +197,14 @@ def test_unused_space_is_given_back(tmp_path):
     script.engine.forget(5)
     samples.clean(script.engine)
     before = script.engine.measure()[1]
-    assert 'MiB are given back' in script.m.ask(Shrink()).message
+    assert 'releasing ' in script.m.ask(Shrink()).message
     script.slices(100)
     assert script.engine.measure()[1] < before / 5
-    assert 'nothing to give back' in script.m.ask(Shrink()).message
+    assert 'nothing to release' in script.m.ask(Shrink()).message
     begun, ended, nothing = [line for line in script.logged if 'database' in line]
     assert begun.startswith('shrinking the database: it has ')
     assert ended == 'the database has shrunk'
-    assert nothing == 'the database has no space to give back'
+    assert nothing == 'the database has no space to release'
     assert revisions(script) == [10] * 5
     script.engine.close()
 

@@ -142,7 +142,7 @@ def test_the_operator_hears_that_nobody_is_of_use_and_why(script):
     both(script)
     assert refuse_all(script, ErrorCode.BROKEN_DATA, 'broken page', 60) <= 8
     assert conditions(script) == [
-        'partition 0 can\'t be copied here: S2: broken page, S3: broken page']
+        'cannot replicate partition 0: S2: broken page, S3: broken page']
     assert len([line for line in script.logged if 'broken page' in line]) == 3
     script.wait(30)
     assert filled(script)
@@ -161,7 +161,7 @@ def test_the_operator_hears_that_nobody_can_be_reached(script):
         while script.connecting:
             script.step(events.ConnectFailed(script.connecting.pop(), 'refused'))
         script.wait(.1)
-    assert conditions(script) == ['partition 0 can\'t be copied here: S2: refused, S3: refused']
+    assert conditions(script) == ['cannot replicate partition 0: S2: refused, S3: refused']
     script.wait(2)
     both(script)
     assert filled(script)
@@ -176,7 +176,7 @@ def test_what_is_broken_on_all_of_them_is_left_out(script):
         source.engine.broken.add((12, 0))
     assert filled(script)
     assert script.engine.get('broken') == ((12, 0),)
-    assert script.node.state.obstacles.keys() == {'records are broken'}
+    assert script.node.state.obstacles.keys() == {'records are corrupt'}
     assert {packet.around for source in (script.s2, script.s3) for packet in source.asked
             if type(packet) is ListRecords} == {False, True}
     with pytest.raises(BrokenData):
@@ -200,7 +200,7 @@ def test_it_waits_for_space(script):
     script.engine.full = True
     script.s2.serve()
     text, = conditions(script)
-    assert text.startswith('no space for ')
+    assert text.startswith('no space to replicate ')
     script.engine.full = False
     assert filled(script)
     assert conditions(script) == ['']

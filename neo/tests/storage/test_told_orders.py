@@ -19,12 +19,12 @@ def test_it_is_added_and_gets_rows():
     script.recover(master, cells=cells(1, 1, '....'), added=False)
     assert 'waiting to be added to the cluster: neoctl add S1' in script.logged
     assert said(script, lambda: script.write_table(master, cells(1, 2, '....'))) == [
-        'S1 is added to the cluster']
+        'S1 was added to the cluster']
     assert said(script, lambda: script.write_table(master, cells(1, 3, 'OO..'))) == [
         'the partition table has changed: 2 partitions to replicate from S2']
     assert not said(script, lambda: script.write_table(master, cells(1, 4, 'UO..')))
     assert said(script, lambda: script.write_table(master, cells(1, 5, 'UU..'))) == [
-        'all rows are up to date']
+        'all partitions are up to date']
 
 
 def test_rows_go_elsewhere():
@@ -43,9 +43,9 @@ def test_it_leaves_and_stays_after_all():
     assert said(script, lambda: script.write_table(master, leaving)) == [
         "the former release can open this database; NEO 2.0 cannot:"
         " a storage is drained or being dropped",
-        'S1 gives its rows to other storages']
+        'S1 is moving its partitions to other storages']
     assert said(script, lambda: script.write_table(master, cells(1, 3, 'UUUU'))) == [
-        'the former release can open this database', 'S1 keeps its rows']
+        'the former release can open this database', 'S1 keeps its partitions']
 
 
 def test_a_start_is_forced():
@@ -67,7 +67,7 @@ def test_its_rows_are_compared():
         for row in 0, 1:
             for metadata in True, False:
                 master.ask(Digest(row, metadata, start, stop))
-    assert said(script, compare) == ['the primary compares rows with other copies']
+    assert said(script, compare) == ['the primary is comparing partitions with other copies']
     assert said(script, lambda: script.fire('compared')) == ['compared with other copies:'
                                                              ' partitions 0-1']
 
@@ -76,7 +76,7 @@ def test_its_database_shrinks():
     script = Script()
     master = script.serve()
     assert said(script, lambda: master.ask(Shrink())) == [
-        'the database has no space to give back']
+        'the database has no space to release']
 
 
 def test_it_is_told_to_end():
