@@ -1,7 +1,7 @@
-"""What clients and storages have done, for admin nodes that show it.
+"""What clients and storages have done, for the admin nodes that show it.
 
-Nobody is asked before somebody asks here.  What clients say is only added up, and whatever it is,
-the sum can be told.
+Nodes are polled only when an admin node asks.  The figures of clients are only added up, so that
+the sum can be sent whatever they report.
 """
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ class Activity:
 
     def __init__(self, node: Node, members: Members) -> None:
         self._node, self._members = node, members
-        self._asked = -inf              # when they were, last
-        self._waiting: set[Peer] = set()        # who have not answered yet
-        # Of all clients; what a storage has done is kept with it.
+        self._asked = -inf              # time of the last poll
+        self._waiting: set[Peer] = set()        # peers that have not answered yet
+        # Totals of all clients; each storage's figures are kept with its Peer.
         self._commits = self._reads = NONE
         self._conflicts = self._written = 0
         self._slow: deque[SlowOperation] = deque(maxlen=SLOW_OF_ALL)
 
     def describe(self) -> DescribeActivity.Answer:
-        """As of the last question.  The next one is asked, if it is time."""
+        """Return the figures of the last poll, and start the next one if it is due."""
         if self._node.now - self._asked >= INTERVAL / 2:
             self._ask()
         return DescribeActivity.Answer(
@@ -43,7 +43,7 @@ class Activity:
                 for objects, size in [peer.data.given]][:MAX_NODES]), tuple(self._slow))
 
     def _ask(self) -> None:
-        # After a pause, what was done in all that time is no news.
+        # After a pause, the figures cover too long a period to be counted.
         counts = self._node.now - self._asked < 3 * INTERVAL
         self._asked = self._node.now
         for peer in [*self._members.clients.values(), *self._members.storages.values()]:

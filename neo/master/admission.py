@@ -23,7 +23,7 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         raise Refused(ErrorCode.VERSION, FORGETS)
     # Of whatever history a storage is: it may be the only way for others to hear of it.
     if packet.kind != MASTER and not master.cluster.is_another(packet, None):
-        master.redirection.tell(peer)
+        master.redirection.send_masters(peer)
         if packet.kind == CLIENT and master.serving is not None:
             master.serving.reachability.arrived(packet.identity)
         elif packet.kind == CLIENT and master.voter.primary is not None:
@@ -118,7 +118,7 @@ def _join(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:
     master.accept(peer, NodeKind(packet.kind), id)
     master.answer(peer, request_id, Identify.Answer(
         master.id, id, master.cluster.id, master.tables.history, master.term, peer.data.session,
-        master.serving.following.last_shown if master.serving else 0,
+        master.serving.standby.last_shown if master.serving else 0,
         table.partitions if table else 0))
     master.log_of(peer, '%s has joined', members.describe(id))
     master.announcements.changed(id)

@@ -1,4 +1,4 @@
-"""When the last backup was made: backup tools say so, and storages keep it for later primaries
+"""The time of the last backup: backup tools report it, and storages keep it for later primaries
 (docs/design/backups.md)."""
 from typing import TYPE_CHECKING, Any
 
@@ -25,13 +25,13 @@ class Backups:
         return self.last and BackupAge(self.last, max(0, int(self._node.now - self.last.time)), 0)
 
     def learn(self, backup: Backup) -> None:
-        """One of the future would hide all that follow."""
+        """Record a backup, unless it is dated in the future: it would hide all later ones."""
         if backup.time <= self._node.now + CLOCK_TOLERANCE and (
                 self.last is None or backup.time >= self.last.time):
             self.last = backup
 
     def report(self, client: Peer, request_id: int, backup: Backup) -> None:
-        """One at a time, as each costs an fsync.  Raises Refused."""
+        """Record a backup on the storages, one at a time: each costs an fsync.  Raises Refused."""
         if self._writing:
             raise Refused(ErrorCode.NOT_READY, 'another backup is being recorded')
 

@@ -15,21 +15,21 @@ HOUR = 3600.0
 
 
 class ConflictHistory:
-    """What clients have told since this master began to lead: in the present hour, and in the
-    CONFLICT_HOURS before."""
+    """The conflicts that clients have reported since this master became primary, for the current
+    hour and the CONFLICT_HOURS before it."""
 
     def __init__(self) -> None:
         self._began: float | None = None
-        # With when each hour begins.
+        # Each with the start time of its hour.
         self._hours: deque[tuple[float, ConflictTable]] = deque(maxlen=CONFLICT_HOURS + 1)
 
     def begin(self, now: float) -> None:
-        """Clients are served, maybe again."""
+        """Note that clients are being served, possibly again."""
         if self._began is None:
             self._began = now
 
     def forget(self) -> None:
-        """Another master may hear of the next ones."""
+        """Drop the history: another master may receive the next reports."""
         self._began = None
         self._hours.clear()
 

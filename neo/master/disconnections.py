@@ -1,5 +1,5 @@
-"""What the master does when a connection ends: who hears of it, and whether the cluster goes on
-without that node."""
+"""What the master does when a connection closes: which nodes it notifies, and whether the cluster
+continues without the lost node."""
 import logging
 from collections.abc import Collection
 from typing import TYPE_CHECKING
@@ -29,7 +29,7 @@ def lost(master: 'Master', peer: Peer, reason: str) -> None:
     if peer.kind == NodeKind.STORAGE:
         _storage_lost(master, peer)
         if master.serving is not None:
-            master.handle_late(commands.add, master.serving.orders.take_parked())
+            master.handle_late(commands.add, master.serving.commands.take_parked())
     if master.phase == ClusterState.STOPPING:
         master.stopping.progress()
 
@@ -43,17 +43,16 @@ def _storage_lost(master: 'Master', peer: Peer) -> None:
 
 
 def can_leave_behind(master: 'Master', peer: Peer, among: Collection[str] | None = None) -> bool:
-    """Do other storages have what it has, of those with an id `among` these?"""
+    """Return whether the other storages (only those in `among`, if given) have all its data."""
     others = {id for id, other in master.members.storages.items()
               if other is not peer and (among is None or id in among)}
-    # Once it stops, or another master takes over, all leave, and none of them is to be out of date
-    # afterwards.
+    # When the cluster stops or is handed over, all storages leave; none must become out of date.
     return bool(master.serving is not None and not master.hand_over.has_successor
                 and master.tables.newest.operational(others))
 
 
 def leave_behind(master: 'Master', peer: Peer) -> None:
-    """The cluster goes on without this storage, if it can."""
+    """Continue without this storage if possible, otherwise recover."""
     name = master.members.describe(peer.id)
     cells = master.tables.newest.cells_of([peer.id])
     if not can_leave_behind(master, peer):

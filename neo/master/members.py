@@ -76,7 +76,7 @@ class Members:
 
     def __init__(self, node, state, fellows, on_names):
         self._node, self._state, self._on_names = node, state, on_names
-        self.fellows = fellows  # Fellows: the other masters
+        self.fellows = fellows  # PeerMasters: the other masters
         self.joined = {}        # id -> Peer
         self.storages, self.admins, self.clients = {}, {}, {}       # the same, by kind
         self.of_kind = {STORAGE: self.storages, ADMIN: self.admins, CLIENT: self.clients}
@@ -232,7 +232,7 @@ class Members:
 
     # -- masters ------------------------------------------------------------------------------
     def masters(self):
-        """{id: Fellow}"""
+        """{id: PeerMaster}"""
         return {self._presumed_id(fellow) or self.id_of(fellow): fellow for fellow in self.fellows}
 
     def _presumed_id(self, fellow):

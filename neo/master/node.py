@@ -40,7 +40,7 @@ from .leading.candidate import PATIENCE, Candidate
 from .leading.election import CANVASS, Election
 from .leading.hand_over import HAND_OVER, HandOver
 from .leading.links import Links
-from .leading.peer_masters import Fellows
+from .leading.peer_masters import PeerMasters
 from .leading.redirected_clients import RedirectedClients
 from .leading.redirection import Redirection
 from .leading.state import State
@@ -53,7 +53,7 @@ from .starting import forcing
 from .starting.creation import Creation
 from .starting.forcing import Forcing
 from .starting.recovery import GRACE, Recovery
-from .starting.start_requests import StartOrders
+from .starting.start_requests import StartRequests
 from .starting.verification import Verification
 from .status import PRIMARY, REMIND, SERVING, Status
 from .stopping import STOP, Stopping
@@ -89,7 +89,7 @@ class Master(Node):
         # What it knows.
         state = self.state = State(store, cluster, self.identity, self.log)
         self.cluster = Cluster(self, cluster)
-        self.fellows = Fellows(address, masters)
+        self.fellows = PeerMasters(address, masters)
         self.members: Members = Members(
             self, state, self.fellows, on_names=lambda: self.announcements.masters_named())
         members = self.members
@@ -115,21 +115,21 @@ class Master(Node):
         # How a term starts.
         self.voter = Voter(self, state, members, on_loss=self.unled)
         self.candidate = Candidate(self, state, members, tables, self.voter)
-        start_orders = self.start_orders = StartOrders(self, status)
+        start_requests = self.start_requests = StartRequests(self, status)
         self.creation = Creation(
-            self, status, self.cluster, members, start_orders, partitions, replicas, autostart)
+            self, status, self.cluster, members, start_requests, partitions, replicas, autostart)
         self.verification = Verification(
-            self, status, members, tables, start_orders, self.acknowledged, self.serve)
+            self, status, members, tables, start_requests, self.acknowledged, self.serve)
         self.recovery = Recovery(
-            self, status, members, tables, self.candidate, start_orders, self.creation,
-            Forcing(self, state, members, tables, start_orders, self.acknowledged),
+            self, status, members, tables, self.candidate, start_requests, self.creation,
+            Forcing(self, state, members, tables, start_requests, self.acknowledged),
             self.verification, self.acknowledged)
 
         # Which of several masters leads.
         self.redirection = Redirection(self, status, members, self.voter)
         self.redirected_clients = RedirectedClients(self)
         self.links = Links(self, state, members, self.voter, on_joined=self.fellow_joined)
-        self.election = Election(self, members, tables, self.candidate, start_orders,
+        self.election = Election(self, members, tables, self.candidate, start_requests,
                                  self.creation, self.redirection, self.stand)
 
         self.serving: Any = None        # Serving, while it does
@@ -292,16 +292,16 @@ class Master(Node):
     def admit_late(self, peer):
         """It holds the table in force."""
         if self.verification.settle_late(peer) and self.phase == RUNNING:
-            self.serving.oids.tell(peer)
+            self.serving.oids.send_mark(peer)
             self.announcements.describe_to(peer)
-            self.serving.filling.came(peer)
+            self.serving.replication.came(peer)
         serving = self.serving
         if serving is not None:
-            serving.filling.holds(peer)
+            serving.replication.holds(peer)
             serving.reachability.storage_came()
             serving.checking.table_changed()
-            self.handle_late(commands.add, serving.orders.take_parked())
-            serving.retiring.go_on()
+            self.handle_late(commands.add, serving.commands.take_parked())
+            serving.retiring.advance()
 
     # -- tables ---------------------------------------------------------------------------------
     def table_is_in_force(self):
@@ -313,7 +313,7 @@ class Master(Node):
             self.begin_again('truncating to %s' % tid_text(self.tables.cuts[-1].tid), self.stand)
         else:
             self.announcements.table_changed()
-            self.storages.look_for_room()
+            self.storages.clear_full_flags()
             self.handle_late(commits.finish, self.serving.transactions.take_parked())
             self.serving.table_changed()
 
@@ -413,16 +413,16 @@ class Master(Node):
             self.announcements.describe_to(peer)
         serving.oids.reserve()
         for peer in tables.holders():
-            serving.filling.came(peer)
+            serving.replication.came(peer)
         serving.reachability.storage_came()
         serving.checking.table_changed()
         waiting, self.waiting = self.waiting, {}
         self.handle_late(admission.accept_client, waiting.values())
         serving.truncation.answer()
-        self.start_orders.answer()
-        serving.filling.settle()        # a former primary may have kept what nobody needs
-        serving.packing.go_on()         # the previous primary may have accepted a pack
-        serving.retiring.go_on()
+        self.start_requests.answer()
+        serving.replication.settle()        # a former primary may have kept what nobody needs
+        serving.packing.advance()         # the previous primary may have accepted a pack
+        serving.retiring.advance()
         serving.settle_masters()
 
     def end_term(self):
@@ -430,7 +430,7 @@ class Master(Node):
         later.  Clients are closed, and come back by themselves."""
         serving, self.serving = self.serving, None
         if serving is not None:
-            self.handle_late(commands.add, serving.orders.take_parked())
+            self.handle_late(commands.add, serving.commands.take_parked())
             serving.give_up()
             self.acknowledged.next_oid = serving.oids.next
         clients = list(self.members.clients.values())
@@ -438,7 +438,7 @@ class Master(Node):
             self.members.leave(peer)
             self.close(peer)
         self.announcements.clients_removed([peer.id for peer in clients])
-        self.start_orders.refuse_forced(
+        self.start_requests.refuse_forced(
             'another start has begun: check `neoctl print summary`, then repeat the command')
         self.candidate.end_term()
         self.hand_over.end_term()

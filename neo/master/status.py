@@ -1,4 +1,4 @@
-"""In which phase the cluster is, and what it waits for: told to admins, and clients that wait."""
+"""The cluster state and what the cluster waits for, as reported to admins and waiting clients."""
 import logging
 
 from ..cluster.ids import utc
@@ -16,7 +16,7 @@ REMIND = 'remind'               # timer
 
 
 class Status:
-    """The phase itself is kept by the node, which chooses its handlers by it."""
+    """The node keeps the phase itself, because it selects its handlers by phase."""
 
     def __init__(self, node: Node, members: Members) -> None:
         self._node, self._members = node, members
@@ -29,8 +29,8 @@ class Status:
 
     def change(self, phase: ClusterState, reason: str = '', level: int = logging.INFO,
                what: str | None = None, awaits_start: bool = False) -> None:
-        """Admins are told at once, and clients that wait; storages by what it means for them.
-        Who stops does nothing else any more."""
+        """Enter a phase, unless the master is stopping.  Admins and waiting clients are notified at
+        once; storages learn of it through what it means for them."""
         node = self._node
         if node.phase == STOPPING != phase:
             return
@@ -51,7 +51,7 @@ class Status:
         return ClusterStateChanged(self._node.phase, self.reason, self._awaits_start)
 
     def wait_for(self, what: str, level: int = logging.INFO, awaits_start: bool = False) -> None:
-        """Recovery can't go on without that; it is said again from time to time."""
+        """Report what recovery is waiting for, and repeat that in the log periodically."""
         node = self._node
         if what != self._what or node.phase != RECOVERING:
             self._waits_since = node.now
@@ -68,7 +68,7 @@ class Status:
             node.set_timer(REMIND, node.now + self._reminding)
 
     def check_runs(self) -> None:
-        """Raises Refused, to an operator."""
+        """Refuse an operator's command unless the cluster is running."""
         if self._node.phase != RUNNING:
             raise Refused(ErrorCode.NOT_READY, 'the cluster must be RUNNING; it is %s%s' % (
                 self._node.phase.name, self.reason and ': ' + self.reason))

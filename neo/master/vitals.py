@@ -1,5 +1,5 @@
-"""What all daemons say of their processes, for admin nodes that show it.  Nobody is asked before
-somebody asks here."""
+"""Process figures of all daemons, for the admin nodes that show them.  Daemons are polled only when
+an admin node asks."""
 from __future__ import annotations
 
 from math import inf
@@ -24,12 +24,12 @@ class AllVitals(Context):
 
     def __init__(self, node: Node, members: Members) -> None:
         self._node, self._members = node, members
-        self._asked = -inf              # when they were, last
-        self._waiting: set[Peer] = set()        # who have not answered yet
+        self._asked = -inf              # time of the last poll
+        self._waiting: set[Peer] = set()        # peers that have not answered yet
         self._told: dict[Peer, Vitals | None] = {}
 
     def describe(self) -> DescribeVitals.Answer:
-        """As of the last question.  The next one is asked, if it is time."""
+        """Return the figures of the last poll, and start the next one if it is due."""
         peers = [*self._members.reached().values(), *self._members.admins.values()]
         self._told = {peer: self._told.get(peer) for peer in peers}
         if self._node.now - self._asked >= PAUSE:
@@ -38,7 +38,7 @@ class AllVitals(Context):
                 if peer.knows(TellVitals) and peer not in self._waiting:
                     self._waiting.add(peer)
                     self._node.ask(peer, TellVitals(), self)
-        # Whatever id a peer names, it speaks of itself.
+        # A peer reports only on itself, whatever id it gives.
         found = [vitals_of(self._node), *[
             told._replace(node=peer.id) for peer, told in self._told.items() if told]]
         return DescribeVitals.Answer(tuple(filter(None, found))[:MAX_NODES])

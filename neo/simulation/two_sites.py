@@ -306,7 +306,7 @@ class TwoSites:
         primaries = [sim.primary() for sim in sims]
         if None in primaries or not all(it.serving.packing.is_over() for it in primaries):
             return ['a cluster does not run, or packs for ever']
-        lag = primaries[1].serving.following.lag()
+        lag = primaries[1].serving.standby.lag()
         if lag.trouble or lag.transactions != 0 or primaries[1].tables.in_force.whole is not None:
             return ['the follower does not catch up: %s' % (lag,)]
         theirs, ours = [sim.past() for sim in sims]

@@ -1,1 +1,1 @@
-"""Who of several masters leads, and what the others do meanwhile."""
+"""Which of several masters is the primary, and what the others do meanwhile."""

@@ -1,4 +1,4 @@
-"""This master asks for a term: who promises it obeys no other master any more
+"""This master requests a term: a node that promises it accepts no other master as primary
 (docs/design/masters.md)."""
 
 from typing import TYPE_CHECKING
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 RECOVERING = ClusterState.RECOVERING
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
-PATIENCE = 'patience'           # timer: with those who do not answer
+PATIENCE = 'patience'           # timer: the campaign times out
 
 
 class Ballot(Context):
@@ -28,8 +28,8 @@ class Ballot(Context):
     __slots__ = 'asked', 'until'
 
     def __init__(self) -> None:
-        self.asked = False                  # anybody
-        self.until: float | None = None     # who is absent is waited for till then; None: no end
+        self.asked = False                  # has any voter been asked?
+        self.until: float | None = None     # deadline for absent storages; None: no deadline
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         node.drop(peer, 'it refuses to promise a term: %s' % error.message)
@@ -48,33 +48,32 @@ class Candidate:
 
     @property
     def leads(self) -> bool:
-        """Has it asked for a term, as the last one as far as it knows?"""
+        """Return whether this master has requested the latest term that it knows of."""
         return self.ballot is not None
 
     def hears_nobody(self) -> bool:
-        """Neither this master leads, nor another one."""
+        """Return whether neither this master nor another one leads."""
         return not self.leads and not self._voter.is_led()
 
     # -- when -----------------------------------------------------------------------------------
     def may_stand(self) -> bool:
-        """A storage that fails each time must not use up all terms."""
+        """Return whether the back-off is over: a failing storage must not use up all terms."""
         return self._node.now >= self.earliest
 
     def hold_back(self) -> None:
-        """The next time."""
+        """Delay the next campaign, longer each time."""
         self.earliest = self._node.now + self._delay
         self._delay = min(2 * self._delay, limits.STAND_DELAY_MAX)
 
     def served(self, seconds: float) -> None:
-        """The cluster has run for so long: when that was long, what ends it now is another matter
-        than what did before."""
+        """Reset the back-off if the cluster ran for long: this failure is then a new one."""
         if seconds >= limits.STAND_DELAY_MAX:
             self._delay = limits.STAND_DELAY
 
     # -- a term -----------------------------------------------------------------------------------
     def stand(self, ahead: int) -> bool:
-        """Ask everybody to obey a new term, that far ahead of all that are known here.  False: no
-        number is left for it."""
+        """Request a term `ahead` above all known ones from every voter.  Return False if term
+        numbers are exhausted."""
         node, voters = self._node, self._members.reached().values()
         term = ahead + max([self._state.term] + [peer.data.term for peer in voters])
         if term >= MAX_TERM:
@@ -95,8 +94,9 @@ class Candidate:
         self._node.ask(peer, RequestTerm(self.term, self._state.identity), self.ballot)
 
     def ask_late(self, peer: Peer) -> bool:
-        """One that has come since.  False: it has promised this term, or a later one."""
-        # As long as nobody was asked, somebody else must have been promised this very term.
+        """Request the term from a late voter.  Return False if it has promised this term or a later
+        one."""
+        # If no voter was asked yet, a promise of this very term went to another master.
         taken = peer.data.term + (self.ballot is not None and not self.ballot.asked)
         if taken > self.term and self._node.phase == RECOVERING:
             return False
@@ -104,7 +104,7 @@ class Candidate:
         return True
 
     def why_not_follow(self, term: int) -> str | None:
-        """Why a storage that has promised this term is of no use, and uses up terms."""
+        """Return why a storage with this term is unusable (it would use up terms), or None."""
         most = self.term + MOST_TERMS_AHEAD if self._node.phase in PRIMARY else MAX_TERM - 2
         return ('it has promised term %d, but the highest possible term is %d' % (term, most)
                 if term > most else None)
@@ -114,12 +114,12 @@ class Candidate:
             {peer.id for peer in self._members.obedient()} | {self._node.id})
 
     def has_failed(self) -> bool:
-        """It does not wait for a term for ever."""
+        """Return whether the campaign is still not won; a candidate does not wait forever."""
         return (self.leads and self._node.phase == RECOVERING and not self._tables.pending
                 and not self.is_elected())
 
     def end_term(self) -> None:
-        """Nothing that was asked for in it leads to anything any more."""
+        """Abandon everything that was requested in this term."""
         self.ballot = None
         self._tables.abandon()
         self._members.end_term()

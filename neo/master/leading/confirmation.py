@@ -1,8 +1,8 @@
-"""Is this still the primary?  Of several masters, another one may have been elected without a word
-to this one: then it does not know what was committed last.
+"""Confirmation that this master is still the primary.  Another one may have been elected without
+its knowledge, and this master would then miss the latest commits.
 
-Half of the voters who say, after the question has come, that they have promised no higher term were
-no majority for anybody before.
+If half of the voters state, after the request arrived, that they have promised no higher term, no
+other master had a majority before it.
 """
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -35,7 +35,7 @@ class ConfirmationRound(Context):
 
 
 class Confirmation:
-    """Of one term.  One round at a time: who comes meanwhile waits for the next one."""
+    """Runs one round at a time within a term; later requests wait for the next round."""
 
     def __init__(self, node: Node, members: Members, tables: Tables) -> None:
         self._node, self._members, self._tables = node, members, tables
@@ -43,9 +43,9 @@ class Confirmation:
         self._waiting: list[Then] = []
 
     def ask(self, function: Then) -> None:
-        """Call it once that is sure; never, if it is not so."""
+        """Call `function` once this master is confirmed as primary; never, if it is not."""
         if not self._members.fellows:
-            function()                  # there is nobody else
+            function()                  # there is no other master
             return
         self._waiting.append(function)
         if self._round is None:
@@ -73,14 +73,15 @@ class Confirmation:
                 function()
 
     def renew(self) -> None:
-        """Somebody has come, or others vote now: who was asked may have gone without an answer."""
+        """Restart the round after a voter joined or the voters changed: some that were asked may
+        have left without answering."""
         if self._round is not None:
             self._waiting = self._round.then + self._waiting
             self._round.then = []
             self._begin()
 
     def give_up(self) -> None:
-        """The term is over."""
+        """Drop all requests at the end of the term."""
         if self._round is not None:
             self._round.then = []
         self._round, self._waiting = None, []

@@ -1,8 +1,8 @@
-"""Which of several masters stands for primary (docs/design/masters.md).
+"""Which of several masters campaigns for primary (docs/design/masters.md).
 
-As long as a master hears none that leads, it asks storages and masters from time to time whether it
-could win: that changes nothing.  Only if more than half of the voters hear no other primary or
-candidate does it stand, and ask for a term.  Who is alone need not ask.
+While a master sees no leader, it periodically runs a pre-vote (Canvass), which changes nothing.  It
+campaigns for a term only if a majority of the voters sees no other primary or candidate.  A sole
+master needs no pre-vote.
 """
 import logging
 from collections.abc import Callable
@@ -16,7 +16,7 @@ from ...protocol.types import ClusterState
 from ..members import Members
 from ..starting.creation import Creation
 from ..starting.obstacles import absent_text
-from ..starting.start_requests import StartOrders
+from ..starting.start_requests import StartRequests
 from ..tables import Tables
 from .candidate import Candidate
 from .redirection import Redirection
@@ -25,24 +25,24 @@ CANVASS = 'canvass'             # timer
 
 
 class Election(Context):
-    """The context of its Canvass.  It calls `stand()` when it could win."""
+    """Runs pre-votes, as their context, and calls `stand()` when this master could win."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, candidate: Candidate,
-                 orders: StartOrders, creation: Creation, redirection: Redirection,
+                 orders: StartRequests, creation: Creation, redirection: Redirection,
                  stand: Callable[[], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._candidate, self._orders, self._creation = candidate, orders, creation
         self._redirection, self._stand = redirection, stand
         self._delay = limits.CANVASS_DELAY
         self._heard: set[Peer] = set()  # that have answered since they were asked last
-        self._gives_precedence = True   # … to masters that are listed before this one
-        self.elsewhere = False          # others hear one that is not heard here
+        self._gives_precedence = True   # to the masters listed before this one
+        self.elsewhere = False          # others follow a leader that this master does not see
         self.is_over = False            # for this master: its process ends
 
     def begin(self) -> None:
-        """There is no primary that this master hears."""
+        """Start pre-votes: this master sees no primary."""
         self._gives_precedence = True
-        self._heard.clear()             # what was said before does not count
+        self._heard.clear()             # earlier answers do not count
         self._begin()
 
     def _begin(self) -> None:
@@ -76,7 +76,7 @@ class Election(Context):
                 and self._candidate.hears_nobody())
 
     def joined(self) -> None:
-        """Another master has come, or a storage."""
+        """Restart the pre-votes after another master or a storage has connected."""
         if self._is_open():
             self._begin()               # not at once: all masters see it come
 
@@ -91,7 +91,7 @@ class Election(Context):
         node.drop(peer, 'it refuses the pre-vote request: %s' % error.message)
 
     def consider(self) -> None:
-        """Stand, if it could be won by what is known."""
+        """Campaign if the answers so far show that this master could win."""
         if not self._is_open():
             return
         tables, own = self._tables, self._node.id
@@ -110,7 +110,7 @@ class Election(Context):
             self._wait(answers)
         elif self._candidate.may_stand() and tables.is_elected_by(
                 {id for id in free if id == own or reached[id] in self._heard}):
-            self._stand()               # else some have said it when they heard no primary yet
+            self._stand()               # only on fresh answers: older ones may predate a primary
 
     def _wait(self, answers: dict[str, Any]) -> None:
         led = [id for id, answer in answers.items() if answer.led]

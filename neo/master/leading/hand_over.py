@@ -1,10 +1,10 @@
-"""The primary hands the cluster over to another master: it is told to end while another one can
+"""The primary hands the cluster over to another master: it is asked to exit while another one can
 lead, or an operator wants another one to lead (docs/design/masters.md).
 
     clients     are asked to send no more *finish*; what they have sent before is committed
-    successor   is asked to take over: it asks for a term at once, and nobody stands against it
-    gone        once the table of the successor is in force, with the vote of this master: it ends
-                if it was told to, else it is one of the others
+    successor   is asked to take over: it asks for a term at once, and no other campaigns
+    gone        once the successor's table is committed, with this master's vote, this master exits
+                if it was asked to, and otherwise follows the new primary
 """
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -27,30 +27,30 @@ if TYPE_CHECKING:
 RUNNING = ClusterState.RUNNING
 HAND_OVER = 'hand over'         # timer
 HOLD = STOP_GRACE / 5           # seconds for clients that do not answer
-LOOK = .02                      # between two looks at commits in progress
+LOOK = .02                      # seconds between checks for commits in progress
 
 
 class HandOver(Context):
-    """The context of its TakeOver.  `is_busy()`: are commits in progress?  `on_failure(reason)` has
-    this master lead on."""
+    """The context of TakeOver.  `is_busy()` returns whether commits are in progress;
+    `on_failure(reason)` makes this master continue as primary."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, redirection: Redirection,
                  is_busy: Callable[[], bool], on_failure: Callable[[str], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._redirection, self._is_busy, self._on_failure = redirection, is_busy, on_failure
         self.begun = False
-        self._ends = False              # this process, afterwards
-        self._order: tuple[Peer, int] | None = None     # who wants another primary; request id
-        self._until = 0.0               # when it is over in any case
+        self._ends = False              # this process exits afterwards
+        self._order: tuple[Peer, int] | None = None     # the operator, and the request id
+        self._until = 0.0               # the deadline
         self._held = False              # no client sends another *finish*, or they were given time
-        self._candidates: list[Peer] = []       # of the masters that may be asked
-        self._asked: Peer | None = None         # that is to take over …
-        self._due: Peer | None = None           # … and has not answered yet
+        self._candidates: list[Peer] = []       # the masters that may be asked
+        self._asked: Peer | None = None         # the successor
+        self._due: Peer | None = None           # the same, until it answers
 
     # -- why ------------------------------------------------------------------------------------
     def end(self) -> bool:
-        """This process is told to end.  Is there somebody to hand over to, and was it not told so
-        before?  Then it ends by itself, soon."""
+        """Hand over because this process was asked to exit.  Return True if there is a successor
+        and this is the first such request: the process then exits by itself shortly."""
         if self._ends or self._node.phase != RUNNING:
             return False
         candidates = self._who_may_lead(set())
@@ -63,7 +63,7 @@ class HandOver(Context):
         return True
 
     def order(self, peer: Peer, request_id: int, id: str | None) -> None:
-        """An operator wants this master to lead (None: any other one).  Raises Refused."""
+        """Hand over to master `id` (None: any other) for an operator.  Raises Refused."""
         if self.begun:
             raise Refused(ErrorCode.NOT_READY, 'a handover to another master is already in'
                           ' progress')
@@ -81,8 +81,8 @@ class HandOver(Context):
         self._begin(candidates)
 
     def _why_not(self, id: str, chosen: bool) -> str:
-        """… should this master lead, in words; empty: it can.  One without a vote can, too, as long
-        as its process runs: nobody chooses that."""
+        """Return why master `id` cannot lead, or ''.  One without a vote can lead while its process
+        runs, but an operator may not choose it."""
         fellow = self._members.masters()[id]
         name, peer = self._members.describe(id), fellow.peer
         if peer is None:
@@ -96,7 +96,7 @@ class HandOver(Context):
         return ''
 
     def _who_may_lead(self, staying: set[str]) -> list[Peer]:
-        """Peers of other masters; none if they have too few voters, with those that stay."""
+        """Return the possible successors; none if they and `staying` are not a majority."""
         there = {peer.id for peer in self._members.obedient() if not peer.silent}
         if not agree(there | staying, majority(self._tables.in_force.voters())):
             return []
@@ -120,11 +120,11 @@ class HandOver(Context):
 
     @property
     def has_successor(self) -> bool:
-        """Has another master been asked?  Storages that obey it leave this one."""
+        """Return whether a successor was asked.  Storages that accept it leave this master."""
         return self._asked is not None
 
     def timer(self) -> None:
-        """Go on as soon as no commit is in progress, or when that has taken long enough."""
+        """Ask the successor once no commit is in progress, or the wait has lasted long enough."""
         node, left = self._node, self._until - self._node.now
         if not self.begun:
             return
@@ -142,7 +142,7 @@ class HandOver(Context):
         node = self._node
         there = [peer for peer in self._candidates if peer.connection in node.peers]
         if node.phase != RUNNING:
-            return                      # somebody leads already, or all recovers without this one
+            return                      # another master leads, or a recovery is under way
         if not there:
             self._fail('no other master takes over')
             return
@@ -154,7 +154,7 @@ class HandOver(Context):
         self._due = None
         self._answer(SetPrimary.Answer('%s takes over as primary' % peer.id))
         for other in [*self._members.clients.values(), *self._members.admins.values()]:
-            self._redirection.tell(other, peer.data.address)
+            self._redirection.send_masters(other, peer.data.address)
 
     def elected(self, peer: Peer) -> None:
         """Answer the operator before the admin nodes leave.  The answer to TakeOver uses another
@@ -164,13 +164,13 @@ class HandOver(Context):
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         node.log('%s does not take over: %s', self._members.describe(peer.id), error.message)
-        self._go_on()
+        self._try_next()
 
     def lost(self, node: Node, peer: Peer) -> None:
-        self._go_on()
+        self._try_next()
 
-    def _go_on(self) -> None:
-        """Without the one that was asked."""
+    def _try_next(self) -> None:
+        """Continue without the master that was asked."""
         self._due = None
         if self.begun:
             self._ask_next()
@@ -194,19 +194,19 @@ class HandOver(Context):
             self._on_failure(why)
 
     def lost_one(self) -> None:
-        """… of the other masters."""
+        """Give up if the last peer master has disconnected."""
         if self.begun and not self._members.fellows.reached():
             self._fail('no other master is left')
 
     def end_term(self) -> None:
-        """It does not lead any more, or once more."""
+        """Reset the handover: this master no longer leads, or leads in a new term."""
         if not self._ends:
             self.begun, self._asked = False, None
             if self._due is None:
                 self._refuse()
 
     def is_followed(self) -> None:
-        """The table of another primary is in force."""
+        """Exit if that was requested, now that another primary's table is committed."""
         if self._ends:
             self._node.exit(0, 'stopped: %s' % self._redirection.text())
 

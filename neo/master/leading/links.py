@@ -1,7 +1,7 @@
-"""How masters reach each other: each is connected to each, both ways.
+"""Connections between masters: each one connects to every other one.
 
-A master asks by the connection that it has made: a candidate for a vote, a primary for a table to
-be kept.  Who has called asks likewise, and is served by voter.py.
+A master sends its requests (for a vote, or to store a table) on its outgoing connection.  Requests
+on incoming connections are served by voter.py.
 """
 import logging
 from collections.abc import Callable, Iterable
@@ -16,12 +16,12 @@ from ...protocol.packets import CompareMasters, Error, Identify, ProtectionTold
 from ...protocol.types import Address, ErrorCode, NodeKind
 from ..members import Members
 from ..status import PRIMARY
-from .peer_masters import Fellow
+from .peer_masters import PeerMaster
 from .state import State
 from .voter import Voter
 
 MASTER = NodeKind.MASTER
-TIMER = 'master '               # … and the address of one that is to be called again
+TIMER = 'master '               # followed by the address to reconnect to
 
 
 class Greeting(Context):
@@ -29,7 +29,7 @@ class Greeting(Context):
 
     __slots__ = '_links', '_fellow'
 
-    def __init__(self, links: 'Links', fellow: Fellow) -> None:
+    def __init__(self, links: 'Links', fellow: PeerMaster) -> None:
         self._links, self._fellow = links, fellow
 
     def answered(self, node: Node, peer: Peer, answer: Any) -> None:
@@ -47,7 +47,7 @@ class Links:
                  on_joined: Callable[[Peer], None]) -> None:
         self._node, self._state, self._members = node, state, members
         self._fellows, self._voter, self._on_joined = members.fellows, voter, on_joined
-        self._were_met = False          # anybody
+        self._were_met = False          # has any peer master accepted this one?
 
     # -- calling ------------------------------------------------------------------------------
     def call(self) -> None:
@@ -65,8 +65,8 @@ class Links:
             state.term, node.name, self._fellows.own, float(node.now), '', ''),
             Greeting(self, fellow))
 
-    def answered(self, fellow: Fellow, peer: Peer, answer: Any, greeting: Greeting) -> None:
-        """It has accepted this master, or has said what it is."""
+    def answered(self, fellow: PeerMaster, peer: Peer, answer: Any, greeting: Greeting) -> None:
+        """Continue the handshake after the answer to Identify or CompareMasters."""
         node, state = self._node, self._state
         if would_forget(peer, state.table):
             node.close(peer)
@@ -82,7 +82,7 @@ class Links:
         else:
             self._accepted(fellow, peer, answer)
 
-    def _accepted(self, fellow: Fellow, peer: Peer, answer: CompareMasters.Answer) -> None:
+    def _accepted(self, fellow: PeerMaster, peer: Peer, answer: CompareMasters.Answer) -> None:
         self._were_met = True
         fellow.peer, fellow.identity, fellow.trouble = peer, answer.identity, None
         fellow.durable, fellow.name, fellow.back_off = answer.durable, answer.name, BackOff()
@@ -94,10 +94,10 @@ class Links:
         self._on_joined(peer)
 
     def tell_condition(self, peer: Peer) -> None:
-        """Whichever master leads has to know what is wrong with this one."""
+        """Send this master's problems to a peer master, which may be or become the primary."""
         self._node.send(peer, ProtectionTold(self._node.protection, self._node.condition))
 
-    def refused(self, fellow: Fellow, error: Error) -> None:
+    def refused(self, fellow: PeerMaster, error: Error) -> None:
         if error.error in FINAL and not self._were_met and self._node.phase not in PRIMARY:
             self._node.exit(1, 'the master at %s refuses this one: %s' % (
                 readable(fellow.address), error.message))
@@ -109,8 +109,8 @@ class Links:
         assert fellow is not None
         self._failed(fellow, reason)
 
-    def _failed(self, fellow: Fellow, reason: str) -> None:
-        """It can't be asked (any more)."""
+    def _failed(self, fellow: PeerMaster, reason: str) -> None:
+        """Mark a peer master as unreachable, and schedule a reconnection."""
         node, where = self._node, readable(fellow.address)
         fellow.peer = fellow.canvassed = None
         fellow.end_term()
@@ -143,7 +143,7 @@ class Links:
             node.close(former)
             self._voter.lost(former)
         fellow.identity, fellow.name = packet.identity, packet.name
-        fellow.condition = ''           # it says so again
+        fellow.condition = ''           # it will report that again
         fellow.term = max(fellow.term, packet.term)
         fellow.cluster_id = packet.cluster_id or fellow.cluster_id
         peer.data = fellow
@@ -154,7 +154,7 @@ class Links:
             state.history if state.is_member else None, state.term, 0, 0, 0))
 
     def compare(self, peer: Peer, packet: CompareMasters) -> None:
-        """Raises Refused if who has called was told of other masters."""
+        """Raise Refused if the caller is configured with a different list of masters."""
         if set(packet.masters) != set(self._fellows.listed):
             raise Refused(ErrorCode.REFUSED, 'its masters are %s, but those of the other master are'
                           ' %s' % (words(packet.masters), words(self._fellows.listed)))

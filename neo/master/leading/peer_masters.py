@@ -8,14 +8,14 @@ from ...cluster.node import Peer
 from ...protocol.types import Address, TableKey
 
 
-class Fellow:
+class PeerMaster:
     """Another listed master; the `data` of the Peers at both its connections."""
 
     def __init__(self, address: Address) -> None:
         self.address = address
-        self.peer: Peer | None = None       # by which it is asked, once it has accepted this one
-        self.caller: Peer | None = None     # by which it asks
-        self.identity: bytes | None = None  # as it has said last
+        self.peer: Peer | None = None       # outgoing, once it has accepted this master
+        self.caller: Peer | None = None     # incoming
+        self.identity: bytes | None = None  # as last reported
         self.durable = False                # has it a state file?
         self.name = ''
         self.cluster_id: bytes | None = None    # the cluster that it knows
@@ -25,9 +25,9 @@ class Fellow:
         self.held: TableKey | None = None
         self.canvassed: Any = None          # its Canvass.Answer
         self.protection = 0                 # Protection, once it was asked
-        self.condition = ''                 # what is wrong with it, as it has said
+        self.condition = ''                 # the problems that it has reported
         self.back_off = BackOff()
-        self.trouble: str | None = None     # why it can't be asked; in the log already
+        self.trouble: str | None = None     # why it is unreachable; already logged
 
     def end_term(self) -> None:
         self.grant = self.held = None
@@ -36,41 +36,41 @@ class Fellow:
         return self.held is not None and self.held >= table.key
 
 
-class Fellows:
+class PeerMasters:
     """`addresses` are those of all masters, this one at `own` included."""
 
     def __init__(self, own: tuple[str, int], addresses: Any) -> None:
         self.listed = tuple(Address(*address) for address in addresses or [own])
         self.own = Address(*own)
-        self._all = {address: Fellow(address) for address in self.listed
+        self._all = {address: PeerMaster(address) for address in self.listed
                      if len(self.listed) > 1 and address != self.own}
         self.number = self.number_of(self.own) if self else 0
 
     def __bool__(self) -> bool:
         return bool(self._all)
 
-    def __iter__(self) -> Iterator[Fellow]:
+    def __iter__(self) -> Iterator[PeerMaster]:
         return iter(self._all.values())
 
-    def at(self, address: tuple[str, int] | None) -> Fellow | None:
+    def at(self, address: tuple[str, int] | None) -> PeerMaster | None:
         return self._all.get(Address(*address)) if address else None
 
     def number_of(self, address: Address) -> int:
-        """Its place in the list."""
+        """Return the position of an address in the list."""
         return self.listed.index(address)
 
-    def reached(self) -> list[Fellow]:
-        """Those that can be asked."""
+    def reached(self) -> list[PeerMaster]:
+        """Return the peer masters that can be sent requests."""
         return [fellow for fellow in self if fellow.peer is not None]
 
     def before(self) -> int:
-        """How many of those that can be asked are listed before this one."""
+        """Return how many responsive peer masters are listed before this one."""
         return len([fellow for fellow in self if fellow.peer is not None
                     and not fellow.peer.silent
                     and self.number_of(fellow.address) < self.number])
 
     def missing(self) -> str:
-        """Those that can't, in words."""
+        """Describe the peer masters that cannot be reached."""
         return ', '.join('the master at %s (%s)' % (
             readable(fellow.address), fellow.trouble or 'not contacted yet')
             for fellow in self if fellow.peer is None)

@@ -1,4 +1,4 @@
-"""Who asks a master that does not lead hears who does, and which other masters there are."""
+"""A master that is not the primary tells callers which one is, and lists all masters."""
 from ...cluster.node import Node, Peer
 from ...protocol.packets import MastersKnown
 from ...protocol.types import Address, ErrorCode
@@ -14,13 +14,13 @@ class Redirection:
         self._members, self._voter = members, voter
 
     def text(self) -> str:
-        """There is another primary."""
+        """Return the message that names the primary, which is another master."""
         primary = self._voter.primary
         assert primary is not None
         return 'the primary is %s' % self._members.describe(primary.id)
 
-    def tell(self, peer: Peer, primary: Address | None = None) -> None:
-        """Whom else there is to ask, and who of them leads, or is about to."""
+    def send_masters(self, peer: Peer, primary: Address | None = None) -> None:
+        """Send the list of masters, and which of them is or is about to be the primary."""
         fellows, leader = self._members.fellows, self._voter.primary
         if fellows:
             if primary is None and self._node.phase in PRIMARY:
@@ -30,12 +30,12 @@ class Redirection:
             self._node.send(peer, MastersKnown(fellows.listed, fellows.own, primary))
 
     def send_on(self) -> None:
-        """There is another primary: who waits here for one finds it by himself."""
+        """Disconnect admins and waiting clients, so that they find the other primary."""
         node, members = self._node, self._members
         for peer, _, request_id in list(node.waiting.values()):
-            self.tell(peer)
+            self.send_masters(peer)
             node.refuse(peer, request_id, ErrorCode.NOT_READY, self._status.reason)
             node.close(peer)
         for peer in list(members.admins.values()):
-            self.tell(peer)
+            self.send_masters(peer)
             node.part(peer, 'another master is the primary')

@@ -1,4 +1,4 @@
-"""What a master remembers: for life if it has a state file, else as long as its process runs
+"""What a master remembers: permanently if it has a state file, otherwise until its process exits
 (docs/design/masters.md)."""
 from collections.abc import Callable
 from typing import Any, Protocol
@@ -16,7 +16,7 @@ OLDEST = 2                      # that can be read
 
 
 class StateError(Exception):
-    """The state can't be used by this master; the message says why."""
+    """The state cannot be used by this master; the message says why."""
 
 
 class Store(Protocol):
@@ -43,8 +43,8 @@ class State:
         'term': 0,              # the highest promised …
         'candidate': None,      # … to this master
         'table': None,          # the newest sent, packed
-        'members': (),          # whose the ids in it are
-        'in_force': None,       # the newest that was told to be in force, packed
+        'members': (),          # the owners of the ids in it
+        'in_force': None,       # the newest known to be committed, packed
     }
 
     cluster: str
@@ -95,7 +95,7 @@ class State:
 
     @property
     def is_member(self) -> bool:
-        """Does it belong to a cluster?  One of which no table was ever in force was not created."""
+        """Return whether it belongs to a cluster; a cluster exists once a table is committed."""
         return self.in_force is not None
 
     def put(self, **values: Any) -> None:
@@ -115,7 +115,7 @@ class State:
         self._changed = False
 
     def as_stored(self) -> dict[str, Any]:
-        """The dictionary for the store."""
+        """Return the dictionary for the store."""
         return {name: getattr(self, name) for name in self.NAMES} | {
             'table': stored(self.table), 'in_force': stored(self.in_force)}
 
@@ -125,11 +125,12 @@ class State:
 
     @property
     def going_back(self) -> str:
-        """Whether that is possible, in words."""
+        """Describe whether a downgrade is possible."""
         return going_back_text('state file', self.obstacles)
 
     def takes(self, packet: WriteTable) -> bool:
-        """Is this WriteTable of the same cluster as the one it knows, and not of the past?"""
+        """Return whether this table is from the known cluster, and not older than the stored
+        one."""
         assert type(packet) is WriteTable
         key = TableKey(packet.table.term, packet.table.ptid)
         return self.table is None or not self.is_member or (

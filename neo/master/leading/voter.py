@@ -1,6 +1,6 @@
-"""What a master does for another one that leads, or wants to: as a storage does, it promises a
-term, keeps tables, and says what it has.  One with a state file is a voter; of another one, the
-promise lasts as long as its process."""
+"""What a master does for a primary or candidate: like a storage, it promises a term, stores tables
+and reports its state.  Only a master with a state file is a voter; otherwise its promise lasts
+until its process exits."""
 import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -13,7 +13,7 @@ from ...protocol.packets import (Canvass, ClusterStateChanged, CompareMasters, C
                                  RequestTerm, TableInForce, TakeOver, WriteTable)
 from ...protocol.types import ClusterState, Copies, ErrorCode, NodeKind, Table, TableKey
 from ..members import Members
-from .peer_masters import Fellow
+from .peer_masters import PeerMaster
 from .state import State
 
 if TYPE_CHECKING:
@@ -24,23 +24,23 @@ FOREVER = float('inf')
 
 
 class Voter:
-    """Whom this master follows.  `on_loss(reason)` is called when that one is gone."""
+    """Tracks the leader that this master follows, and calls `on_loss(reason)` when it is gone."""
 
     def __init__(self, node: Node, state: State, members: Members,
                  on_loss: Callable[[str], None]) -> None:
         self._node, self._state, self._members, self._on_loss = node, state, members, on_loss
         self.leader: Peer | None = None     # was promised the highest term, and is connected
         self.written: dict[TableKey, Table] = {}    # of that term, not committed yet
-        self._until = 0.0               # how long it is a candidate that others let try
+        self._until = 0.0               # until when the candidate may try unopposed
 
-    def is_led(self, asker: Fellow | None = None) -> bool:
-        """Is there a primary, or somebody who is about to be one, other than this Fellow?"""
+    def is_led(self, asker: PeerMaster | None = None) -> bool:
+        """Return whether a master other than `asker` is, or is about to be, the primary."""
         return (self.leader is not None and self.leader.data is not asker
                 and not self.leader.silent and self._node.now < self._until)
 
     @property
     def primary(self) -> Peer | None:
-        """Peer of the one that was elected, or None."""
+        """Return the elected leader, or None."""
         return self.leader if self._until == FOREVER else None
 
     def check_leads(self, peer: Peer) -> None:
@@ -49,12 +49,12 @@ class Voter:
                           % self._state.term)
 
     def stand(self, term: int) -> None:
-        """For itself, it votes as well."""
+        """Vote for this master itself."""
         self.leader, self._until = None, 0.0
         self._state.put(term=term, candidate=self._state.identity)
         self._node.durable()
 
-    def obey(self, peer: Peer) -> None:
+    def follow(self, peer: Peer) -> None:
         self.leader, self.written = peer, {}
         self._until = self._node.now + limits.CANDIDATE_TIME
 
@@ -62,7 +62,7 @@ class Voter:
         self._until = FOREVER
 
     def doubt(self) -> None:
-        """It does not lead any more, or not yet."""
+        """Note that the leader is no longer, or not yet, the primary."""
         self._until = 0.0
 
     def lost(self, peer: Peer) -> None:
@@ -106,7 +106,7 @@ def request_term(master: 'Master', peer: Peer, packet: RequestTerm, request_id: 
         master.step_down('%s takes over as primary, in term %d%s' % (
             members.describe(peer.id), packet.term,
             away and ', without %s so far' % ', '.join(away) or ''))
-        master.voter.obey(peer)
+        master.voter.follow(peer)
         master.acknowledged.send_to(peer)
         state.put(term=packet.term, candidate=packet.candidate)
     master.durable()
@@ -166,7 +166,7 @@ def cluster_state_changed(master: 'Master', peer: Peer, packet: ClusterStateChan
     leader = master.voter.leader
     if peer is not leader and (
             packet.state != ClusterState.STOPPING or master.serves or leader is not None):
-        return                          # it speaks of its past, or has not heard of who serves
+        return                          # stale, or the sender does not know the current primary
     if packet.state == ClusterState.STOPPING:
         master.stopping.follow()
     elif packet.state == ClusterState.VERIFYING:
@@ -175,7 +175,7 @@ def cluster_state_changed(master: 'Master', peer: Peer, packet: ClusterStateChan
         master.redirection.send_on()    # only the elected master knows what the cluster waits for
     elif packet.state == ClusterState.RECOVERING:
         master.voter.doubt()
-        # Since when is said of here.
+        # This master appends its own time.
         what = packet.reason.rpartition(', since ')[0] or packet.reason
         master.unled('%s recovers: %s' % (master.members.describe(peer.id), what))
 

@@ -6,8 +6,8 @@ from ..tables import Tables
 
 
 def settle(node: Node, members: Members, tables: Tables) -> None:
-    """While nothing else changes: who has a state file is to vote, who has lost it or is not
-    listed any more is not."""
+    """Update the voting masters when no table is pending: a master with a state file votes, and one
+    that has lost the file or is no longer listed does not."""
     if tables.pending or node.phase != ClusterState.RUNNING:
         return
     former, known = tables.newest, members.known

@@ -24,7 +24,7 @@ class Probe(Context):
         self._on_answer = on_answer
         self.reached = False            # the last conclusive result was a success
         self.failure: str | None = None         # set once failures have lasted
-        self.asked = -inf               # when, last
+        self.asked = -inf               # time of the last probe
         self.due = 0.0                  # infinite while the answer is awaited
         self._failing_since: float | None = None
 
@@ -33,7 +33,7 @@ class Probe(Context):
         node.ask(prober, ProbeStorage(target.id), self)
 
     def excuse(self, node: Node) -> None:
-        """The target does not answer the primary either, so its address is not to blame."""
+        """Discard the failures: the target does not answer the primary either."""
         self._failing_since = self.failure = None
         self.asked = node.now
 
@@ -65,7 +65,7 @@ class AddressChecks:
         self._concluded: set[Peer] = set()
 
     def is_open(self, target: Peer) -> bool:
-        """Is the first result for this storage still missing?"""
+        """Return whether the first result for this storage is still missing."""
         return self.enabled and target not in self._concluded
 
     def failures(self, target: Peer) -> dict[str, str]:
@@ -74,7 +74,7 @@ class AddressChecks:
                 if probe.failure is not None}
 
     def has_failed(self, target: Peer) -> bool:
-        """Does no storage reach this one, of those that have tried?"""
+        """Return whether all storages that have tried failed to reach this one."""
         return bool(self.failures(target)) and not any(
             probe.reached for probe in self._probes[target].values())
 
@@ -126,5 +126,5 @@ def _probers(target: Peer, storages: list[Peer]) -> list[Peer]:
 
 
 def is_quiet(node: Node, peer: Peer) -> bool:
-    """Is a heartbeat of this peer overdue?"""
+    """Return whether a heartbeat of this peer is overdue."""
     return peer.silent or node.now - peer.heard > limits.PING_INTERVAL + 2 * limits.WATCH_INTERVAL

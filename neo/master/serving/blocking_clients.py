@@ -1,11 +1,11 @@
-"""Clients whose open transactions keep others waiting: they are named to the operator, and what
-does nothing for too long is ended.
+"""Clients whose open transactions keep others waiting: they are reported to the operator, and
+transactions that stay idle too long are aborted.
 
-Rows that have moved are kept where they were as long as a transaction may have written only there;
-a pack waits for undos; and storages say which locks others wait for.  Only the client knows when
-its application has done something last, so it is asked, and ends a transaction itself
-(neo/client/core/commit/idle.py): one that goes on never ends by this.  A client of NEO 2.0
-can't be asked: it is named, and closed only if it blocks others, as it always was.
+Moved partitions stay on their old storage while a transaction may have written only there; a pack
+waits for undos; and storages report contended locks.  Only the client knows when its application
+was last active, so it is asked, and aborts the transaction itself (neo/client/core/commit/idle.py):
+an active one is never aborted.  A client of NEO 2.0 cannot be asked: it is reported, and
+disconnected only if it blocks others.
 """
 from __future__ import annotations
 
@@ -22,12 +22,11 @@ from ..announcements import Announcements
 from ..members import Members
 
 IDLE = 'idle'                   # timer
-LOOK = 5.0                      # seconds between two looks
+LOOK = 5.0                      # seconds between polls
 
 
 class BlockingClients:
-    """Of one term, while the cluster serves.  The master looks at clients as long as any of them
-    keeps others waiting."""
+    """Polls clients during one term, as long as any of them keeps others waiting."""
 
     def __init__(self, node: Node, members: Members, announcements: Announcements,
                  idle_timeout: float, vote_timeout: float,
@@ -35,12 +34,12 @@ class BlockingClients:
         self._node, self._members, self._announcements = node, members, announcements
         self._idle_timeout, self._on_taken = idle_timeout, on_taken
         self._vote_timeout = vote_timeout
-        # Of clients: {ttid: when a storage has said last that others wait for it}.
+        # By client: {ttid: when a storage last reported that others wait for it}.
         self._blocking: dict[Peer, dict[int, float]] = {}
-        self._answered: dict[Peer, float] = {}  # when it has said last what its transactions do
-        self._denied: dict[Peer, set[int]] = {}         # ttids, as it has said then
+        self._answered: dict[Peer, float] = {}  # when it last reported on its transactions
+        self._denied: dict[Peer, set[int]] = {}         # ttids that it denied then
         self._asked: dict[Peer, float] = {}     # since when it owes an answer
-        self._lagging: set[Peer] = set()        # when it was looked at last
+        self._lagging: set[Peer] = set()        # at the last poll
         self._watched = False                   # the timer is set
 
     def watch(self) -> None:
@@ -48,12 +47,12 @@ class BlockingClients:
             self._watched = True
             self._node.set_timer(IDLE, self._node.now + LOOK)
 
-    def look(self, rows: TableKey, undos: TableKey, undos_of: Callable[[Peer], TableKey],
+    def poll(self, rows: TableKey, undos: TableKey, undos_of: Callable[[Peer], TableKey],
              in_force: TableKey) -> None:
-        """Who keeps others waiting since the last look, or longer?  Rows that have moved wait for
-        who has taken no table as new as `rows`; a pack, for who undoes by one older than `undos`,
-        as `undos_of` tells.  Nobody is asked for more than the table `in_force`: he may begin a
-        transaction by that one right after his answer."""
+        """Query the clients that have kept others waiting since the last poll.  Moved partitions
+        wait for clients with a table older than `rows`; a pack waits for those whose `undos_of` is
+        older than `undos`.  No client is asked for a table newer than `in_force`: it may begin a
+        transaction with that one right after answering."""
         self._watched = False
         lagging = set()
         for peer in list(self._members.clients.values()):
@@ -105,7 +104,7 @@ class BlockingClients:
             return
         # Nothing that it has open is routed by an older table, whether it has said so or not.
         self._on_taken(peer, packet.key, packet.undos)
-        # Storages say so again if that is not true.
+        # Storages repeat their report if that is not true.
         denied = set(self._blocking.pop(peer, ()))
         false = denied & self._denied.get(peer, set())
         self._denied[peer] = denied
@@ -121,8 +120,8 @@ class BlockingClients:
 
     # -- locks --------------------------------------------------------------------------------
     def blocks(self, peer: Peer, ttid: int, seconds: int) -> None:
-        """A storage says so.  Who can't end a transaction, or does not answer, is closed.  Who does
-        ends what is idle: the rest goes on, maybe with what it stores elsewhere."""
+        """Handle a storage's report.  A client that cannot abort the transaction, or does not
+        answer, is disconnected.  Any other aborts it only if idle: it may be storing elsewhere."""
         now = self._node.now
         patience = self._idle_timeout + limits.LOCK_PATIENCE * peer.knows(EndIdle)
         answers = now - self._answered.get(peer, -inf) < limits.LOCK_PATIENCE
@@ -133,7 +132,7 @@ class BlockingClients:
             self.watch()
 
     def _blocks(self, peer: Peer) -> tuple[int, ...]:
-        """Those of which a storage has said so lately."""
+        """Return the ttids of this client that a storage has recently reported as blocking."""
         known = self._blocking.pop(peer, {})
         lately = {ttid: said for ttid, said in known.items()
                   if self._node.now - said < limits.LOCK_PATIENCE / 2}

@@ -1,19 +1,18 @@
-"""Copies of rows are compared, and what is wrong is made anew
-(docs/design/copies.md).
+"""Comparison of the copies of partitions, and replacement of wrong ones (docs/design/copies.md).
 
-    compare    the readable cells of a row give digests of the same ranges, one after the other,
-               up to what was told when that began
-    wait       for a storage that mends a broken record (neo/storage/replication/repair.py)
+    compare    the readable cells of a partition give digests of the same ranges, in sequence,
+               up to the last tid acknowledged at the start
+    wait       for a storage that repairs a corrupt record (neo/storage/replication/repair.py)
     condemn    a cell that has too many of these, or not what the reference or most others have, is
-               CORRUPTED, as is whatever may have copied from it (condemned_cells.py): nobody reads
-               or writes that
-    mend       once its storage knows that, it is OUT_OF_DATE, and filled from the beginning
+               CORRUPTED, as is whatever may have copied from it (condemned_cells.py): it is no
+               longer read or written
+    mend       once its storage knows that, it is OUT_OF_DATE, and replicated from the beginning
     again      a cell that could not be read then is compared once it can
 
-Where nobody can tell which one is right, that is told to the operator, and nothing is changed.
+Where the correct copy is undecidable, the operator is notified and nothing changes.
 
-The table says where that is so, and what is still to be compared with copies that the operator has
-named as right: that goes on with another primary.  All else that was ordered is forgotten.
+The table records these partitions, and the pending comparisons with a reference that the operator
+has named, so that the next primary continues them.  All other checks are forgotten.
 """
 import logging
 from collections import Counter, deque
@@ -38,18 +37,18 @@ MEND = 'mend'                   # timer
 NOTHING: dict = {}
 Origins = dict[str, dict[str, tuple[int, int]]]     # storage -> source -> tids copied from it
 Digests = dict[str, tuple[int, bytes]]              # storage -> count and digest
-ATTEMPTS = 5                    # a row whose storages come and go is given up then …
-TOO_MANY = 500                    # where so many records of a row are broken, it is copied
-PATIENCE = 5.0                  # seconds that a check waits until a storage has mended a record …
-MENDED = .2                     # … and asks again after so many
-AGAIN = 1.0                     # … and begun again so many seconds later before …
-LATER = 60.0                    # … and after, if the operator has said which copy is right
+ATTEMPTS = 5                    # before a partition whose storages come and go is skipped
+TOO_MANY = 500                  # corrupt records after which a partition is replicated instead
+PATIENCE = 5.0                  # seconds that a check waits for the repair of a record
+MENDED = .2                     # seconds between requests during that wait
+AGAIN = 1.0                     # seconds before the next attempt
+LATER = 60.0                    # the same after ATTEMPTS, if the operator has named a reference
 
 
 class Task:
-    """A row that is to be compared, from `start` to `last` (tids, both included), or to what is
-    told by then.  `reference` is the id of the storage that is right, or None.  It was `ordered` by
-    the operator, or else a client has met something there."""
+    """A partition to compare, from tid `start` to `last` inclusive, or to the last acknowledged
+    one.  `reference` is the storage with the correct copy, or None.  `ordered` is true for an
+    operator's command, and false if, for example, a client found corruption there."""
 
     __slots__ = 'row', 'reference', 'start', 'last', 'ordered', 'attempts'
 
@@ -65,7 +64,7 @@ class Task:
 
 
 class Comparison(Context):
-    """A row on its way; the context of its Digests."""
+    """The comparison of one partition; the context of its Digests."""
 
     def __init__(self, checking: 'Checking', task: Task, peers: dict[str, Peer], start: int,
                  last: int, said: int) -> None:
@@ -82,14 +81,14 @@ class Comparison(Context):
         self._waiting: set[str] = set()
         self._asked_at = 0.0
         self.bad: set[str] = set()      # storages whose copy is wrong
-        self.unclear = False            # there is a difference of which nobody knows who is right
+        self.unclear = False            # copies differ, and the correct one is undecidable
         self.mended: set[str] = set()   # storages that had corrupt records
         self.broken: set[str] = set()   # those that still have: they reach no intact copy
         self._mended = 0                # how many records that were
         self._until: float | None = None    # deadline for the repair of the record at `start`
 
     def ask(self, node: Node) -> None:
-        """For the next range, as far as each of them goes."""
+        """Request the digests of the next range, as far as each storage gets."""
         self._asked_at, self._answers = node.now, {}
         self.stop = self.known if self._is_known() else self.end
         self._ask(node, self.peers)
@@ -116,7 +115,7 @@ class Comparison(Context):
             self._align(node)
 
     def _align(self, node: Node) -> None:
-        """They end where the first of them does."""
+        """Make all digests end where the shortest does, then judge the range."""
         self.stop = min([it.next for it in self._answers.values()], key=lambda it: it.place)
         further = [id for id, it in self._answers.items() if it.next.place > self.stop.place]
         if further:
@@ -128,12 +127,12 @@ class Comparison(Context):
         mending = {id for id, it in self._answers.items() if it.broken and it.mends}
         if mending and self._mended < TOO_MANY:
             self.mended |= mending
-            # Also where nobody knows who is right: what a pack has removed elsewhere goes then.
+            # Even if undecidable: a repair removes what a pack has removed elsewhere.
             if mending - self.broken and self._waits(node):
                 return
             self.broken |= mending
             if mending == self._answers.keys():
-                wrong = set()           # it is named as broken everywhere, whoever is right
+                wrong = set()           # reported as corrupt everywhere, whichever is correct
             else:
                 wrong = wrong and wrong - mending
         self.unclear |= wrong is None
@@ -142,10 +141,10 @@ class Comparison(Context):
         self.start, self._until = self.stop, None
         if self.start.place >= self.end.place and self.metadata:
             self.metadata, self.start = False, self.first
-        self._checking.go_on(node.now - self._asked_at)
+        self._checking.advance(node.now - self._asked_at)
 
     def _waits(self, node: Node) -> bool:
-        """The same range is asked for again, unless that goes on for too long."""
+        """Schedule the same range again, and return True, unless the repair has timed out."""
         if self._until is None:
             self._until = node.now + PATIENCE
         if node.now < self._until:
@@ -167,10 +166,12 @@ class Comparison(Context):
 
 def verdict(answers: dict[str, Digest.Answer], reference: str | None = None,
             origins: Origins = NOTHING, span: tuple[int, int] = (0, MAX_TID)) -> set[str] | None:
-    """Ids of those whose {id: Digest.Answer} of one range is wrong, or None where nobody knows: the
-    reference is right, or else what more than half of those have that are not broken.  Who has
-    copied some of it from another one is no witness for that: `span` are the first and the last tid
-    of the range, and `origins`, {id: {other: span}}, tell what was copied."""
+    """Return the storages whose digest of one range is wrong, or None if that is undecidable.
+
+    The reference is correct, or else the majority of the intact copies.  A copy that was replicated
+    from another is no independent witness: `origins` says what was replicated, and `span` has the
+    first and last tid of the range.
+    """
     found = whole = {id: (it.count, it.digest) for id, it in answers.items() if not it.broken}
     if not whole:
         return None
@@ -179,7 +180,7 @@ def verdict(answers: dict[str, Digest.Answer], reference: str | None = None,
     else:
         whole = _witnesses(found, origins, *span)
         right, votes = Counter(whole.values()).most_common(1)[0]
-        # Who has less than what is broken elsewhere is no better.
+        # A copy with fewer records than a corrupt one is no better.
         lost = any(it.broken and it.count > right[0] for it in answers.values())
         if 2 * votes <= len(whole) or lost:
             return None
@@ -187,7 +188,7 @@ def verdict(answers: dict[str, Digest.Answer], reference: str | None = None,
 
 
 def _witnesses(found: Digests, origins: Origins, first: int, last: int) -> Digests:
-    """Of those that have the same, and it from each other or from the same one, only one."""
+    """Keep only one of the equal copies that came from each other or from a common source."""
     sources = {id: {id, *[other for other, (since, upto) in origins.get(id, NOTHING).items()
                           if since <= last and first <= upto]} for id in found}
     witnesses: Digests = {}
@@ -199,8 +200,8 @@ def _witnesses(found: Digests, origins: Origins, first: int, last: int) -> Diges
 
 
 class Checking:
-    """Of one term, while the cluster serves; one row at a time.  `on_change()` is called when cells
-    need not stay for it any more."""
+    """Compares one partition at a time during a term.  Calls `on_change()` when cells no longer
+    have to stay for a comparison."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, announcements: Announcements,
                  transactions: Transactions, packing: Packing, departures: Departures,
@@ -209,41 +210,41 @@ class Checking:
         self._announcements, self._transactions = announcements, transactions
         self._packing, self._departures, self._on_change = packing, departures, on_change
         table = tables.in_force
-        self._pack = table.last_pack    # as of which rows are compared
+        self._pack = table.last_pack    # as of which partitions are compared
         self._tasks = deque([Task(row, right, first, last, ordered=False)
                              for row, right, first, last in table.disputes
                              if right in table.rows[row]])
         self.current: Comparison | None = None
-        self._count = 0                 # rows that the operator has ordered …
-        self._left = 0                  # … and how many of them are not compared yet
+        self._count = 0                 # partitions in the operator's check
+        self._left = 0                  # those not compared yet
         self._found = 0                 # cells that were found to be wrong or in doubt, of these
         self._in_part = False           # what was committed before a pack was not compared
         self._alone: list[int] = []     # partitions with only one readable copy
         self._untouched = Untouched(table)
-        # Rows of which nobody knows who is right.
+        # Partitions whose correct copy is undecidable.
         self.doubtful = {it.row for it in table.disputes if it.right is None}
-        # {row: what was told when the operator has said which copy is right}: later that may have
-        # been away, and have copied from others what it missed.
+        # By partition, the last acknowledged tid when the operator named its reference, which may
+        # later have been absent and replicated what it missed from others.
         self._said = {it.row: it.last for it in table.disputes if it.right is not None}
-        self._rests_until = 0.0         # rows could not be compared: not before that again
-        # Cells that could not be read when others were compared: (row, storage, first
-        # tid, last one) -> who is right, as the operator has said, or None.  If that is the same
-        # storage, the others were not compared with it yet.
+        self._rests_until = 0.0         # after failed comparisons, no scan starts before this
+        # Cells that could not be read when others were compared: (partition, storage, first tid,
+        # last tid) -> the operator's reference, or None.  If that is the same storage, the others
+        # were not compared with it yet.
         self._unread: dict[tuple[int, str, int, int], str | None] = {}
 
     # -- what is to be done ---------------------------------------------------------------------
     @property
     def progress(self) -> str:
-        """Of what the operator has ordered, in words; empty when nothing is."""
+        """Describe the progress of the operator's check; empty if there is none."""
         return self._left and '%d of %d partitions have been compared' % (
             self._count - self._left, self._count) or ''
 
     def order(self, tasks: list[Task]) -> None:
-        """The operator wants these rows compared."""
+        """Start an operator's check."""
         self._forget_references(tasks)
         self._said.update({task.row: self._transactions.last_told for task in tasks
                            if task.reference is not None})
-        # Else the same row is compared once more for each order that a pack has put off.
+        # Otherwise a partition is compared once more for each check that a pack has postponed.
         whole = {task.row for task in tasks if task.is_whole}
         self._tasks = deque([task for task in self._tasks if not (
             task.row in whole and task.is_whole and task.reference is None)] + tasks)
@@ -252,8 +253,8 @@ class Checking:
         self._begin()
 
     def _forget_references(self, tasks: list[Task]) -> None:
-        """What the operator has said of these rows before does not count any more, but for a copy
-        with which nothing was compared yet, unless another one is named now."""
+        """Drop the references that the operator named earlier for these partitions.  One that was
+        never compared with is kept, unless a new one is named."""
         asked = {task.row for task in tasks}
         rows = {task.row for task in tasks if task.reference is not None}
         self._unread = {key: None if key[0] in rows or key[0] in asked and key[1] != right
@@ -266,7 +267,7 @@ class Checking:
                 task.reference = None
 
     def suspect(self, row: int, tid: int, id: str) -> None:
-        """A client has found what `tid` has written in this cell to be broken."""
+        """Compare what `tid` wrote in this partition: a client found it corrupt on storage `id`."""
         readable = self._tables.in_force.readable[row]
         if id in readable and len(readable) > 1 and tid <= self._transactions.last_told and (
                 not any((task.row, task.start, task.last) == (row, tid, tid)
@@ -275,7 +276,7 @@ class Checking:
             self._begin()
 
     def read(self, rows: list[int]) -> None:
-        """What is broken in these has to be known before a copy goes."""
+        """Scan these partitions: their corrupt records must be known before a copy is removed."""
         if self._node.now >= self._rests_until and self._packing.is_over():
             queued = {task.row for task in self._all_tasks() if task.is_whole}
             readable, storages = self._tables.in_force.readable, self._members.storages
@@ -287,17 +288,17 @@ class Checking:
     def _begin(self) -> None:
         self._tasks = deque(sorted(self._tasks, key=self._can_wait))
         if self.current is None:
-            self.go_on()
+            self.advance()
 
     def _can_wait(self, task: Task) -> bool:
-        """Not what a client has found broken, nor a row from which a copy is to go: packs and new
-        orders could keep that from ever getting its turn."""
+        """Return False for corruption that a client found, and for a partition that is losing a
+        copy: packs and new checks could otherwise starve them."""
         return task.start != task.last and not self._departures.is_left(
             self._tables.newest, task.row)
 
-    # -- one row after the other ------------------------------------------------------------------
-    def go_on(self, busy: float = 0.0) -> None:
-        """The last range took `busy` seconds."""
+    # -- one partition after the other -------------------------------------------------------------
+    def advance(self, busy: float = 0.0) -> None:
+        """Schedule the next range; the last one took `busy` seconds."""
         current = self.current
         if current is not None and current.ended:
             if not current.bad and self._has_changed(current):
@@ -334,7 +335,7 @@ class Checking:
         return None
 
     def again(self, reason: str) -> None:
-        """Storages or the table have changed meanwhile."""
+        """Retry the current partition later: its storages or the table have changed."""
         assert self.current is not None
         task, self.current = self.current.task, None
         task.attempts += 1
@@ -361,19 +362,18 @@ class Checking:
             current.ask(self._node)
 
     def _has_changed(self, current: Comparison) -> bool:
-        """Are the cells that can be read now others than those that are compared?"""
+        """Return whether the readable cells differ from those being compared."""
         readable = set(self._tables.in_force.readable[current.task.row])
         return current.peers.keys() != readable.intersection(self._members.storages)
 
     def held_rows(self) -> set[int]:
-        """Those that are compared with a copy that the operator has named.  No cell becomes
-        readable there until that is done: it might be as wrong as others, and the one that is right
-        might go for it."""
+        """Return the partitions being compared with an operator's reference.  No cell may become
+        readable there meanwhile: it might be wrong too, and might displace the correct one."""
         return {task.row for task in self._all_tasks() if task.reference is not None}
 
     def disputes(self) -> tuple[Dispute, ...]:
-        """What is still to be compared with copies that the operator has named, and where he has to
-        name one.  Nobody waits for storages that are away."""
+        """Return what remains to be compared with an operator's reference, and where the operator
+        must name one.  Absent storages are not waited for."""
         rows, present = self._tables.newest.rows, self._members.storages
         found = {row: Dispute(row, None, 0, MAX_TID) for row in self.doubtful}
         found.update({row: Dispute(row, right, first, min(last, self._said[row]))
@@ -388,7 +388,7 @@ class Checking:
         return [*[it.task for it in (self.current,) if it is not None], *self._tasks]
 
     def _put_off(self, task: Task, reason: str) -> None:
-        """For good, unless the operator has said which copy is right."""
+        """Skip a task: permanently, unless the operator has named the correct copy."""
         self._found += task.ordered
         later = task.reference is not None
         if task.reference is not None:
@@ -398,8 +398,8 @@ class Checking:
                            'cannot be compared', reason, level=logging.WARNING)
 
     def _settle(self) -> None:
-        """Another comparison may have ended: cells that stayed for it may go, and another primary
-        has nothing to do with it."""
+        """Release the cells that stayed for a finished comparison, and remove its dispute from the
+        table, so that the next primary does not repeat it."""
         if self.current is None and self._node.phase == ClusterState.RUNNING:
             newest, disputes = self._tables.newest, self.disputes()
             if disputes != newest.disputes:
@@ -416,7 +416,7 @@ class Checking:
                                ' %s', self._count, self._result())
 
     def _result(self) -> str:
-        """Of what the operator has ordered, in words."""
+        """Describe the result of the operator's check."""
         if self._found:
             text = '%d copies are wrong or in doubt' % self._found
         elif self._in_part:
@@ -439,11 +439,11 @@ class Checking:
             self._alone.append(row)
         if doubtful or comparison.is_whole:
             (self.doubtful.add if doubtful else self.doubtful.discard)(row)
-            self._tell_doubts([row])
+            self._report_doubts([row])
             if not doubtful:
                 self._departures.compared(row, ids)
         if bad:
-            # Else who is right might go before others are condemned: that may wait for a table.
+            # The correct copy must stay until the others are condemned, which may await a table.
             self._departures.differ(row)
         if doubtful:
             node.log('partition %d: the copies on %s differ or are corrupt, and the correct one is'
@@ -452,7 +452,7 @@ class Checking:
         elif bad:
             node.log('partition %d on %s is wrong: replicating it again from %s', row,
                      ', '.join(sorted(bad)), ', '.join(sorted(ids - bad)), level=logging.WARNING)
-            # Who is right, and can't be read now, has nothing of these.
+            # A reference that is unreadable now has replicated nothing from these.
             right = {it.right for it in self.disputes() if it.row == row and it.right is not None}
             good = (ids | right) - bad
             self._tables.when_in_force(lambda: self._condemn(row, bad, good))
@@ -468,14 +468,14 @@ class Checking:
         self._done(task)
 
     def _condemn(self, row: int, bad: set[str], good: set[str]) -> None:
-        """Others than the `good` cells may be as wrong as the `bad` ones."""
+        """Mark the `bad` cells as corrupt, and all but the `good` ones that may be wrong too."""
         table = self._tables.newest
         cells = condemned(table, self._members.storages, row, bad, good, self._untouched)
         if cells and self._node.phase == ClusterState.RUNNING:
             self._tables.write(table.condemned(cells))
 
-    def _tell_doubts(self, rows: Collection[int]) -> None:
-        """To the operator: which copies can't be trusted?"""
+    def _report_doubts(self, rows: Collection[int]) -> None:
+        """Report to the operator which copies cannot be trusted."""
         for id, peer in self._members.storages.items():
             there = {row for row in rows if row in self.doubtful
                      and id in self._tables.in_force.readable[row]}
@@ -485,19 +485,19 @@ class Checking:
                 self._announcements.condition_changed(peer)
 
     def _watch(self, task: Task, good: set[str]) -> None:
-        """What can't be read yet is compared with these when it can.  That they are equal does not
-        mean that they are right: all may have copied from one that has lost something."""
+        """Compare the unreadable cells with the `good` ones once they are readable.  Equal copies
+        are not necessarily correct: all may come from one that lost data."""
         for id in self._tables.newest.rows[task.row]:
             if id not in good:
                 self._unread[task.row, id, task.start, task.last] = task.reference
 
     def resume(self) -> None:
-        """What had to wait for something else."""
-        self._look_at_unread()
+        """Continue the comparisons that were waiting."""
+        self._queue_unread()
         self._on_change()
 
-    def _look_at_unread(self) -> None:
-        """Which of what could not be compared can be now?"""
+    def _queue_unread(self) -> None:
+        """Queue the postponed comparisons that have become possible."""
         table = self._tables.in_force
         tasks: dict[tuple[int, int, int], str | None] = {}
         for row, id, first, last in list(self._unread):
@@ -514,11 +514,11 @@ class Checking:
             self._tables.when_in_force(self._settle)
 
     def table_changed(self) -> None:
-        """There is another one in force, or a storage holds it."""
+        """React to a newly committed table, or to a storage that now holds it."""
         table = self._tables.in_force
         self._untouched.table_changed(table, self._members.storages)
-        self._tell_doubts(self.doubtful)
-        self._look_at_unread()
+        self._report_doubts(self.doubtful)
+        self._queue_unread()
         if table.corrupted:
             self._node.set_timer(MEND, self._node.now)
         if table.last_pack != self._pack:
@@ -526,11 +526,11 @@ class Checking:
             if self.current is not None:
                 self.again('a pack begins')
 
-    def mend(self) -> None:
-        """Fill what is corrupted, where its storage is there and knows that it is."""
+    def repair(self) -> None:
+        """Replicate corrupt cells again, once their storage is connected and knows their state."""
         tables = self._tables
         if self._node.phase != ClusterState.RUNNING or tables.pending:
-            return                      # it is looked at again then
+            return                      # called again with the next table
         table, storages = tables.in_force, self._members.storages
         cells = [(row, id) for id, rows in table.corrupted.items() for row in rows
                  if id in storages and storages[id].data.holds(table)
@@ -541,7 +541,7 @@ class Checking:
                 self._forget_broken(storages[id], row)
 
     def _forget_broken(self, peer: Peer, row: int, first: int = 0, last: int = MAX_TID) -> None:
-        """What clients have found there, from one tid to another, is whole."""
+        """Clear the clients' corruption reports for this range of tids, which is now intact."""
         partitions = self._tables.in_force.partitions
         left = {(oid, tid): None for oid, tid in peer.data.broken
                 if oid % partitions != row or not first <= tid <= last}
@@ -550,13 +550,13 @@ class Checking:
             self._announcements.condition_changed(peer)
 
     def give_up(self) -> None:
-        """The term is over: what is asked leads to nothing any more."""
+        """Ignore outstanding answers at the end of the term."""
         self.current = None
 
 
 def found_equal(node: Node, peers: Collection[Peer], row: int, end: int) -> None:
-    """It does not matter any more who has copied it from whom, unless somebody has copied something
-    since the comparison began: what is at `end` or later was not compared."""
+    """Let the storages forget where they replicated the partition from, unless one has replicated
+    more since the comparison began: tids from `end` on were not compared."""
     if any(upto >= end for peer in peers
            for _, upto in peer.data.origins.get(row, NOTHING).values()):
         return

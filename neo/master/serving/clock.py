@@ -8,12 +8,12 @@ from ...protocol.limits import CLOCK_TOLERANCE
 
 
 class Clock:
-    """`offsets`: how many seconds the clock of each storage is ahead of that of this master.  Tids
-    are not ahead of what the storages take for possible."""
+    """`offsets` are the seconds by which each storage's clock is ahead of this master's.  Tids
+    never run ahead of what the storages consider plausible."""
 
     def __init__(self, node: Node, offsets: Collection[float], last_tid: int) -> None:
         self._node = node
-        self._ahead = max(offsets)              # how much the farthest one is
+        self._ahead = max(offsets)              # the largest offset
         self._offset = 0.0                      # what is added to the clock of this master
         if self._ahead < -CLOCK_TOLERANCE:
             self._offset = self._ahead
@@ -32,5 +32,5 @@ class Clock:
         return self._node.now + self._offset
 
     def ahead(self, tid: int) -> float:
-        """How many seconds `tid` is ahead of every clock."""
+        """Return how many seconds `tid` is ahead of every clock."""
         return time_of(tid) - self._node.now - max(self._ahead, 0.0)

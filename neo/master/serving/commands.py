@@ -1,7 +1,7 @@
-"""What a master does for the operator (docs/operations.md).
+"""The master's handlers for operator commands (docs/operations.md).
 
-An order that changes the cluster is looked at whole, against the newest table, and refused in words
-before anything has changed.  It is answered when the table that it makes is in force.
+A command that changes the cluster is validated completely against the newest table, and refused
+with a reason before anything changes.  It is answered when its table is committed.
 """
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
@@ -40,10 +40,10 @@ def set_cluster_state(master: 'Master', peer: Peer, packet: SetClusterState,
         master.stopping.order(peer, request_id)
     elif state == ClusterState.STARTING_BACKUP:
         master.status.check_runs()
-        master.serving.following.start(peer, request_id)
+        master.serving.standby.start(peer, request_id)
     elif state == ClusterState.STOPPING_BACKUP:
         master.status.check_runs()
-        master.serving.following.stop(peer, request_id)
+        master.serving.standby.stop(peer, request_id)
     else:
         raise refused('the state of the cluster can be set to RUNNING, STOPPING, STARTING_BACKUP or'
                       ' STOPPING_BACKUP, not to %s', state.name)
@@ -57,10 +57,10 @@ def start(master: 'Master', peer: Peer, packet: SetClusterState, request_id: int
     else:
         lacks = master.creation.lacks() if master.tables.newest is None else (
             master.phase == ClusterState.RECOVERING and not master.tables.pending
-            and master.start_orders.advice())
+            and master.start_requests.advice())
         if lacks:
             raise Refused(ErrorCode.NOT_READY, lacks)
-        master.start_orders.add(peer, request_id)
+        master.start_requests.add(peer, request_id)
         ordered(master, peer, 'starting the cluster')
         master.consider()
 
@@ -70,12 +70,12 @@ def describe_ids(master: 'Master', peer: Peer, packet: DescribeIds, request_id: 
     serving = master.serving
     master.answer(peer, request_id, DescribeIds.Answer(
         master.cluster.id,
-        serving.following.last_shown if serving else 0,
+        serving.standby.last_shown if serving else 0,
         serving.oids.next - 1 if serving else 0,
-        serving.filling.progress() if serving else (),
+        serving.replication.progress() if serving else (),
         serving.packing.progress() if serving else (),
         master.backups.age(),
-        serving.following.lag() if serving else None))
+        serving.standby.lag() if serving else None))
 
 
 @handles(Check, sender=ADMIN)
@@ -94,15 +94,15 @@ def check(master: 'Master', peer: Peer, packet: Check, request_id: int) -> None:
                     for row, reference in sorted(rows.items())])
     tables, disputes = master.tables, checking.disputes()
     answer = Check.Answer(check_text(tables.in_force, sorted(rows)))
-    newest = tables.newest              # it may say so, and not be in force yet
+    newest = tables.newest              # it may say so, and not be committed yet
     if disputes == newest.disputes == tables.in_force.disputes:
         master.answer(peer, request_id, answer)
     else:
-        master.serving.orders.write(peer, request_id, newest.with_disputes(disputes), answer)
+        master.serving.commands.write(peer, request_id, newest.with_disputes(disputes), answer)
 
 
 def check_text(table: PartitionTable, rows: list[int]) -> str:
-    """What a check of these rows does."""
+    """Describe what a check of these partitions does."""
     alone = [row for row in rows if len(table.readable[row]) == 1]
     text = '%s: %s. To see what cannot be repaired: neoctl print summary' % (
         rows_text(rows), 'records are checked' if alone == rows
@@ -114,8 +114,8 @@ def check_text(table: PartitionTable, rows: list[int]) -> str:
 
 
 def checked(table: PartitionTable, asked: CheckedRow) -> tuple[Collection[int], str | None]:
-    """`(rows, reference)` of one that the operator has named; a reference is one where it can be
-    read."""
+    """Return the partitions and the reference that the operator named; a reference applies only
+    where its copy is readable."""
     row, reference = asked
     if row is not None and row >= table.partitions:
         raise refused('there is no partition %d: the cluster has partitions 0 to'
@@ -144,7 +144,7 @@ def add(master: 'Master', peer: Peer, packet: AddStorages, request_id: int) -> N
                           else 'there is no storage %s: only a running storage can be added', id)
     checks, joined = master.serving.reachability.checks, master.members.storages
     if not all(storages.is_ready(id) and not checks.is_open(joined[id]) for id in ids):
-        master.serving.orders.park(peer, packet, request_id)
+        master.serving.commands.park(peer, packet, request_id)
         return
     for id in ids:
         if checks.has_failed(joined[id]) or joined[id].data.unreachable:
@@ -156,7 +156,7 @@ def add(master: 'Master', peer: Peer, packet: AddStorages, request_id: int) -> N
     def tell() -> None:
         for id in ids:
             master.announcements.changed(id)
-    master.serving.orders.write(peer, request_id, master.tables.newest.next(), AddStorages.Answer(
+    master.serving.commands.write(peer, request_id, master.tables.newest.next(), AddStorages.Answer(
         '%s belong%s to the cluster now. To move partitions there: neoctl tweak' % (
             ', '.join(ids), 's' * (len(ids) == 1))), tell)
 
@@ -194,10 +194,10 @@ def tweak(master: 'Master', peer: Peer, packet: Tweak, request_id: int) -> None:
         serving.departures.tweaked(taken)
     if packet.dry_run or table is before:
         master.answer(peer, request_id, answer)
-        serving.filling.settle()
+        serving.replication.settle()
     else:
         ordered(master, peer, 'tweak: %s', moves)
-        master.serving.orders.write(peer, request_id, table, answer)
+        master.serving.commands.write(peer, request_id, table, answer)
 
 
 @handles(DropStorage, sender=ADMIN)
@@ -225,7 +225,7 @@ def drop(master: 'Master', peer: Peer, packet: DropStorage, request_id: int) -> 
     dropped = master.serving.dropped
     text = dropped.text(table, [id])
     ordered(master, peer, '%s', text)
-    master.serving.orders.write(peer, request_id, table, DropStorage.Answer(text),
+    master.serving.commands.write(peer, request_id, table, DropStorage.Answer(text),
                                 lambda: dropped.dismiss([id]))
 
 
@@ -244,7 +244,7 @@ def set_replicas(master: 'Master', peer: Peer, packet: SetReplicas, request_id: 
             'there is nothing to change: the number of replicas is already %d' % replicas))
         return
     ordered(master, peer, 'the number of replicas is now %d, it was %d', replicas, before.replicas)
-    master.serving.orders.write(
+    master.serving.commands.write(
         peer, request_id, before.next(replicas=replicas), SetReplicas.Answer(
             'the number of replicas is now %d, it was %d. To %s copies: neoctl tweak' % (
                 replicas, before.replicas, 'make' if replicas > before.replicas else 'remove')))

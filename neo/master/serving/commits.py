@@ -1,4 +1,4 @@
-"""What a running master does for its clients: ids, and the end of transactions."""
+"""What a running primary does for clients: it allocates ids, and finishes transactions."""
 import logging
 from collections.abc import Callable
 from functools import partial
@@ -59,7 +59,7 @@ def sync(master: 'Master', peer: Peer, packet: Sync, request_id: int) -> None:
 
     def confirmed() -> None:
         if peer.connection in master.peers:
-            master.answer(peer, request_id, Sync.Answer(serving.following.last_shown))
+            master.answer(peer, request_id, Sync.Answer(serving.standby.last_shown))
     serving.confirmation.ask(confirmed)
 
 
@@ -76,7 +76,7 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
     if packet.imposed:
         check_count(len(packet.imposed), MAX_IMPORTED, 'transactions')
     if tables.pending:
-        # Who has to have voted is known when the cells of who was lost are out of date.
+        # The required votes are known only once the cells of lost storages are out of date.
         transactions.park(peer, packet, request_id)
         return
     may_be_ahead = peer.data.may_be_ahead
@@ -85,7 +85,7 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
         check_imposed(master, tables, transactions, serving.clock, packet, may_be_ahead)
     table = tables.in_force
     if table.follows:
-        serving.following.check_writer(peer)
+        serving.standby.check_writer(peer)
         highest = max(highest, highest_chunk(packet))
     tables.check_routing(packet.table, peer.data.taken)
     written, touched = rows(packet, table.partitions)
@@ -105,16 +105,16 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
     first, last = transaction.changes[0][0], transaction.tid
     if table.out_of_date:
         voted = {storage.id for storage in storages}
-        serving.filling.missed(written, voted, packet.table, first, last)
+        serving.replication.missed(written, voted, packet.table, first, last)
     lock = Lock(ttid, first, last, tuple(sorted(written)))
     transaction.asked, transaction.rows = master.now, lock.rows
-    transaction.missed_by = partial(serving.filling.missed_by, written, first, last)
+    transaction.missed_by = partial(serving.replication.missed_by, written, first, last)
     for storage in storages:
         master.ask(storage, lock, transaction)
 
 
 def check_oids(packet: Finish, most: int) -> int:
-    """The highest oid of an object that it has written."""
+    """Return the highest oid written, chunks excluded.  Raises Refused if one is above `most`."""
     highest = 0
     for oids in (packet.oids, *[imported.oids for imported in packet.imposed]):
         for written in oids, without_chunks(oids):
@@ -127,7 +127,7 @@ def check_oids(packet: Finish, most: int) -> int:
 
 
 def highest_chunk(packet: Finish) -> int:
-    """The number of it.  A follower brings those that another primary has given."""
+    """Return the highest chunk number: a standby imports those of another primary."""
     return max([max(imported.oids, default=0) % CHUNKS for imported in packet.imposed], default=0)
 
 
@@ -169,10 +169,9 @@ def import_may_be_ahead(master: 'Master', peer: Peer, packet: MayBeAhead, reques
 
 def votes(members: Members, storages: Storages, tables: Tables, packet: Finish,
           touched: set[int]) -> tuple[list[Peer], dict[Cell, str]]:
-    """`(storages, missing)`: the Peers of all that voted, in their present session, and for the
-    readable cells, (row, storage), of touched rows that did not, why (docs/architecture.md, "Life
-    of a transaction").  What a storage has voted is what the table that the client has routed by
-    says it should be given."""
+    """Return the storages that voted in their current session, and {cell: reason} for the readable
+    cells of `touched` partitions that did not (docs/architecture.md, "Life of a transaction").  A
+    vote covers the cells that the storage has in the table that the client routed with."""
     voted, away = {}, set()
     known, table = members.storages, tables.in_force
     for ballot in packet.voted:
@@ -194,7 +193,7 @@ def votes(members: Members, storages: Storages, tables: Tables, packet: Finish,
 
 
 def rows(packet: Finish, partitions: int) -> tuple[set[int], set[int]]:
-    """`(written, touched)`: the rows of its oids and metadata, and with those only checked."""
+    """Return the partitions written (objects and metadata), and these plus the ones checked."""
     written = {oid % partitions for oid in packet.oids}
     if not packet.imposed:
         written.add(packet.ttid % partitions)
@@ -207,16 +206,15 @@ def rows(packet: Finish, partitions: int) -> tuple[set[int], set[int]]:
 
 
 class Commits:
-    """Of one term: what becomes of transactions on which all their storages have said what they
-    can."""
+    """Concludes the transactions of one term once all their storages have answered."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, outcomes: Outcomes,
                  begin_again: Callable[[str], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._outcomes, self._begin_again = outcomes, begin_again
 
-    def tell(self, transaction: Finishing) -> None:
-        """Everybody may hear of it, and then its storages may show it."""
+    def conclude(self, transaction: Finishing) -> None:
+        """Acknowledge a transaction, send invalidations, then let its storages show it."""
         node, client = self._node, transaction.client
         if transaction.refusal is not None:
             self._fail(transaction, *transaction.refusal)
@@ -237,7 +235,7 @@ class Commits:
         self._outcomes.known(transaction.ttid, transaction.tid)
 
     def _fail(self, transaction: Finishing, storage: Peer, error: Error) -> None:
-        """Somebody has not voted as its client says."""
+        """Fail a transaction for which a storage has not voted as the client claims."""
         client = transaction.client
         if transaction.storages:
             # Others have locked it, and are of a version in which only a recovery ends that.

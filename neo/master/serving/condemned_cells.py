@@ -1,4 +1,4 @@
-"""What becomes of a cell that is wrong, and of all that may have come from it
+"""What happens to a wrong cell, and to all cells that may have replicated from it
 (docs/design/copies.md)."""
 from collections.abc import Collection
 
@@ -8,15 +8,15 @@ from ..tables import Cell
 
 
 class Untouched:
-    """Out-of-date cells that have copied nothing since they could be read: their storages are away
-    since then."""
+    """Out-of-date cells that have replicated nothing since they were last readable, because their
+    storages have been absent."""
 
     def __init__(self, table: PartitionTable) -> None:
         self._table = table
         self._cells: set[Cell] = set()
 
     def table_changed(self, table: PartitionTable, present: Collection[str]) -> None:
-        """It is in force, or a storage is ready that was not; `present` are all that are there."""
+        """Update after a table commit or a newly ready storage; `present` are those connected."""
         left = {(row, id) for id, rows in table.out_of_date.items() for row in rows
                 if id in self._table.readable[row]}
         self._cells = {(row, id) for row, id in self._cells | left if id not in present}
@@ -28,9 +28,8 @@ class Untouched:
 
 def condemned(table: PartitionTable, present: Collection[str], row: int, bad: Collection[str],
               good: Collection[str], untouched: Untouched) -> list[Cell]:
-    """Nobody is to read or write the `bad` cells of a row any more, nor those that may have copied
-    from them: all that were not found to be `good`.  That needs one of these; `present` are the
-    storages that are there."""
+    """Return the cells that must no longer be read or written: the `bad` ones, and all others not
+    found `good`, which may have replicated from them.  A good one must be `present`."""
     if not any(id in table.readable[row] and id in present for id in good):
         return []
     return [(row, id) for id, state in table.rows[row].items()

@@ -1,14 +1,14 @@
-"""Cells that are to go, and whether the copies that stay were read since (docs/design/copies.md).
+"""Cells to be removed, and whether the remaining copies were verified (docs/design/copies.md).
 
-    take       a tweak or a drop has no use for a cell that had all: it may have the last whole copy
-               of a record that is broken elsewhere, and nobody may know that
-    read       what is broken is known once a new copy was filled with the whole row, or once the
+    take       a tweak or a drop removes a cell that was complete: it may have the last intact copy
+               of a record whose corruption elsewhere is still undetected
+    read       corruption is known once a new copy has replicated the whole partition, or once the
                copies were compared, if none is made
     go         the next table is without it, unless it is needed (last_copies.py), or all that were
                read go as well
 
-One that is out of date may go before it has caught up.  If it is there before the others were read,
-it feeds, as those do that could be read.
+An out-of-date cell may be removed before it has caught up.  If it catches up before the others are
+verified, it becomes FEEDING like the readable ones.
 """
 from collections.abc import Iterable
 from typing import Any
@@ -19,26 +19,26 @@ from ..tables import Cell, Tables
 
 
 def taken(wanted: PartitionTable, table: PartitionTable) -> set[Cell]:
-    """Cells that can't be read, and that `table` has, and `wanted` has not."""
+    """Return the unreadable cells that `table` has and `wanted` does not."""
     return {(row, id) for row, cells in enumerate(table.rows) for id, state in cells.items()
             if state not in READABLE and id not in wanted.rows[row]}
 
 
 class Departures:
-    """Of one term: another primary reads what this one has read, and keeps what is out of date."""
+    """Lasts one term: the next primary verifies the copies again, and keeps out-of-date cells."""
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
-        self._taken: set[Cell] = set()      # can't be read, and nobody wants them
-        # {row from which something is to go: ids of storages whose copies were read}
+        self._taken: set[Cell] = set()      # unreadable, and no longer wanted
+        # {partition that is losing a cell: the storages whose copies were verified}
         self._read: dict[int, set[str]] = {}
 
     def tweaked(self, taken: set[Cell]) -> None:
-        """These are to go, and no others."""
+        """Mark exactly these cells for removal."""
         self._taken = taken
 
     def kept(self, taken: set[Cell]) -> None:
-        """These are to go as well: the storages stay for which they were copied."""
+        """Mark these cells for removal too: the storages that they were to replace are staying."""
         self._taken |= taken
 
     def table_changed(self) -> None:
@@ -48,17 +48,17 @@ class Departures:
         self._read = {row: ids for row, ids in self._read.items() if self.is_left(table, row)}
 
     def out_of_date(self, table: PartitionTable) -> set[Cell]:
-        """Those that are to go before they have caught up."""
+        """Return the cells that are to be removed before they have caught up."""
         return self._taken | {(row, id) for id in table.leaving
                               for row in table.out_of_date.get(id, ())}
 
     def is_left(self, table: PartitionTable, row: int) -> bool:
-        """Is something to go from this row?"""
+        """Return whether a cell of this partition is to be removed."""
         return any(state == CellState.FEEDING or id in table.leaving or (row, id) in self._taken
                    for id, state in table.rows[row].items())
 
     def filled(self, cells: Iterable[Cell]) -> None:
-        """A new one has all that others have, or names what is broken there."""
+        """Count new cells as verified: each has all that others have, or lists what is corrupt."""
         for row, id in cells:
             if self._tables.past.is_copied(row, id):
                 self.compared(row, [id])
@@ -68,9 +68,9 @@ class Departures:
             self._read.setdefault(row, set()).update(ids)
 
     def differ(self, row: int) -> None:
-        """Some copies are made anew: the others stay until the row was read once more."""
+        """Keep all copies until the partition is verified again: some are being replaced."""
         self._read.pop(row, None)
 
     def were_read(self, row: int, cells: dict[str, Any]) -> bool:
-        """Was one of these `cells` of the row, which stay?"""
+        """Return whether one of these remaining `cells` was verified."""
         return any(cells.get(id) in READABLE for id in self._read.get(row, ()))

@@ -1,4 +1,4 @@
-"""Storages that do not belong to the cluster any more."""
+"""Storages that no longer belong to the cluster."""
 from collections.abc import Iterable
 
 from ...cluster.balance import lacking
@@ -19,7 +19,7 @@ class DroppedStorages:
         self._storages, self._announcements = storages, announcements
 
     def text(self, table: PartitionTable, ids: list[str]) -> str:
-        """`table` will be without these."""
+        """Describe the result of dropping these storages; `table` no longer has them."""
         text = '%s do%s not belong to the cluster any more' % (
             ', '.join(ids), 'es' * (len(ids) == 1))
         few = [row for row, there in enumerate(table.readable) if len(there) <= table.replicas]
@@ -35,7 +35,7 @@ class DroppedStorages:
         return text
 
     def dismiss(self, ids: Iterable[str]) -> None:
-        """Such a table is in force."""
+        """Dismiss these storages, once a table without them is committed."""
         for id in ids:
             there = self._members.storages.get(id)
             if there is None:
@@ -45,6 +45,6 @@ class DroppedStorages:
 
 
 def dismiss(node: Node, peer: Peer, reason: str) -> None:
-    """Let the process of a node end."""
+    """Ask a node's process to exit."""
     node.send(peer, Leave(reason))
     node.part(peer, reason)

@@ -1,4 +1,4 @@
-"""How a primary reports and adopts the facts of a history (docs/design/history.md)."""
+"""How a primary reports and adopts the facts of a timeline (docs/design/history.md)."""
 
 from typing import TYPE_CHECKING
 
@@ -28,7 +28,7 @@ def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: in
     packs = packet.packed > table.packed or bool(
         packet.packed and packet.collected > table.last_pack.collected)
     if table.follows:
-        serving.following.check_writer(peer)
+        serving.standby.check_writer(peer)
         if packs:                       # a standby takes its packs with SetUpstream
             raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
     most = highest_oid(serving.oids.next, peer.data.may_be_ahead)
@@ -48,7 +48,7 @@ def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: in
     if packs:
         ordered(master, peer, 'the copied history was packed up to %s', tid_text(packet.packed))
         serving.oids.skip(packet.next_oid, lambda: None)    # storages get that before the table
-        serving.orders.write(peer, request_id, serving.packing.adopt(
+        serving.commands.write(peer, request_id, serving.packing.adopt(
             table, packet.packed, packet.collected), AdoptFacts.Answer())
     elif packet.next_oid:
         serving.oids.skip(packet.next_oid, answer)
@@ -69,5 +69,5 @@ def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int
         master.answer(peer, request_id, AdoptFacts.Answer())
         return
     ordered(master, peer, 'a restore begins' if restoring else 'the restore has finished')
-    master.serving.orders.write(peer, request_id, table.with_restore(restoring),
+    master.serving.commands.write(peer, request_id, table.with_restore(restoring),
                                 AdoptFacts.Answer())

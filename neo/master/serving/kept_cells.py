@@ -1,7 +1,7 @@
 """Cells that a change takes away, and that stay for a while, as FEEDING.
 
     written    a transaction is open that may have written to them, and not to the new cells
-    compared   they are in rows that are compared with a copy that the operator has named
+    compared   they are in partitions that are compared with a copy that the operator has named
     needed     they may have what no other one has any more (last_copies.py)
 """
 from ...cluster.partition_table import PartitionTable
@@ -23,32 +23,32 @@ class KeptCells:
         self._latest = tables.in_force.key  # of the table that was looked at last
         # For transactions that are routed by this table, or an older one; None: there are none.
         self._routed: TableKey | None = BEFORE_ALL
-        self._others = True                 # some stay for another reason …
-        self._due = False                   # … and that may have changed
-        self.unread: list[int] = []         # rows in which they stay until the others were read
+        self._others = True                 # some stay for another reason
+        self._due = False                   # that reason may have changed
+        self.unread: list[int] = []       # partitions in which they stay until the others were read
 
     def oldest(self) -> TableKey:
-        """The key of the oldest table by which some transaction may be routed."""
+        """Return the key of the oldest table with which a transaction may be routed."""
         return min([peer.data.taken for peer in self._members.clients.values()],
                    default=self._latest)
 
     def table_changed(self) -> None:
         self._latest = self._tables.in_force.key
 
-    def look_again(self) -> None:
-        """Rows may have been compared or mended."""
+    def request_review(self) -> None:
+        """Request a review: partitions may have been compared or repaired."""
         self._due = self._others
 
     def may_go(self) -> bool:
-        """… some of them."""
+        """Return whether some of the kept cells may be removable now."""
         return self._due or self._routed is not None and self._routed < self.oldest()
 
     def begin(self) -> None:
-        """Those that are still to stay are named anew."""
+        """Reset the reasons for keeping cells; `keep` determines them again."""
         self._routed, self._others, self._due = None, False, False
 
     def waits_for(self) -> TableKey:
-        """Who has taken no table as new as this one keeps rows where they were."""
+        """Return the table that clients must have taken before moved partitions are removed."""
         # A change that was only looked at, or refused, keeps nothing there.
         if self._routed is None or not any(
                 CellState.FEEDING in cells.values() for cells in self._tables.in_force.rows):
@@ -56,15 +56,15 @@ class KeptCells:
         return self._routed._replace(ptid=self._routed.ptid + 1)
 
     def keep(self, before: PartitionTable, table: PartitionTable) -> PartitionTable:
-        """The next table, after `table`, with those cells of `before` that it takes away and that
-        have to stay; `table` itself if there are none."""
+        """Return the successor of `table` that restores the cells of `before` that must stay, or
+        `table` itself if there are none."""
         rows, oldest = list(table.rows), self.oldest()
         present, past = self._tables.in_force.readable, self._tables.past
         held = self._checking.held_rows()
         kept, self.unread = self._last_copies.kept(before, table)
         for row, cells in enumerate(table.rows):
             gone = [id for id in before.readable[row] if id not in cells]
-            # A client that can't reach the other cell does not write to it before it is read.
+            # A client that cannot reach the other cell does not write to it before it is read.
             late = gone and any(id not in present[row] or not past.was_readable(row, id, oldest)
                                 for id in table.readable[row])
             if late:

@@ -1,7 +1,7 @@
 """Cells that may have what no other one has any more: they stay (docs/design/copies.md).
 
-    broken      a storage that can read the row names records that are broken there, and has not
-                heard yet that this cell does not have them either
+    broken      a storage with a readable cell reports corrupt records, and has not learned yet
+                that this cell lacks them too
     compared    the operator has named this cell as the one that is right
 """
 from collections.abc import Collection, Iterable
@@ -29,8 +29,7 @@ class LastCopies:
         self._checking, self._departures = checking, departures
 
     def _lacking(self) -> Lacking:
-        """{row: {id of a storage with broken records there: ids of those that do not have these}}.
-        """
+        """Return {partition: {storage with corrupt records: storages that lack them too}}."""
         found: Lacking = {}
         for id, peer in self._members.storages.items():
             for row in self._storages.lacks(peer):
@@ -39,8 +38,7 @@ class LastCopies:
         return found
 
     def _needed_by(self, row: int, id: str, cells: dict[str, Any], lacking: Lacking) -> list[str]:
-        """Ids of storages that can read their cell, one of `cells` of this row, and that may get
-        from the cell of `id` what is broken there."""
+        """Return the storages, readable in `cells`, that may repair their records from `id`."""
         if id not in self._tables.newest.rows[row]:
             return []
         return [other for other, without in lacking.get(row, {}).items()
@@ -48,9 +46,9 @@ class LastCopies:
 
     def kept(self, before: PartitionTable, table: PartitionTable,
              ) -> tuple[dict[int, dict[str, Any]], list[int]]:
-        """`({row: cells of `before` that `table` takes away, and that have to stay for others},
-        rows in which that is so because nobody has read the others yet)`.  One that can't be read
-        yet goes on to catch up."""
+        """Return, by partition, the cells of `before` that `table` removes but others need, and the
+        partitions where that is because the remaining copies are unverified.  An unreadable cell
+        continues to catch up."""
         found, unread = {}, []
         lacks, past = self._lacking(), self._tables.past
         failing = {id for ids in lacks.values() for id in ids}
@@ -62,7 +60,7 @@ class LastCopies:
                 needed = {id for id in stay
                           if id == right.get(row) or self._needed_by(row, id, cells, lacks)}
                 if not self._departures.were_read(row, cells):
-                    # Where a record is broken, others may be.
+                    # Where a record is corrupt, others may be.
                     fails = any(id in failing and cells[id] in READABLE for id in cells)
                     needed.update(id for id in stay if fails or not past.is_new(row, id))
                     if needed:
@@ -74,7 +72,7 @@ class LastCopies:
 
     # -- for the operator -----------------------------------------------------------------------
     def reason(self, id: str) -> str:
-        """Why this storage should not be dropped, in words; empty: nothing is known."""
+        """Return why this storage should not be dropped, or '' if no reason is known."""
         table, lacks, disputes = self._tables.newest, self._lacking(), self._checking.disputes()
         held = [it.row for it in disputes if it.right == id]
         if held:
@@ -91,7 +89,7 @@ class LastCopies:
             id, names(needed.values()), rows_text(sorted(needed)))
 
     def kept_text(self, table: PartitionTable) -> str:
-        """Which cells stay in `table` for others, in words."""
+        """Describe the cells that stay in `table` for the repair of others."""
         lacks = self._lacking()
         stay: dict[str, list[int]] = {}
         for row in lacks:
@@ -104,20 +102,20 @@ class LastCopies:
             id, rows_text(rows)) for id, rows in stay.items()])
 
     def only_on(self, id: str) -> list[int]:
-        """Rows that can't be read without this storage."""
+        """Return the partitions that cannot be read without this storage."""
         others = [other for other in self._members.storages if other != id]
         table = self._tables.newest
         return only_on(table, set(table.storages()).difference(others))
 
     def check(self, id: str, what: str) -> None:
-        """Refused if something can't be read without this storage."""
+        """Raise Refused if a partition cannot be read without this storage."""
         rows = self.only_on(id)
         if rows:
             raise refused('%s cannot be %s: there is no other readable copy of %s. %s', id, what,
                           rows_text(rows), self._advice(id, rows))
 
     def _advice(self, id: str, rows: Collection[int]) -> str:
-        """What the operator can do for other copies of these."""
+        """Describe how the operator can get other copies of these partitions."""
         table = self._tables.newest
         others = self._storages.takers({*table.leaving, id}).keys()
         if all(table.rows[row].keys() & others for row in rows):

@@ -11,8 +11,8 @@ MAX_WAITING = 100               # requests of one client
 
 
 class Oids:
-    """`filled()` are Peers of storages that are being filled: they may be needed by the time that
-    oids are given."""
+    """`filled()` returns the storages that are catching up: they may be needed by the time the oids
+    are given out."""
 
     def __init__(self, node: Node, tables: Tables, filled: Callable[[], Collection[Peer]],
                  next_oid: int, reserved: int) -> None:
@@ -25,8 +25,8 @@ class Oids:
 
     # -- plain state --------------------------------------------------------------------------
     def needs(self, count: int) -> int | None:
-        """The mark to make durable before `count` oids can be given, or None.  A new one is asked
-        for when half of the last is used up, so that nobody waits for it."""
+        """Return the mark to make durable before `count` oids can be given, or None.  A new mark is
+        requested when half of the last is used up, so that clients do not wait for it."""
         wanted = min(MAX_OID, self.next + count + self._reserved // 2)
         if wanted <= max(self.mark, self.asked) or not self.are_left(count):
             return None
@@ -41,7 +41,7 @@ class Oids:
         self.mark = max(self.mark, mark)
 
     def take(self, count: int) -> int | None:
-        """The first of `count` consecutive oids, or None until a mark is durable."""
+        """Return the first of `count` consecutive oids, or None until a mark is durable."""
         if self.next + count > self.mark:
             return None
         first = self.next
@@ -50,19 +50,19 @@ class Oids:
 
     @property
     def reserved_up_to(self) -> int:
-        """No oid at or above this one is given before another mark is durable."""
+        """Return the oid from which none is given before another mark is durable."""
         return max(self.mark, self.asked, self.next)
 
     # -- in a running cluster -----------------------------------------------------------------
     def seen(self, oid: int) -> None:
-        """One that came from elsewhere, with an import, is not given any more.  Storages have to
-        know of it: they refuse those that are far above all others."""
+        """Never give out this imported oid.  Storages must learn of it too: they refuse oids far
+        above all others."""
         if oid >= self.next:
             self.next = oid + 1
             self.reserve()
 
     def ask(self, peer: Peer, request_id: int, count: int) -> None:
-        """Answer when they can be given."""
+        """Answer a client's request as soon as the oids can be given."""
         if not self.are_left(count):
             raise Refused(ErrorCode.REFUSED, 'no oids are left above %#x' % self.next)
         if [waiting for waiting, _, _ in self.waiting].count(peer) >= MAX_WAITING:
@@ -72,7 +72,7 @@ class Oids:
         self._give()
 
     def reserve(self, count: int = 0) -> None:
-        """See to it that a mark above what is asked for becomes durable on all storages."""
+        """Make a mark above the next `count` oids durable on all storages."""
         mark = self.needs(count)
         if mark is not None:
             self._write(mark)
@@ -98,10 +98,10 @@ class Oids:
         Round(self._node, self._tables, needed, written)
         for peer in self._tables.holders():
             if peer not in needed:
-                self.tell(peer)
+                self.send_mark(peer)
 
-    def tell(self, peer: Peer) -> None:
-        """A storage that may get rows soon, so that it knows which oids there can be."""
+    def send_mark(self, peer: Peer) -> None:
+        """Send the mark to a storage that may get partitions soon, so that it can validate oids."""
         self._node.ask(peer, ReserveOids(max(self.mark, self.asked)), Obedience())
 
     def _is_reserved(self, mark: int) -> None:

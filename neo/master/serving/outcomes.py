@@ -1,4 +1,4 @@
-"""What became of a transaction: for clients who have lost the answer to *finish*."""
+"""The outcome of a transaction, for clients that have lost the answer to *finish*."""
 from typing import TYPE_CHECKING, Any
 
 from ...cluster.ids import term_of
@@ -19,20 +19,20 @@ class Outcomes:
 
     def __init__(self, node: Node, tables: Tables) -> None:
         self._node, self._tables = node, tables
-        # ttid in finish -> who has asked, with request ids
+        # ttid being finished -> the clients that asked, with request ids
         self._waiting: dict[int, list[tuple[Peer, int]]] = {}
         self._asked = 0                 # questions to storages that are not answered
 
     def __bool__(self) -> bool:
-        """Is anybody waiting?"""
+        """Return whether any client is waiting."""
         return bool(self._waiting or self._asked)
 
     def wait(self, ttid: int, peer: Peer, request_id: int) -> None:
-        """It is in finish."""
+        """Defer the answer until the transaction has finished."""
         self._waiting.setdefault(ttid, []).append((peer, request_id))
 
     def known(self, ttid: int, tid: int | None) -> None:
-        """It is not in finish any more."""
+        """Answer the clients that wait for this transaction."""
         for peer, request_id in self._waiting.pop(ttid, ()):
             self._node.answer(peer, request_id, WhatBecameOf.Answer(ttid, tid))
 
@@ -45,13 +45,13 @@ class Outcomes:
             errors = [answer for answer in answers.values() if type(answer) is Error]
             known = {peer.id: answer.tid for peer, answer in answers.items()
                      if type(answer) is not Error}
-            # An import has several tids, and each storage knows those of its rows.
+            # An import has several tids, and each storage knows those of its partitions.
             if tables.in_force.operational(known):
                 tids = [tid for tid in known.values() if tid is not None]
                 node.answer(peer, request_id, WhatBecameOf.Answer(ttid, max(tids, default=None)))
             elif errors:
                 node.refuse(peer, request_id, errors[0].error, errors[0].message)
-            # Else nobody can tell: the connection to the client ends too.
+            # Otherwise the outcome is unknown, and the client's connection closes too.
         Poll(node, tables, dict.fromkeys(tables.present(), WhatBecameOf(ttid)), done)
 
 
@@ -64,11 +64,11 @@ def what_became_of(master: 'Master', peer: Peer, packet: WhatBecameOf, request_i
     if ttid in master.serving.transactions.by_ttid:
         outcomes.wait(ttid, peer, request_id)
         return
-    # A *finish* that is still on its way, by a connection that its client has given up, must not
-    # make a liar of this answer.  Whoever takes the place of that client has the same identity.
+    # A *finish* that is still on its way, on a connection that its client has given up, must not
+    # contradict this answer.  The client keeps its identity when it reconnects.
     for client in master.members.clients.values():
         if ttid in client.data.ttids:
-            # One of the former release has another identity then, and is where it was.
+            # A client of NEO 2.0 changes its identity, but not its host.
             if client.data.identity != peer.data.identity and (
                     peer.version >= NEO_2_1 or peer.role == READER or client.host != peer.host):
                 raise Refused(ErrorCode.REFUSED, 'transaction %#x belongs to another client' % ttid)

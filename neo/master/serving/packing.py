@@ -1,12 +1,11 @@
-"""How storages come to remove what a pack is about (docs/design/history.md).
+"""How the primary coordinates a pack (docs/design/history.md).
 
     order      the table says up to where nothing may be undone any more
-    wait       for all clients to know that, for what they have begun before, and for rows that are
-               being copied
-    pack       the next table says what goes: storages see to it by themselves
-    end        all that are there have said that they are done
+    wait       for all clients to know that, for their earlier transactions, and for replication
+    pack       the next table says what is removed, and storages do that by themselves
+    end        all connected storages have reported completion
 
-The table is all there is to remember: another primary goes on where this one was.
+The table holds all the state, so the next primary resumes where this one stopped.
 """
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -38,17 +37,17 @@ PACK = 'pack'                   # timer
 
 
 class Packing:
-    """Of one term, while the cluster serves.  `is_filling()`: are rows being copied by somebody who
-    gets further with that?"""
+    """Runs the packs of one term.  `is_replicating()` returns whether replication advances."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 blocking: BlockingClients, is_filling: Callable[[], bool]) -> None:
+                 blocking: BlockingClients, is_replicating: Callable[[], bool]) -> None:
         self._node, self._members, self._tables = node, members, tables
-        self._transactions, self._blocking, self._is_filling = transactions, blocking, is_filling
+        self._transactions, self._blocking = transactions, blocking
+        self._is_replicating = is_replicating
         table = tables.in_force
         self._due = table.packed > packed_so_far(table.last_pack)   # the next table with a pack
-        self._packed = table.packed     # by the table in force …
-        self._since = table.key         # … and the first one of this term that has said so
+        self._packed = table.packed     # according to the committed table
+        self._since = table.key         # the first table of this term with that value
         self._upto: int | None = None   # the last tid given when all clients knew of the pack
         self._collected = 0             # up to where nothing refers to what was collected
         self._undos: dict[Peer, TableKey] = {}      # by client: see TableTaken
@@ -56,7 +55,7 @@ class Packing:
         self._first: dict[Peer, tuple[float, int]] = {}     # the first report: when, and `done`
         self._orders: dict[tuple[Peer, int], None] = {}     # waiting clients, with request ids
 
-    # -- the order ------------------------------------------------------------------------------
+    # -- the command ----------------------------------------------------------------------------
     def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
         table = self._tables.newest
         if packet.tid > table.packed:
@@ -68,10 +67,10 @@ class Packing:
             self._tables.write(table.to_be_packed(packet.tid))
         self._collected = max(self._collected, packet.collected)
         self._orders[peer, request_id] = None
-        self.go_on()
+        self.advance()
 
-    def take(self, table: PartitionTable, pack: Pack) -> PartitionTable:
-        """That of the upstream cluster, when `is_over`: the table with which it begins."""
+    def schedule(self, table: PartitionTable, pack: Pack) -> PartitionTable:
+        """Return the table that starts the upstream cluster's pack, when `is_over`."""
         self._due = True
         self._collected = max(self._collected, pack.collected)
         return table.to_be_packed(pack.tid)
@@ -83,24 +82,24 @@ class Packing:
         # An older storage would remove collected objects that its replicas keep.
         if table.last_pack.tid or collected and any(
                 peer.version < NEO_2_2 for peer in self._members.storages.values()):
-            return self.take(table, Pack(packed, 0, collected))
+            return self.schedule(table, Pack(packed, 0, collected))
         return table.with_adopted_pack(packed, collected)
 
     def table_changed(self) -> None:
         table = self._tables.in_force
         if table.packed > self._packed:
             self._packed, self._since = table.packed, table.key
-        self.go_on()
+        self.advance()
 
-    def go_on(self) -> None:
-        """Clients have taken a table, transactions were told, or storages have come further."""
+    def advance(self) -> None:
+        """Advance the pack after clients took a table, commits ended, or storages progressed."""
         if self._collected > self._tables.newest.last_pack.collected and self.is_over():
             self._due = True            # once more, for what was collected since
         if not self._due:
             self._answer()
         elif self._tables.pending or not self._is_known():
             self._blocking.watch()      # it is called again then
-        elif self._is_filling():
+        elif self._is_replicating():
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
         else:
             self._due, self._upto = False, None
@@ -108,7 +107,7 @@ class Packing:
                 self._transactions.last_told, self._collected))
 
     def _is_known(self) -> bool:
-        """Can nothing be undone any more by who does not know of it?"""
+        """Return whether no client that is unaware of the pack can still undo anything."""
         clients = self._members.clients.values()
         self._undos = {peer: key for peer, key in self._undos.items() if peer in clients}
         if any(self.taken_by(peer) < self._since for peer in clients):
@@ -118,26 +117,26 @@ class Packing:
         return self._transactions.are_over(self._upto)
 
     def taken(self, peer: Peer, key: TableKey) -> None:
-        """No undo of this client is routed by an older table."""
+        """Record that no undo of this client is routed with a table older than `key`."""
         self._undos[peer] = max(self._undos.get(peer, BEFORE_ALL), key)
 
     def taken_by(self, peer: Peer) -> TableKey:
         return max(self._undos.get(peer, BEFORE_ALL), peer.data.taken)
 
     def waits_for(self) -> TableKey:
-        """Whose undos are routed by a table older than this one keeps a pack waiting."""
+        """Return the table key below which a client's undos hold up the pack."""
         return self._since if self._due else BEFORE_ALL
 
     # -- its end --------------------------------------------------------------------------------
     def is_over(self) -> bool:
-        """Have all storages that are there removed what they had to?"""
+        """Return whether all connected storages have finished packing."""
         table = self._tables.in_force
         if self._due or self._tables.newest.last_pack != table.last_pack:
             return False
         return all(it.done == DONE for it in self.progress())
 
     def progress(self) -> tuple[Progress, ...]:
-        """A types.Packing of each storage that is there, if there was any pack."""
+        """Return the progress of each connected storage, if there has been a pack."""
         table = self._tables.in_force
         if table.last_pack == NO_PACK:
             return ()
@@ -149,7 +148,7 @@ class Packing:
                       for peer, it in found.items()])
 
     def _left(self, peer: Peer, done: int) -> int | None:
-        """Seconds, by how fast it has got on since this primary heard of it first."""
+        """Estimate the remaining seconds from the progress since this primary's first report."""
         since, then = self._first.get(peer, (0.0, done))
         if not then < done < DONE:
             return None
@@ -167,26 +166,26 @@ class Packing:
                     node.answer(peer, request_id, OrderPack.Answer(removed))
 
     def left(self, peer: Peer) -> None:
-        """A storage is gone."""
+        """Forget a storage that has disconnected."""
         self._progress.pop(peer, None)
         self._first.pop(peer, None)
-        self.go_on()
+        self.advance()
 
     def advanced(self, peer: Peer, packet: PackProgress) -> None:
         before = self._progress.get(peer)
         if packet.pack != self._tables.in_force.last_pack:
-            return                      # it speaks of the past
+            return                      # a report on an earlier pack
         if before is None or before.pack != packet.pack:
             self._first[peer] = self._node.now, packet.done
         if before is None or before.pack != packet.pack or before.done < DONE:
-            self._progress[peer] = packet       # rows that are filled later are packed by then
+            self._progress[peer] = packet       # partitions replicated later arrive packed
         progress = self.progress()
         if progress:
             told = PackAdvanced(sum(it.done for it in progress) // len(progress),
                                 _removed(progress))
             for client in {client: None for client, _ in self._orders}:
                 self._node.send(client, told)
-        self.go_on()
+        self.advance()
 
 
 def _removed(progress: tuple[Progress, ...]) -> int:
@@ -205,8 +204,8 @@ def order_pack(master: 'Master', peer: Peer, packet: OrderPack, request_id: int)
     if packet.tid > last_told:
         raise Refused(ErrorCode.REFUSED, 'cannot pack up to %s: the last transaction is %s' % (
             tid_text(packet.tid), tid_text(last_told)))
-    # What has come back has the tids of what was removed.  Clients of the present release order
-    # nothing by what they have found before; of an older one, nobody knows what it speaks of.
+    # Reimported transactions have the tids of removed ones.  Since NEO 2.1, clients discard what
+    # they found before a truncation; for an older client, the timeline is unknown.
     cuts = binding(master.tables.cuts) if peer.version >= NEO_2_1 else master.tables.cuts
     if packet.collected > last_told or is_removed(cuts, packet.collected):
         raise Refused(ErrorCode.REFUSED, 'the cluster has been truncated since the pack began')
@@ -233,14 +232,14 @@ def set_pack_gc(master: 'Master', peer: Peer, packet: SetPackGc, request_id: int
                       ' all nodes and clients first', ', '.join(former),
                       'is' if len(former) == 1 else 'are')
     ordered(master, peer, '%s', answer.message)
-    # Once it is answered, nobody who packs orders garbage to go.
-    master.serving.orders.write(peer, request_id, table.with_collection(collects), answer,
+    # Once this is answered, no client requests garbage collection.
+    master.serving.commands.write(peer, request_id, table.with_collection(collects), answer,
                                 told=None if collects else master.members.clients)
 
 
 @handles(PackProgress, sender=NodeKind.STORAGE)
 def pack_advanced(master: 'Master', peer: Peer, packet: PackProgress, request_id: int) -> None:
-    if master.serving is not None:      # else the cluster does not serve any more
+    if master.serving is not None:      # otherwise the cluster does not serve any more
         master.serving.packing.advanced(peer, packet)
         if master.serving.packing.is_over():
             master.serving.checking.resume()

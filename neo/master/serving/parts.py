@@ -19,11 +19,11 @@ from .last_copies import LastCopies
 from .oids import Oids
 from .outcomes import Outcomes
 from .packing import PACK, Packing
-from .pending_commands import PendingOrders
+from .pending_commands import PendingCommands
 from .reachability import REACH, Reachability
-from .replication import FILL, Filling
+from .replication import FILL, Replication
 from .retiring import Retiring
-from .standby import Following
+from .standby import Standby
 from .transactions import Finishing, Transactions
 from .truncation import Truncation
 
@@ -32,12 +32,10 @@ if TYPE_CHECKING:
 
 
 class Serving:
-    """Of one term.  `last_told` is the highest tid that anybody has heard of, `last_given` the
-    highest one that was chosen.
+    """The parts of one term, connected to those of the master that creates it.  `last_told` is the
+    highest acknowledged tid, and `last_given` the highest one that was chosen."""
 
-    It is made by the master, whose parts it connects with its own."""
-
-    filling: Filling                    # which others need that are made before it
+    replication: Replication                # needed by parts that are created earlier
 
     def __init__(self, master: 'Master', last_told: int, last_given: int, next_oid: int) -> None:
         node, members, tables = master, master.members, master.tables
@@ -48,8 +46,8 @@ class Serving:
         # Commits.
         self.clock = Clock(node, [peer.data.clock_offset for peer in tables.present()], last_given)
         transactions = self.transactions = Transactions(
-            tables, last_told, last_given, on_end=self._tell)
-        self.oids = Oids(node, tables, lambda: self.filling.storages(), next_oid,
+            tables, last_told, last_given, on_end=self._conclude)
+        self.oids = Oids(node, tables, lambda: self.replication.storages(), next_oid,
                          master.amounts.oids_reserved)
         self.outcomes = Outcomes(node, tables)
         self.commits = Commits(node, members, tables, self.outcomes, master.begin_again)
@@ -64,91 +62,91 @@ class Serving:
             on_change=self._reachability_changed)
         self.departures = Departures(tables)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
-                               is_filling=lambda: self.filling.goes_on())
+                               is_replicating=lambda: self.replication.is_advancing())
         self.checking = Checking(node, members, tables, announcements, transactions, self.packing,
-                                 self.departures, on_change=lambda: self.filling.settle())
+                                 self.departures, on_change=lambda: self.replication.settle())
         self.last_copies = LastCopies(members, tables, storages, self.checking, self.departures)
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
-        self.filling = Filling(node, tables, transactions, self.oids, self.checking,
+        self.replication = Replication(node, tables, transactions, self.oids, self.checking,
                                self.departures, self.kept_cells, self.reachability.bars)
 
-        # Orders.
-        self.orders = PendingOrders(node, tables)
+        # Commands.
+        self.commands = PendingCommands(node, tables)
         self.dropped = DroppedStorages(node, members, storages, announcements)
         self.retiring = Retiring(node, members, tables, storages, self.dropped, self.kept_cells,
-                                 self.last_copies, self.orders)
+                                 self.last_copies, self.commands)
         self.truncation = Truncation(node, members, tables, transactions, self.packing,
                                      master.truncations)
-        self.following = Following(node, members, tables, transactions, self.packing,
-                                   self.truncation, self.orders)
+        self.standby = Standby(node, members, tables, transactions, self.packing,
+                                   self.truncation, self.commands)
 
         self.timers = {
-            IDLE: self._look_at_clients, FILL: self.filling.taken, PACK: self.packing.go_on,
-            CHECK: self.checking.timer, MEND: self.checking.mend, REACH: self.reachability.timer}
+            IDLE: self._poll_clients, FILL: self.replication.taken, PACK: self.packing.advance,
+            CHECK: self.checking.timer, MEND: self.checking.repair, REACH: self.reachability.timer}
 
     def _reachability_changed(self) -> None:
-        self.filling.resume()
-        self._master.handle_late(commands.add, self.orders.take_parked())
-        self.retiring.go_on()
+        self.replication.resume()
+        self._master.handle_late(commands.add, self.commands.take_parked())
+        self.retiring.advance()
 
-    def _look_at_clients(self) -> None:
-        self.blocking.look(self.kept_cells.waits_for(), self.packing.waits_for(),
+    def _poll_clients(self) -> None:
+        self.blocking.poll(self.kept_cells.waits_for(), self.packing.waits_for(),
                            self.packing.taken_by, self._master.tables.in_force.key)
 
     def taken(self, peer: Peer, rows: TableKey, undos: TableKey = BEFORE_ALL) -> None:
-        """No transaction of this client is routed by a table older than `rows`, and none that
-        undoes by one older than `undos`.  One that is not in force yet routes nothing."""
+        """Record that this client routes no transaction with a table older than `rows`, and no undo
+        with one older than `undos`.  An uncommitted table routes nothing."""
         newest = self._master.tables.in_force.key
         peer.data.taken = max(peer.data.taken, min(rows, newest))
         self.packing.taken(peer, min(undos, newest))
-        self.filling.taken()
-        self.packing.go_on()
+        self.replication.taken()
+        self.packing.advance()
 
     def _has_nothing_older(self, peer: Peer, rows: TableKey, undos: TableKey) -> None:
-        """It says so of what it has not finished; what waits here for a table goes on."""
+        """Apply a client's report, which does not cover its transactions parked here."""
         if not self.transactions.are_parked(peer):
             self.taken(peer, rows, undos)
 
     def table_changed(self) -> None:
-        """Another one is in force."""
+        """Notify the parts of a newly committed table."""
         self.confirmation.renew()
-        self.filling.table_changed()
+        self.replication.table_changed()
         self.packing.table_changed()
         self.checking.table_changed()
-        self.retiring.go_on()
+        self.retiring.advance()
         self.settle_masters()
 
     def settle_masters(self) -> None:
         voting_masters.settle(self._master, self._master.members, self._master.tables)
 
     def lost(self, peer: Peer) -> None:
-        """A storage or a client."""
+        """Notify the parts of a lost storage or client."""
         if peer.kind == NodeKind.STORAGE:
-            self.filling.left(peer)
+            self.replication.left(peer)
             self.packing.left(peer)
         elif peer.kind == NodeKind.CLIENT:
-            self.filling.taken()
-            self.packing.go_on()
+            self.replication.taken()
+            self.packing.advance()
 
-    def _tell(self, ended: list[Finishing]) -> None:
-        """These transactions have ended."""
+    def _conclude(self, ended: list[Finishing]) -> None:
+        """Acknowledge or fail the transactions that have ended."""
         for transaction in ended:
-            if not self._is_over:       # else one of them has led to a recovery
+            if not self._is_over:       # otherwise one of them has led to a recovery
                 if transaction.refusal is None:
                     self._master.acknowledged.add(transaction.rows, transaction.tid)
-                self.commits.tell(transaction)
+                self.commits.conclude(transaction)
         if ended and not self._is_over:
-            self.filling.told()
-            self.packing.go_on()
+            self.replication.told()
+            self.packing.advance()
         if self._master.phase == ClusterState.STOPPING:
             self._master.stopping.progress()
 
     def give_up(self) -> None:
-        """The term is over: what comes late from it leads to nothing any more."""
+        """Make all parts ignore late events at the end of the term."""
         self._is_over = True
         self.transactions.give_up()
         self.confirmation.give_up()
         self.reachability.give_up()
         self.checking.give_up()
-        self.orders.give_up()
-        self.following.give_up()
+        self.commands.give_up()
+        self.standby.give_up()

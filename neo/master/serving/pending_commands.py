@@ -1,4 +1,4 @@
-"""Orders of operators that are not answered yet: their tables are on their way, or a storage is."""
+"""Operator commands that are waiting for their table to be committed, or for a storage."""
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -10,8 +10,8 @@ from ...protocol.types import ErrorCode
 from ..tables import Tables
 
 
-class PendingOrders:
-    """Of one term."""
+class PendingCommands:
+    """The pending commands of one term."""
 
     def __init__(self, node: Node, tables: Tables) -> None:
         self._node, self._tables = node, tables
@@ -19,19 +19,19 @@ class PendingOrders:
         self._parked: list[tuple[Peer, AddStorages, int]] = []
 
     def park(self, peer: Peer, packet: AddStorages, request_id: int) -> None:
-        """A storage is only just coming."""
+        """Defer a command until a joining storage is ready."""
         self._parked.append((peer, packet, request_id))
 
     def take_parked(self) -> list[tuple[Peer, AddStorages, int]]:
-        """A storage is ready, or gone."""
+        """Return the deferred commands, after a storage became ready or disconnected."""
         parked, self._parked = self._parked, []
         return parked
 
     def write(self, peer: Peer, request_id: int, table: PartitionTable, answer: Any,
               then: Callable[[], None] | None = None,
               told: Mapping[str, Peer] | None = None) -> None:
-        """Write `table`; when it is in force, and those who are to be `told` first have heard of
-        it, call `then()` and answer."""
+        """Write `table`.  Once it is committed, and the nodes in `told` have received it, call
+        `then()` and answer."""
         key = peer, request_id
         self._waiting[key] = None
 
@@ -40,7 +40,7 @@ class PendingOrders:
                       lambda node, answers: done())
 
         def done() -> None:
-            if key in self._waiting:    # else the term has ended meanwhile
+            if key in self._waiting:    # otherwise the term has ended meanwhile
                 del self._waiting[key]
                 if then is not None:
                     then()
@@ -49,7 +49,7 @@ class PendingOrders:
         self._tables.write(table, in_force)
 
     def give_up(self) -> None:
-        """The term is over."""
+        """Refuse all pending commands at the end of the term."""
         waiting, self._waiting = self._waiting, {}
         for peer, request_id in waiting:
             if peer.connection in self._node.peers:

@@ -78,13 +78,13 @@ class Reachability:
 
     # -- what others ask ------------------------------------------------------------------------
     def bars(self, peer: Peer) -> bool:
-        """Must this storage wait before it replicates, or becomes readable?"""
+        """Return whether this storage must wait before it replicates or becomes readable."""
         exclusion = self._exclusions.get(peer.id)
         return (peer in self._barred or self.checks.is_open(peer)
                 or exclusion is not None and exclusion.held)
 
     def separates(self, client: Peer, storage: Peer) -> bool:
-        """Has this client reported that it cannot reach this storage?"""
+        """Return whether this client has reported that it cannot reach this storage."""
         return storage.id in self._complaints.get(client, ())
 
     def describe(self, storage: Peer) -> str:
@@ -188,7 +188,7 @@ class Reachability:
 
     def _cut_off_from(self, storage: Peer) -> dict[Peer, str]:
         """Return {client: reason} for the complaints that have stood while the storage answered
-        here.  A storage that answers nobody is a matter for suspicion.py."""
+        here.  A storage that is silent to all is a matter for suspicion.py."""
         now, found = self._node.now, {}
         for client, complaints in self._complaints.items():
             complaint = complaints.get(storage.id)
@@ -204,8 +204,8 @@ class Reachability:
 
     def _is_lost_to_most(self, storage: Peer, cut_off: Collection[Peer],
                          clients: list[Peer]) -> bool:
-        """A client of NEO 2.1 reports nothing.  It counts as connected, unless the address has
-        failed its verification."""
+        """Return whether most clients are cut off.  A client of NEO 2.1 reports nothing, and counts
+        as connected unless the address has failed its verification."""
         if not cut_off:
             return False
         failed = self.checks.has_failed(storage)
@@ -214,7 +214,7 @@ class Reachability:
             if peer not in cut_off and (peer.knows(CannotReach) or not failed)])
 
     def _has_clients(self, storage: Peer, clients: list[Peer]) -> bool:
-        """Has a client had the time to complain about this storage, and not done so?"""
+        """Return whether a client had time to complain about this storage, and did not."""
         return any(peer.knows(CannotReach) and storage.id not in self._complaints.get(peer, ())
                    and self._node.now - max(peer.since, storage.since) > limits.PEER_TIMEOUT
                    for peer in clients)
@@ -237,7 +237,7 @@ class Reachability:
                 self._hold(peer)
 
     def _are_dispensable(self, ids: list[str], by_most: list[Peer]) -> bool:
-        """Does each of their partitions have an intact copy that applications reach?"""
+        """Return whether each of their partitions has an intact copy that clients reach."""
         others = {id: peer for id, peer in self._members.storages.items()
                   if peer not in by_most and not is_quiet(self._node, peer)}
         table = self._tables.newest
@@ -338,8 +338,8 @@ def _processes(clients: Iterable[Peer]) -> int:
 
 
 def _is_majority(cut_off: Iterable[Any], connected: Iterable[Any]) -> bool:
-    """Are most clients cut off, on most machines?  Both arguments have the machine of each client,
-    so that one machine counts once, however many processes it runs."""
+    """Return whether most clients are cut off, on most machines.  Both arguments have the machine
+    of each client, so that a machine counts once, however many processes it runs."""
     balance = Counter(cut_off)
     balance.subtract(connected)
     return 2 * sum(count > 0 for count in balance.values()) > len(balance)

@@ -1,14 +1,14 @@
 """How cells that are out of date become readable (docs/architecture.md, "Replication").
 
-    wait       for all clients to write to a cell that is new: what votes there may lack this row.
+    wait       for all clients to write to a cell that is new: a vote may lack this partition.
                Not for long: what a transaction of before commits is missed, and copied after it
-    order      a storage that is there copies what its rows lack, up to what was told by now
+    order      a connected storage replicates what it lacks, up to the last acknowledged tid
     missed     a transaction was committed without the vote of such a cell: it has to be copied as
                well, and not what was written there before and after it
-    filled     a row has all, and nothing was missed since: it is up to date with the next table
-    spare      who was only kept until then goes, once nobody needs him (kept_cells.py)
+    filled     a cell has caught up, and missed nothing since: the next table makes it up to date
+    spare      cells kept until then are removed once no longer needed (kept_cells.py)
 
-Of a cell that was there before, *finish* says whether what is committed has been written to it.
+For a cell that existed before, *finish* shows whether the transaction was written to it.
 """
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
@@ -31,13 +31,13 @@ if TYPE_CHECKING:
     from ..node import Master
 
 FILL = 'fill'                   # timer
-# A cell that is new is copied to when no transaction is open that does not write there, or after so
-# many seconds: what those commit is copied after the rest.
+# A new cell starts replicating once all open transactions write to it, or after this many seconds.
+# What the others commit is replicated afterwards.
 ROUTING_GRACE = 2.0
 
 
 class Cell:
-    """An out-of-date one, of a storage in its present session."""
+    """An out-of-date cell of a storage in its current session."""
 
     __slots__ = 'upto', 'since', 'missed'
 
@@ -47,8 +47,8 @@ class Cell:
         self.missed = missed            # the last transaction that was committed without it
 
 
-class Filling:
-    """Of one term, while the cluster serves."""
+class Replication:
+    """Directs the replication of one term."""
 
     def __init__(self, node: Node, tables: Tables, transactions: Transactions, oids: Oids,
                  checking: Checking, departures: Departures, kept_cells: KeptCells,
@@ -66,16 +66,16 @@ class Filling:
         self._progress: dict[Peer, tuple[FillProgress, float]] = {}     # with the start time
         self._moved: dict[Peer, float] = {}     # when it last got new partitions, or progressed
 
-    # -- who is there -------------------------------------------------------------------------
+    # -- storages -----------------------------------------------------------------------------
     def came(self, peer: Peer) -> None:
-        """It holds the table in force, and whatever it had unfinished has ended."""
+        """Add a storage that holds the committed table and has no unfinished transactions."""
         self._cells.setdefault(peer, {})
-        self._look(peer)
+        self._track_cells(peer)
 
     def holds(self, peer: Peer) -> None:
-        """It has the table in force only now."""
+        """Update a storage that has only now received the committed table."""
         if peer in self._cells:
-            self._look(peer)
+            self._track_cells(peer)
 
     def left(self, peer: Peer) -> None:
         self._cells.pop(peer, None)
@@ -86,14 +86,14 @@ class Filling:
             del self._ready[cell]
 
     def storages(self) -> list[Peer]:
-        """Peers some of whose cells are being filled."""
+        """Return the storages that are catching up."""
         return [peer for peer, cells in self._cells.items() if cells]
 
     def table_changed(self) -> None:
         former, self._table = self._table, self._tables.in_force
         self._kept_cells.table_changed()
         if former.last_pack != self._table.last_pack:
-            # Who copies from somebody that has packed needs all up to then from there.
+            # A storage whose source has packed needs everything up to the pack from that source.
             self._ready.clear()
             for cells in self._cells.values():
                 cells.clear()
@@ -103,19 +103,19 @@ class Filling:
                              if storage not in former.writable[row])
         if self._new:
             self._node.set_timer(FILL, until)
-        self._look_at_new()
+        self._expire_new()
         for peer in list(self._cells):
             self._drop(peer, self._table)
-            self._look(peer)
+            self._track_cells(peer)
         self._departures.table_changed()
         self.settle()
 
     def taken(self) -> None:
-        """Some client routes by a newer table, or is gone, or is not waited for any more."""
-        self._look_at_new()
+        """React to a client that routes with a newer table, has left, or has timed out."""
+        self._expire_new()
         self._write()
 
-    def _look_at_new(self) -> None:
+    def _expire_new(self) -> None:
         if self._new:
             oldest = self._kept_cells.oldest()
             self._new = {cell: (key, until) for cell, (key, until) in self._new.items()
@@ -123,30 +123,29 @@ class Filling:
             self.told()
 
     def _drop(self, peer: Peer, table: PartitionTable) -> None:
-        """Cells that it does not fill any more by this table, whether it has heard of that or not:
-        what it says of them is of the past."""
+        """Forget the cells that `table` no longer has it replicate, whether or not it knows that
+        yet: its reports about them are stale."""
         cells = self._cells[peer]
         for row in cells.keys() - set(table.out_of_date.get(peer.id, ())):
             del cells[row]
             self._ready.pop((row, peer.id), None)
 
-    def _look(self, peer: Peer) -> None:
-        """Which of its cells are out of date by the table in force?  It hears of none before it
-        holds that table itself."""
+    def _track_cells(self, peer: Peer) -> None:
+        """Track the storage's out-of-date cells, once it holds the committed table itself."""
         if not peer.data.holds(self._tables.in_force):
             return
         self._drop(peer, self._tables.in_force)
         cells = self._cells[peer]
         for row in self._tables.in_force.out_of_date.get(peer.id, ()):
             if row not in cells:
-                # What has its tid already, nobody has given to this cell.
+                # No transaction that already has its tid was written to this cell.
                 cells[row] = Cell(self._transactions.last_in_finish)
                 self._moved[peer] = self._node.now
         self._order(peer)
 
-    # -- orders ---------------------------------------------------------------------------------
+    # -- requests -------------------------------------------------------------------------------
     def _order(self, peer: Peer) -> None:
-        """Tell it what it has not been told, as far as that can be copied by now."""
+        """Send the outstanding requests, as far as their ranges can be replicated by now."""
         if not peer.data.holds(self._tables.in_force):
             return                      # it would not know what that is about
         self._late.pop(peer, None)
@@ -158,7 +157,7 @@ class Filling:
         for row, cell in self._cells[peer].items():
             if cell.since is not None:
                 if transactions.are_over(cell.missed) and (row, peer.id) not in self._new:
-                    # What was dropped is above what was told.
+                    # Dropped transactions are above the last acknowledged tid.
                     orders.setdefault(min(cell.since, told), []).append(row)
                     cell.since, cell.upto, cell.missed = None, told, min(cell.missed, told)
                 else:
@@ -175,8 +174,8 @@ class Filling:
 
     def missed(self, rows: Collection[int], storages: set[str], key: TableKey, first: int,
                tid: int) -> None:
-        """A transaction writes in these rows, with tids from `first` to `tid`; `storages` have
-        voted what they were given by the table with that key."""
+        """Record a transaction with tids `first` to `tid` in these partitions, for the cells that
+        miss it; `storages` have voted for what table `key` routed to them."""
         given = self._tables.past.was_given
         for peer, cells in self._cells.items():
             if cells:
@@ -184,7 +183,7 @@ class Filling:
                                 or not given(row, peer.id, key)], first, tid, peer)
 
     def missed_by(self, rows: Collection[int], first: int, tid: int, peer: Peer) -> None:
-        """The same of one storage, maybe after later transactions."""
+        """Record that one storage missed a transaction, possibly after later ones."""
         cells = self._cells.get(peer, {})
         for row in rows:
             if row in cells:
@@ -195,7 +194,7 @@ class Filling:
                 self._ready.pop((row, peer.id), None)
 
     def told(self) -> None:
-        """More transactions have been told."""
+        """Send the requests that waited for transactions to be acknowledged."""
         for peer in list(self._late):
             self._order(peer)
 
@@ -207,13 +206,13 @@ class Filling:
         self._progress[peer] = packet, began
         self._moved[peer] = self._node.now
 
-    def goes_on(self) -> bool:
-        """Are rows being copied by somebody who gets further with that?"""
+    def is_advancing(self) -> bool:
+        """Return whether replication is in progress and advancing."""
         now = self._node.now
         return any(now - self._moved[peer] < limits.FILL_STUCK for peer in self.storages())
 
     def progress(self) -> tuple[Progress, ...]:
-        """A `types.Filling` of each storage that has told how far it has come."""
+        """Return the progress of each storage that has reported any."""
         return tuple(Progress(peer.id, packet.bytes, left(packet.done, self._node.now - began))
                      for peer, (packet, began) in self._progress.items() if self._cells.get(peer))
 
@@ -227,13 +226,13 @@ class Filling:
         self._write()
 
     def settle(self) -> None:
-        """Rows may have been compared or mended that had to stay as they were."""
-        self._kept_cells.look_again()
+        """Review the kept cells: their partitions may have been compared or repaired."""
+        self._kept_cells.request_review()
         self._write()
 
     def _write(self) -> None:
-        """Those that are ready are up to date with one table, once no other is under way, and if no
-        check needs their row as it is."""
+        """Mark the cells that have caught up as up to date, in one table, once no other table is
+        pending and no check holds their partition."""
         if self._tables.pending:
             return
         held, kept_cells = self._checking.held_rows(), self._kept_cells
@@ -256,17 +255,17 @@ class Filling:
 
 @handles(Filled, sender=NodeKind.STORAGE)
 def rows_are_filled(master: 'Master', peer: Peer, packet: Filled, request_id: int) -> None:
-    if master.serving is not None:      # else the cluster does not serve any more
-        master.serving.filling.filled(peer, packet.rows, packet.upto)
+    if master.serving is not None:      # otherwise the cluster does not serve any more
+        master.serving.replication.filled(peer, packet.rows, packet.upto)
 
 
 @handles(FillProgress, sender=NodeKind.STORAGE)
 def rows_are_being_filled(master: 'Master', peer: Peer, packet: FillProgress,
                           request_id: int) -> None:
     if master.serving is not None:
-        master.serving.filling.advanced(peer, packet)
+        master.serving.replication.advanced(peer, packet)
 
 
 def left(done: int, seconds: float) -> int | None:
-    """Seconds until all is done, when so many thousandths have taken `seconds`."""
+    """Estimate the remaining seconds, given that `done` thousandths took `seconds`."""
     return int(max(0, seconds) * max(0, 1000 - done) / done) if done else None

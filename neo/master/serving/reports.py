@@ -1,4 +1,4 @@
-"""What clients tell of themselves and of storages, and storages of clients."""
+"""What clients report about themselves and storages, and storages about clients."""
 import logging
 from typing import TYPE_CHECKING
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from ..node import Master
 
 CLIENT = NodeKind.CLIENT
-PLACES = 1000                   # so many broken revisions of one storage are told apart
+PLACES = 1000                   # corrupt revisions that are remembered per storage
 
 
 @handles(TableTaken, sender=CLIENT, phase=SERVING)
@@ -48,14 +48,14 @@ def found_broken(master: 'Master', peer: Peer, packet: FoundBroken, request_id: 
 @handles(ConditionChanged, sender=NodeKind.STORAGE)
 def condition_changed(master: 'Master', peer: Peer, packet: ConditionChanged,
                       request_id: int) -> None:
-    # Also if this master does not lead yet: it is not said again when it does.
+    # Also if this master does not lead yet: the report is not repeated when it does.
     peer.data.condition, peer.data.disk = packet.condition, packet.disk
     peer.data.lacks, peer.data.without = packet.broken, packet.without
     peer.data.protection = packet.protection
     if master.serving is not None:
-        # Copies may have stayed for what is mended now.
-        master.serving.filling.settle()
-        master.serving.retiring.go_on()
+        # Copies may have stayed for what is repaired now.
+        master.serving.replication.settle()
+        master.serving.retiring.advance()
     master.announcements.condition_changed(peer)
 
 
@@ -81,5 +81,5 @@ def copied_from(master: 'Master', peer: Peer, packet: CopiedFrom, request_id: in
 def transaction_blocks(master: 'Master', peer: Peer, packet: TransactionBlocks,
                        request_id: int) -> None:
     client = master.members.clients.get(packet.client)
-    if client is not None and master.serving is not None:       # else it has gone meanwhile
+    if client is not None and master.serving is not None:       # otherwise it has gone meanwhile
         master.serving.blocking.blocks(client, packet.ttid, packet.seconds)

@@ -1,13 +1,13 @@
-"""Storages that leave the cluster, or are only drained, once others have what they have
+"""Storages that leave the cluster, or are only drained, once others have their data
 (docs/design/copies.md).
 
     order      the table names them (`leaving`), and what they have feeds others
-    copy       each table that comes in force is looked at again: storages may be lost meanwhile, or
+    copy       each committed table is reviewed: storages may be lost meanwhile, or
                come back
-    drop       who has nothing that is needed any more is told to end, unless it is `drained`: then
-               it stays, and gets no rows
+    drop       a storage that is no longer needed is asked to exit, unless it is `drained`: then
+               it stays, and gets no partitions
 
-The table is all there is to remember: another primary goes on where this one was.
+The table holds all the state, so the next primary resumes where this one stopped.
 """
 
 from typing import TYPE_CHECKING
@@ -29,7 +29,7 @@ from .departing_cells import taken
 from .dropped_storages import DroppedStorages
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
-from .pending_commands import PendingOrders
+from .pending_commands import PendingCommands
 
 if TYPE_CHECKING:
     from ..node import Master
@@ -39,16 +39,16 @@ class Retiring:
 
     def __init__(self, node: Node, members: Members, tables: Tables, storages: Storages,
                  dropped: DroppedStorages, kept_cells: KeptCells, last_copies: LastCopies,
-                 orders: PendingOrders) -> None:
+                 commands: PendingCommands) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._storages, self._dropped = storages, dropped
-        self._kept_cells, self._last_copies, self._orders = kept_cells, last_copies, orders
+        self._kept_cells, self._last_copies, self._commands = kept_cells, last_copies, commands
 
-    # -- the order ------------------------------------------------------------------------------
+    # -- the command ----------------------------------------------------------------------------
     def order(self, peer: Peer, request_id: int, ids: list[str], drains: bool) -> None:
-        """Raises Refused."""
+        """Start dropping or draining these storages.  Raises Refused."""
         before = self._tables.newest
-        # Who is only drained may be away: others copy what it has from each other.
+        # A storage to be drained may be absent: the others replicate its data from each other.
         lost = [id for id in ids if id not in self._members.storages and not drains]
         for id in lost:
             self._last_copies.check(id, 'dropped')
@@ -63,7 +63,7 @@ class Retiring:
         table, gone = self._advanced(table)
         gone += lost
         new = [id for id in table.leaving if id not in before.leaving]
-        if new:                         # what goes on already may wait for others to come back
+        if new:                         # a drop in progress may wait for others to come back
             self._check_versions(drains)
             self._check_room(table, new, drains)
         text = self._text(table, ids)
@@ -72,7 +72,8 @@ class Retiring:
             moves = moves_text(before, table)
             ordered(self._node, peer, '%s%s', text, moves and '. ' + moves)
             self._members.set_added(gone, False)
-            self._orders.write(peer, request_id, table, answer, lambda: self._dropped.dismiss(gone))
+            self._commands.write(peer, request_id, table, answer,
+                                 lambda: self._dropped.dismiss(gone))
         else:
             self._node.answer(peer, request_id, answer)
 
@@ -82,7 +83,7 @@ class Retiring:
         return '. '.join(words + [self._dropped.text(table, gone)] * bool(gone))
 
     def _check_versions(self, drains: bool) -> None:
-        """A node of the former release would forget who leaves."""
+        """Refuse if a node runs NEO 2.0, which would forget which storages are leaving."""
         former = [peer.id for peer in self._members.obedient() if peer.version < NEO_2_1]
         if former:
             order, or_else = ('drained', '') if drains else (
@@ -94,8 +95,7 @@ class Retiring:
                           order, or_else)
 
     def _check_room(self, table: PartitionTable, ids: list[str], drains: bool) -> None:
-        """Are there enough storages for the copies that are wanted?  Else only what would not be
-        refused is proposed."""
+        """Refuse if too few storages remain for the copies, suggesting only remedies that work."""
         others = self._storages.takers(table.leaving)
         try:
             balance.check_room(others, table.replicas + 1)
@@ -112,21 +112,20 @@ class Retiring:
 
     # -- what comes of it -------------------------------------------------------------------------
     def _advanced(self, table: PartitionTable) -> tuple[PartitionTable, list[str]]:
-        """`table` with the copies that are to be made, and without those who are not needed, who
-        are told too."""
+        """Return `table` with the copies to be made and without the storages that are no longer
+        needed, and the ids of those storages."""
         table = self._kept_cells.keep(table, table.next(balance.relieved(
             table, self._storages.takers(table.leaving))))
         gone = [id for id in table.leaving if id not in (*table.storages(), *table.drained)]
         return balance.dropped(table, gone), gone
 
     def is_due(self) -> bool:
-        """Is there a copy to be made, or a storage to be dropped?"""
+        """Return whether a copy must be made or a storage dropped."""
         before = self._tables.newest
         return bool(before.leaving) and self._advanced(before)[0].rows != before.rows
 
-    def go_on(self) -> None:
-        """While nothing else changes: make the copies that are missing, and drop who is not needed.
-        """
+    def advance(self) -> None:
+        """Make missing copies and drop unneeded storages, unless a table is pending."""
         before = self._tables.newest
         if (self._node.phase != ClusterState.RUNNING or self._tables.pending
                 or not before.leaving):
@@ -141,7 +140,7 @@ class Retiring:
 
 
 def future_text(table: PartitionTable, id: str) -> str:
-    """What becomes of one that leaves, or is drained."""
+    """Describe what will happen to a storage that is being dropped or drained."""
     rows = table.rows_of(id)
     if not rows:
         return '%s has no partitions' % id
@@ -163,7 +162,7 @@ def retire(master: 'Master', peer: Peer, packet: Retire, request_id: int) -> Non
 
 
 def keep(master: 'Master', peer: Peer, packet: Retire, request_id: int) -> None:
-    """They are not to leave after all, or can have rows again."""
+    """Cancel the drop or drain of these storages."""
     serving, before = master.serving, master.tables.newest
     ids = sorted(set(packet.nodes), key=node_order)
     for id in ids:
@@ -174,5 +173,5 @@ def keep(master: 'Master', peer: Peer, packet: Retire, request_id: int) -> None:
     serving.departures.kept(taken(wanted, table))
     stay = '%s stay%s in the cluster' % (', '.join(ids), 's' * (len(ids) == 1))
     ordered(master, peer, '%s', stay)
-    serving.orders.write(peer, request_id, table, Retire.Answer(
+    serving.commands.write(peer, request_id, table, Retire.Answer(
         stay + '. To spread the partitions evenly: neoctl tweak', table.leaving))

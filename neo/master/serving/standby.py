@@ -1,5 +1,5 @@
-"""A cluster that follows another one: who may write in it, what is shown of it, and how that begins
-and ends (docs/design/standby.md).  The copying is done by a client."""
+"""A standby cluster: which client may write, what applications see, and how replication starts and
+stops (docs/design/standby.md).  A client, the follower, does the replication."""
 
 from typing import TYPE_CHECKING
 
@@ -15,7 +15,7 @@ from ..announcements import ordered
 from ..members import Members
 from ..tables import Tables
 from .packing import Packing
-from .pending_commands import PendingOrders
+from .pending_commands import PendingCommands
 from .transactions import Transactions
 from .truncation import Order, Truncation
 
@@ -28,25 +28,25 @@ UNKNOWN = Lag(None, None, False, '')
 NOBODY = 'no admin node with `upstream-cluster` and `upstream-masters` is running'
 
 
-class Following:
-    """Of one term."""
+class Standby:
+    """The standby state of one term."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 packing: Packing, truncation: Truncation, orders: PendingOrders) -> None:
+                 packing: Packing, truncation: Truncation, commands: PendingCommands) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._packing = transactions, packing
-        self._truncation, self._orders = truncation, orders
+        self._truncation, self._commands = truncation, commands
         self._appointed: Peer | None = None
-        self._gives_way = False                             # it has told of trouble, itself
+        self._gives_way = False                     # it has reported a problem, and may be replaced
         self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
         self._dry_run = False                               # that request is PlanFollowing
-        self._lag = UNKNOWN                                 # as it was told last
+        self._lag = UNKNOWN                                 # as last reported
         self._as_of = 0.0                                   # all that was committed by then is here
-        self._since = node.now                              # somebody was there
+        self._since = node.now                              # when a follower was last heard
 
     @property
     def last_shown(self) -> int:
-        """The last transaction, for applications."""
+        """Return the last tid that applications see."""
         table, last = self._tables.in_force, self._transactions.last_told
         whole = table and table.whole
         return last if whole is None else min(whole, last)
@@ -78,7 +78,7 @@ class Following:
         return self._starting is not None and self._dry_run
 
     def start(self, peer: Peer, request_id: int, dry_run: bool = False) -> None:
-        """Nothing changes until a follower has compared both clusters."""
+        """Request the standby role; nothing changes until a follower has compared both clusters."""
         node, table = self._node, self._tables.newest
         self._check_settled()
         if table.follows:
@@ -117,13 +117,13 @@ class Following:
                           ' nodes and clients first', ', '.join(former))
 
     def _check_settled(self) -> None:
-        """Nothing is decided by a table that may never be in force."""
+        """Refuse to decide anything from a table that may never be committed."""
         now, newest = self._tables.in_force, self._tables.newest
         if (now.upstream, now.cuts) != (newest.upstream, newest.cuts):
             raise Refused(ErrorCode.NOT_READY, 'another change is in progress: repeat the command')
 
     def stop(self, peer: Peer, request_id: int) -> None:
-        """With a history of its own: clients forget the oids that they have taken ahead."""
+        """Promote the standby, on a new timeline so that clients discard their prefetched oids."""
         self._check_settled()
         node, table, last = self._node, self._tables.newest, self.last_shown
         if not table.follows:
@@ -144,13 +144,13 @@ class Following:
         self._truncation.answer_later(Order(peer, request_id, cut, SetClusterState.Answer(text)))
 
     def give_up(self) -> None:
-        """The term is over."""
+        """Refuse a pending start at the end of the term."""
         self._refuse_start(ErrorCode.NOT_READY, 'the cluster has stopped serving: repeat the'
                            ' command')
 
     # -- the follower ---------------------------------------------------------------------------
     def appoint(self, peer: Peer, lag: Lag) -> bool:
-        """Is it for this client to go on?"""
+        """Return whether this client is the one to replicate."""
         follower, follows = self._follower(), self._tables.in_force.follows
         if peer is follower:
             self._heard(lag)
@@ -166,7 +166,7 @@ class Following:
                 return False
             self._appointed, self._gives_way = peer, False
         if follows and self._transactions.are_under_way:
-            return False                # of the one before it
+            return False                # the previous follower is still committing
         self._check_settled()
         return True
 
@@ -178,7 +178,7 @@ class Following:
             self._as_of = now - lag.milliseconds / 1000
 
     def change(self, peer: Peer, request_id: int, packet: SetUpstream) -> None:
-        """Raises Refused."""
+        """Apply the follower's new upstream state.  Raises Refused."""
         self._check(peer, packet)
         before = self._tables.newest
         table = before.with_upstream(packet.upstream)
@@ -199,12 +199,12 @@ class Following:
                 self._truncation.answer_later(Order(*operator, cut, answer))
             return
         if packet.pack != NO_PACK:
-            table = self._packing.take(table, packet.pack)
+            table = self._packing.schedule(table, packet.pack)
         shows = before.whole is not None and table.whole is None
-        self._orders.write(peer, request_id, table, SetUpstream.Answer(),
+        self._commands.write(peer, request_id, table, SetUpstream.Answer(),
                            self._show if shows else None)
         if operator is not None:
-            self._orders.write(*operator, table.next(), answer)
+            self._commands.write(*operator, table.next(), answer)
 
     def _check(self, peer: Peer, packet: SetUpstream) -> None:
         self._check_settled()
@@ -231,7 +231,7 @@ class Following:
             raise Refused(ErrorCode.NOT_READY, 'a pack is running here: neoctl print pack')
 
     def _show(self) -> None:
-        """Clients come back by themselves, and look up what they were not told."""
+        """Disconnect the clients: they reconnect, and fetch the invalidations that they missed."""
         for peer in list(self._members.clients.values()):
             if peer is not self._appointed:
                 self._node.part(peer, 'a later consistent state of the upstream cluster is now'
@@ -244,16 +244,16 @@ def follow(master: 'Master', peer: Peer, packet: Follow, request_id: int) -> Non
         raise refused('replicating from another cluster requires an admin node certificate')
     serving = master.serving
     master.answer(peer, request_id, Follow.Answer(
-        serving.following.appoint(peer, packet.lag), serving.transactions.last_told,
-        serving.following.is_dry_run))
+        serving.standby.appoint(peer, packet.lag), serving.transactions.last_told,
+        serving.standby.is_dry_run))
 
 
 @handles(PlanFollowing, sender=NodeKind.ADMIN)
 def plan_following(master: 'Master', peer: Peer, packet: PlanFollowing, request_id: int) -> None:
     master.status.check_runs()
-    master.serving.following.start(peer, request_id, dry_run=True)
+    master.serving.standby.start(peer, request_id, dry_run=True)
 
 
 @handles(SetUpstream, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def set_upstream(master: 'Master', peer: Peer, packet: SetUpstream, request_id: int) -> None:
-    master.serving.following.change(peer, request_id, packet)
+    master.serving.standby.change(peer, request_id, packet)

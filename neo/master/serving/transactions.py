@@ -1,4 +1,4 @@
-"""Transactions in finish, and how far tids and ttids have got."""
+"""Transactions that are being finished, and the allocation of tids and ttids."""
 from collections import Counter, deque
 from collections.abc import Callable, Collection
 from typing import Any
@@ -26,15 +26,15 @@ class Finishing(Context):
     def __init__(self, transactions: 'Transactions', ttid: int, changes: Changes, client: Peer,
                  request_id: int, storages: list[Peer]) -> None:
         self._transactions, self.ttid = transactions, ttid
-        self.changes = changes              # what to tell other clients …
-        self.tid = changes[-1][0]           # … and the last one of them, for an import
+        self.changes = changes              # the invalidations for other clients
+        self.tid = changes[-1][0]           # for an import, its last tid
         self.client, self.request_id = client, request_id
         self.rows: tuple[int, ...] = ()     # the partitions that it writes to
         self.storages = storages            # that voted
-        self.waiting = set(storages)        # of them
+        self.waiting = set(storages)        # those that have not answered
         self.refusal: tuple[Peer, Error] | None = None      # of one that has not voted so
-        self.asked = 0.0                    # when they were
-        # Called with one that is being filled, and has not voted.
+        self.asked = 0.0                    # when Lock was sent
+        # Called with a storage that is catching up, and has not voted.
         self.missed_by: Callable[[Peer], None] = lambda peer: None
         # The id of the one that took longest to lock it, its seconds, and where they went.
         self.slowest: str | None = None
@@ -50,7 +50,7 @@ class Finishing(Context):
             return
         if self.refusal is not None and self.storages and all(
                 [storage.knows(DropLocked) for storage in self.storages]):
-            # Before anything is told that comes later: a recovery keeps what is below that.
+            # Before any later tid is acknowledged: a recovery keeps what is below that.
             storages, self.storages = self.storages, []
             self.waiting = set(storages)
             for storage in storages:
@@ -59,7 +59,7 @@ class Finishing(Context):
             self._transactions.on_end(self._transactions.ended(self))
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
-        """The client has claimed what is not so: that is no fault of the storage."""
+        """Handle a vote that the client claimed falsely, which is not the storage's fault."""
         if peer.id not in self._transactions.tables.readers():
             if error.error in NEVER_VOTED:
                 self.missed_by(peer)
@@ -75,7 +75,7 @@ class Finishing(Context):
         self.answered(node, peer, None)
 
     def lost(self, node: Node, peer: Peer) -> None:
-        # Nobody is told before it is out of date in force.
+        # Nothing is acknowledged until a table that marks it out of date is committed.
         self._transactions.tables.when_in_force(lambda: self.answered(node, peer, None))
 
 
@@ -99,15 +99,15 @@ class Dropping(Context):
 
 
 class Transactions:
-    """Of one term.  No tid is told before every lower one is locked everywhere: `on_end(ended)` is
-    called with those that may be told now, in the order of tids."""
+    """The transactions of one term.  No tid is acknowledged before every lower one is locked
+    everywhere: `on_end(ended)` is called with those that may be acknowledged, in tid order."""
 
     def __init__(self, tables: Tables, last_told: int, last_given: int,
                  on_end: Callable[[list[Finishing]], None]) -> None:
         self.tables, self.on_end = tables, on_end
         self.first_ttid = self.next_ttid = first_ttid(tables.in_force.term)
         self.last_given = last_given    # highest tid chosen for a transaction
-        self.last_told = last_told      # highest tid that anybody has heard of
+        self.last_told = last_told      # highest acknowledged tid
         self.finishing: deque[Finishing] = deque()      # in tid order
         self.by_ttid: dict[int, Finishing] = {}         # the same
         # Those that wait for a table, by ttid, with request ids …
@@ -116,17 +116,17 @@ class Transactions:
 
     @property
     def last_in_finish(self) -> int:
-        """The highest tid that was chosen and not told; 0: none."""
+        """Return the highest tid that was chosen and not acknowledged, or 0."""
         return self.finishing[-1].tid if self.finishing else 0
 
     def are_over(self, tid: int) -> bool:
-        """Is nothing in finish any more up to this tid?  It may have been told, or dropped."""
+        """Return whether all transactions up to this tid were acknowledged or dropped."""
         return not self.finishing or self.finishing[0].tid > tid
 
     @property
     def last(self) -> int:
-        """The highest tid in the present history, of what is in finish as well.  After a truncation
-        `last_given` is higher: what was removed may come back with its tid, and nothing else."""
+        """Return the highest tid of the current timeline, including those being finished.  After a
+        truncation `last_given` is higher: only a removed transaction may come back with its tid."""
         return max(self.last_told, self.last_in_finish)
 
     @property
@@ -137,13 +137,13 @@ class Transactions:
         return self.next_ttid + count <= self.first_ttid + (1 << limits.TTID_BITS)
 
     def take_ttids(self, count: int) -> int:
-        """The first of `count` consecutive ttids."""
+        """Return the first of `count` consecutive ttids."""
         first = self.next_ttid
         self.next_ttid += count
         return first
 
     def park(self, peer: Peer, packet: Finish, request_id: int) -> None:
-        """Raises Refused if this client has more on the way than anybody would."""
+        """Defer a *finish*.  Raises Refused if the client has implausibly many objects waiting."""
         objects = len(packet.oids) + len(packet.checked) + sum(
             [len(imported.oids) for imported in packet.imposed])
         if self._objects[peer] + objects > limits.MAX_VALUES:
@@ -153,11 +153,11 @@ class Transactions:
         self.parked[packet.ttid] = peer, packet, request_id
 
     def are_parked(self, peer: Peer) -> bool:
-        """… any of this client?"""
+        """Return whether a transaction of this client is parked."""
         return peer in self._objects
 
     def take_parked(self) -> list[tuple[Peer, Finish, int]]:
-        """Those that can go on."""
+        """Remove and return the parked transactions, unless a table is pending."""
         if self.tables.pending:
             return []
         parked = list(self.parked.values())
@@ -168,9 +168,8 @@ class Transactions:
     def finish(self, ttid: int, oids: Collection[int], imposed: Collection[Any],
                storages: list[Peer], client: Peer, request_id: int, clock: float,
                partitions: int) -> Finishing:
-        """Choose the tid of `ttid`; congruent, so that its row is known already.  `imposed` is
-        [(tid, oids)], increasing and above `last`, or empty.  Raises OverflowError when there are
-        no more tids."""
+        """Choose the tid of `ttid`; it is in the same partition.  `imposed` is [(tid, oids)],
+        increasing and above `last`, or empty.  Raises OverflowError when tids are exhausted."""
         changes: Changes = list(imposed) or [
             (tid_after(self.last_given, clock, like=ttid, modulo=partitions), oids)]
         assert changes[0][0] > self.last and self.last_given >= self.last_told
@@ -181,8 +180,8 @@ class Transactions:
         return transaction
 
     def ended(self, transaction: Finishing) -> list[Finishing]:
-        """All its storages have said what they can: what may be told now.  One that has a `refusal`
-        is not committed."""
+        """Return what may be acknowledged now that all storages of `transaction` have answered.  A
+        transaction with a `refusal` is not committed."""
         told = []
         if self.by_ttid.get(transaction.ttid) is transaction:
             while self.finishing and not self.finishing[0].waiting:
@@ -194,5 +193,5 @@ class Transactions:
         return told
 
     def give_up(self) -> None:
-        """The term is over: the next one settles what is in finish."""
+        """Abandon the unfinished transactions; the next term resolves them."""
         self.by_ttid.clear()

@@ -1,9 +1,9 @@
-"""Bringing the cluster back to a tid (docs/design/history.md).
+"""Truncation of the cluster to a tid (docs/design/history.md).
 
     look       which transaction is the last one that stays?
-    order      a table that leads to a new history; in force, nobody can go on without it
-    recover    in another term: what was being committed is settled as always
-    remove     each storage of a former history removes what is above, durably, before it serves
+    order      a table that starts a new timeline; once it is committed, no node can bypass it
+    recover    in another term: in-doubt transactions are resolved as usual
+    remove     each storage of a previous timeline removes what is above, durably, before it serves
                (starting/removal.py)
 """
 from collections.abc import Collection
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class Order(NamedTuple):
-    """It outlives its term."""
+    """A truncation command, which outlives its term."""
     peer: Peer
     request_id: int
     cut: Cut
@@ -35,7 +35,7 @@ class Order(NamedTuple):
 
 
 class Truncation:
-    """Of one term; `orders` are those that are not answered, of former ones too."""
+    """The truncations of one term; `orders` are the unanswered ones, from earlier terms too."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  packing: Packing, orders: list[Order]) -> None:
@@ -43,7 +43,7 @@ class Truncation:
         self._transactions, self._packing, self._orders = transactions, packing, orders
 
     def check(self, tid: int) -> None:
-        """Raises Refused."""
+        """Raise Refused if the cluster cannot be truncated to `tid`."""
         last_told, table = self._transactions.last_told, self._tables.newest
         if table.follows:
             raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
@@ -58,7 +58,8 @@ class Truncation:
             raise refused('a pack is running: wait until it has finished (`neoctl print pack`)')
 
     def order(self, peer: Peer, request_id: int, tid: int, answers: Collection[Any]) -> None:
-        """`answers` are what the storages have of it.  Raises Refused."""
+        """Truncate to the last transaction up to `tid` in the storages' `answers`.  Raises
+        Refused."""
         self.check(tid)
         last = tid
         if tid:
@@ -80,11 +81,11 @@ class Truncation:
         self._orders.append(Order(peer, request_id, self.cut(table, last, node.rnd.randbytes(16))))
 
     def cut(self, table: PartitionTable, last: int, history: bytes) -> Cut:
-        """Write a table like this one that leads to that history, in which `last` is the last."""
-        # Nodes of the former version would take what comes back for what was removed.  The cut has
-        # nothing then that is lost with them, or in their format: cuts are compared.
+        """Write a successor of `table` that branches to timeline `history` after tid `last`."""
+        # NEO 2.0 would mistake reimported transactions for removed ones.  The branch point then has
+        # nothing that such nodes or their format would lose, because branch points are compared.
         term = table.term if all(it.knows(FindLast) for it in self._members.obedient()) else 0
-        # No tid is given any more until that is in force, and then this term ends.
+        # No tid is given any more until that is committed, and then this term ends.
         cut = Cut(self._tables.history_of(table), history, last,
                   self._transactions.last_given, (), term, table.last_pack.tid if term else 0)
         following = table.cut(cut)
@@ -98,7 +99,7 @@ class Truncation:
         self._orders.append(order)
 
     def answer(self) -> None:
-        """The cluster runs again: what was in force by then is done, all else is not."""
+        """Answer the commands after recovery: only those whose table was committed took effect."""
         node = self._node
         for peer, request_id, cut, answer in self._orders:
             if peer.connection not in node.peers:
@@ -121,7 +122,7 @@ def truncate(master: 'Master', peer: Peer, packet: Truncate, request_id: int) ->
     master.serving.truncation.check(packet.tid)
 
     def found(master: Node, answers: dict[Peer, Any]) -> None:
-        # What the storages have said may be of another term; it is true all the same.
+        # The answers may be from another term, but are still true.
         master.handle_late(order, [(peer, answers.values(), request_id)])
 
     def order(master: 'Master', peer: Peer, answers: Collection[Any], request_id: int) -> None:
@@ -132,6 +133,6 @@ def truncate(master: 'Master', peer: Peer, packet: Truncate, request_id: int) ->
 
 
 def last_before(storage: Peer, tid: int) -> FindLast | FindTransactions:
-    """The question which transaction is the last one up to this tid; of a storage of the former
-    version, whether there is any."""
+    """Return the request for the last transaction up to `tid`.  A storage of NEO 2.0 is asked only
+    whether there is any."""
     return FindLast(tid) if storage.knows(FindLast) else FindTransactions((Span(0, 1, tid),))

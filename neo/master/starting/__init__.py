@@ -1,1 +1,1 @@
-"""How a term starts: from what storages have to a cluster that is served."""
+"""How a term starts: from the state of the storages to a running cluster."""

@@ -1,4 +1,4 @@
-"""How a new cluster comes to be (docs/design/masters.md)."""
+"""The creation of a new cluster (docs/design/masters.md)."""
 from __future__ import annotations
 
 import logging
@@ -11,15 +11,15 @@ from ..cluster import Cluster
 from ..members import Members
 from ..status import Status
 from .obstacles import unsound
-from .start_requests import StartOrders
+from .start_requests import StartRequests
 
 
 class Creation:
-    """`partitions` and `replicas` of a new cluster; it is created by itself once `autostart`
-    storages are there (None: an operator has to say so)."""
+    """Creates a cluster with `partitions` and `replicas`: automatically once `autostart` storages
+    are connected, or on an operator's command if that is None."""
 
     def __init__(self, node: Node, status: Status, cluster: Cluster, members: Members,
-                 orders: StartOrders, partitions: int, replicas: int,
+                 orders: StartRequests, partitions: int, replicas: int,
                  autostart: int | None) -> None:
         self._node, self._status, self._cluster = node, status, cluster
         self._members, self._orders = members, orders
@@ -27,14 +27,13 @@ class Creation:
 
     # -- rules ----------------------------------------------------------------------------------
     def first_table(self, term: int) -> PartitionTable | None:
-        """There is no table at all: nothing says that this is not a new cluster.  None: it waits
-        for something, and has said so."""
+        """Return the first table when no node has any, or None after reporting what is awaited."""
         members, status = self._members, self._status
         silent = [peer for peer in members.reached().values() if peer.data.grant is None]
         lacks = self.lacks() or unsound(members, members.granted(), self._partitions)
         if silent and (not lacks or any(
                 peer.data.cluster_id is not None for peer in members.storages.values())):
-            # Whatever comes next comes with their answers, most often at once.
+            # Their answers, usually immediate, trigger the next step.
             status.wait_for('waiting for an answer from ' + ', '.join(
                 members.describe(peer.id) for peer in silent), logging.DEBUG)
         elif lacks:
@@ -47,8 +46,8 @@ class Creation:
         return None
 
     def _starts_alone(self) -> bool:
-        """Without an operator, never beside masters that may create another one."""
-        # A cluster of which somebody has been here is not given up for a new one by itself.
+        """Return whether to autostart; never while an absent master may create another cluster."""
+        # A cluster whose nodes have connected here is never replaced automatically.
         return bool(self._autostart and self._cluster.id is None and (
             len(self._members.storages) >= self._autostart)
             and not self._members.fellows.missing())
@@ -67,21 +66,21 @@ class Creation:
             count, 's' * (count != 1), ', and for '.join(what)), awaits_start=not alone)
 
     def is_possible(self, answers: dict[str, Any]) -> bool:
-        """May this one of several masters stand to create a cluster?  `answers` are {id:
-        Canvass.Answer}."""
+        """Return whether this master may campaign to create a cluster, given the pre-vote `answers`
+        by node id."""
         lacks = self.lacks()
         if lacks or any(id not in answers for id in self._members.reached()):
             self._status.wait_for(lacks or 'waiting for answers')
             return False
         if any(answer.led for answer in answers.values()):
-            return False                # whom they follow comes first
+            return False                # their leader takes precedence
         if self._orders or self._starts_alone():
             return True
         self._wait()
         return False
 
     def lacks(self) -> str:
-        """Why a new cluster can't be created whatever the operator wants, or an empty string."""
+        """Return why no cluster can be created, even on command, or ''."""
         members, replicas = self._members, self._replicas
         count = len(members.storages)
         if not count:
@@ -97,7 +96,7 @@ class Creation:
         return ''
 
     def _create(self, term: int) -> PartitionTable:
-        """Of all the storages that are there."""
+        """Create the cluster from all connected storages."""
         members = self._members
         self._cluster.create()
         members.forget()

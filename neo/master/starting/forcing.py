@@ -1,10 +1,9 @@
 """A start that the operator forces, with what is there (docs/design/masters.md).
 
-    order      all nodes that are there promise a term, far above, whether they are enough to elect
-               or not
-    plan       what each row is read from, what has to be removed for that, who is left out
-    table      leads to a new history; in force once it is durable on all of its voters
-    verify     as always: whoever is of the former history removes what is to be removed
+    order      all connected nodes promise a much higher term, even if they are not a quorum
+    plan       each partition's source, what must be removed, and which nodes are left out
+    table      leads to a new timeline; committed once it is durable on all of its voters
+    verify     as always: storages on the previous timeline remove what was given up
 """
 from __future__ import annotations
 
@@ -30,18 +29,18 @@ from ..members import Members
 from ..tables import Tables
 from . import in_doubt
 from .obstacles import waiting_for
-from .start_requests import ForcedStart, StartOrders
+from .start_requests import ForcedStart, StartRequests
 
 if TYPE_CHECKING:
     from ..node import Master
 
 Row = dict[str, CellState]      # id of a storage -> its cell
 States = dict[str, Any]         # id of a storage -> its RequestTerm.Answer
-Copies = dict[str, int]         # id of a storage -> tid up to which it has everything of a row
-# Who is left out may have seen later terms, and so have clients: no term is ever that of two
-# primaries, and no ttid that of two transactions.
+Copies = dict[str, int]        # id of a storage -> tid up to which it has everything of a partition
+# Nodes that are left out, and clients, may have seen later terms.  A term must never have two
+# primaries, nor a ttid two transactions.
 TERMS_AHEAD = 256
-SHOWN = 3                       # of several records that are lost, so many are named
+SHOWN = 3                       # lost records that a message names
 
 
 @handles(ForceStart, PlanForcedStart, sender=NodeKind.ADMIN)
@@ -57,7 +56,7 @@ def force(master: Master, peer: Peer, packet: ForceStart | PlanForcedStart,
     elif master.voter.is_led():
         reason = ('another master is about to start the cluster: check `neoctl print summary`, then'
                   ' repeat the command')
-    elif master.start_orders.forced is not None:
+    elif master.start_requests.forced is not None:
         reason = 'another forced start is in progress'
     elif is_question and master.election.elsewhere:
         reason = master.reason
@@ -65,11 +64,11 @@ def force(master: Master, peer: Peer, packet: ForceStart | PlanForcedStart,
         raise Refused(ErrorCode.NOT_READY, reason)
     if not is_question:
         master.stand(TERMS_AHEAD + master.rnd.randrange(TERMS_AHEAD))
-    elif not master.leads:              # what a storage has, it says with its promise
+    elif not master.leads:              # storages report their state only with a promise
         master.stand()
     if not master.leads:
         raise Refused(ErrorCode.NOT_READY, master.reason)
-    master.start_orders.forced = ForcedStart(peer, request_id, is_question)
+    master.start_requests.forced = ForcedStart(peer, request_id, is_question)
     if not is_question:
         ordered(master, peer, 'starting the cluster with the connected storages')
     master.consider()
@@ -78,7 +77,7 @@ def force(master: Master, peer: Peer, packet: ForceStart | PlanForcedStart,
 class Forcing:
 
     def __init__(self, node: Node, state: State, members: Members, tables: Tables,
-                 orders: StartOrders, acknowledged: Acknowledged) -> None:
+                 orders: StartRequests, acknowledged: Acknowledged) -> None:
         self._node, self._state, self._acknowledged = node, state, acknowledged
         self._members, self._tables, self._orders = members, tables, orders
 
@@ -86,20 +85,20 @@ class Forcing:
         table = self._tables.newest
         return self._acknowledged.in_timeline_of(table, self._tables.history_of(table))
 
-    def tell(self, states: States) -> None:
-        """What would be lost, to who has only asked."""
+    def answer_dry_run(self, states: States) -> None:
+        """Answer a dry run with what would be lost."""
         try:
             losses = Plan(self._members, self._tables, states, self._expected()).text()
         except Refused as refusal:
             self._orders.refuse_forced(str(refusal))
         else:
-            self._orders.tell('the last transaction known to the connected storages is %s. %s' % (
-                tid_text(max(map(_last, states.values()), default=0)), losses))
+            self._orders.answer_dry_run(
+                'the last transaction known to the connected storages is %s. %s' % (
+                    tid_text(max(map(_last, states.values()), default=0)), losses))
 
     def first_table(self, term: int, states: States,
                     ) -> tuple[PartitionTable, list[tuple[int, str]]] | None:
-        """`(table, behind)`, the cells of it that lack something, or None: it can't be done, as the
-        operator has heard."""
+        """Return the table and its cells that are behind, or None after refusing the command."""
         node, members, former = self._node, self._members, self._tables.newest
         expected = self._expected()
         try:
@@ -125,14 +124,14 @@ class Forcing:
 
 
 def _last(state: Any) -> int:
-    """The highest tid that a storage knows of."""
+    """Return the highest tid that a storage knows of."""
     locked = [it.tid for it in state.unfinished if it.tid is not None]
     return max([state.last_tid, *locked, *[it.tid for it in state.told]])
 
 
 class Plan:
-    """`rows` of the table to be; all above `tid` is removed, or nothing (None).  Raises Refused if
-    there is nothing that could be started."""
+    """The `rows` of the new table, and the `tid` above which everything is removed (None: nothing).
+    Raises Refused if no cluster can be started."""
 
     def __init__(self, members: Members, tables: Tables, states: States, expected: Tids) -> None:
         self._members, table = members, tables.newest
@@ -148,8 +147,8 @@ class Plan:
         gone = [row for row, tid in latest.items() if not tid]
         if gone:
             raise _gone(members, table, states, gone)
-        # A row that is read from an older copy, or lacks what clients have seen, takes all others
-        # back with it: else some transactions would be there in a part only.
+        # A partition that is read from an older copy, or lacks what clients have seen, truncates
+        # all others too: otherwise some transactions would be incomplete.
         self.stale = sorted(older)
         missing = in_doubt.compare(table, states, expected)[1]
         self.forgotten = max([it.tid for it in missing if not it.knows], default=0)
@@ -178,19 +177,19 @@ class Plan:
         return row | dict.fromkeys(read, CellState.UP_TO_DATE)
 
     def _dispute(self, row: int, copies: Copies, wrong: Copies) -> Dispute | None:
-        """Of a row that is read from `wrong` copies.  What is missing there may be in one that does
-        not reach as far; and several may be wrong in different ways."""
+        """Return the dispute for a partition that is read from `wrong` copies.  A copy that ends
+        earlier may have what they lack, and several may be wrong in different ways."""
         id, tid = max(copies.items(), key=itemgetter(1))
         if tid:
             return Dispute(row, id, 0, tid)
         return Dispute(row, None, 0, MAX_TID) if len(self._enough(wrong)) > 1 else None
 
     def _enough(self, copies: Copies) -> list[str]:
-        """Those that lack nothing of what stays."""
+        """Return the storages whose copies have everything that is kept."""
         return [id for id, tid in copies.items() if tid >= (self.tid or 0)]
 
     def text(self) -> str:
-        """What is lost by it."""
+        """Describe what the forced start loses."""
         texts = []
         if self.away:
             texts.append('%s %s left out: transactions that are only there are lost' % (
@@ -219,8 +218,8 @@ class Plan:
 
 
 def _broken(rows: list[Row], states: States, last: int) -> list[tuple[int, int | None]]:
-    """Places, (tid, oid), up to tid `last` that can't be read in any of these cells; (0, row) where
-    none of them could name all."""
+    """Return the (tid, oid) up to tid `last` that are corrupt in all readable cells, and (0,
+    partition) where no storage could list all its corrupt records."""
     found: dict[tuple[int, int | None], set[str]] = {}
     for id, state in states.items():
         for tid, oid in state.broken:
@@ -241,8 +240,8 @@ def broken_text(tid: int, oid: int | None) -> str:
 
 
 def _older_copies(table: PartitionTable, row: int, states: States) -> tuple[Copies, Copies]:
-    """Of the cells that can't be read, and of those among them that were found wrong: there, some
-    of what is not made anew yet may be missing."""
+    """Return how far the unreadable cells are complete, and how far those that were found wrong
+    reach: these may lack records in the part that has not been replicated again."""
     copies, wrong = Copies(), Copies()
     for id, state in table.rows[row].items():
         if id in states and state in (CellState.OUT_OF_DATE, CellState.CORRUPTED):
@@ -250,7 +249,7 @@ def _older_copies(table: PartitionTable, row: int, states: States) -> tuple[Copi
             reads = in_force is not None and _reads(in_force, row, id)
             complete = dict(has.filled).get(row, has.complete if reads else 0)
             doubted = dict(has.doubted).get(row, 0)
-            if state == CellState.CORRUPTED:            # which its storage may not have heard
+            if state == CellState.CORRUPTED:            # its storage may not know that yet
                 complete, doubted = 0, max(complete, doubted)
             copies[id] = as_of_now(table.cuts, states[id].history, complete)
             wrong[id] = as_of_now(table.cuts, states[id].history, doubted)
@@ -258,7 +257,7 @@ def _older_copies(table: PartitionTable, row: int, states: States) -> tuple[Copi
 
 
 def _reads(table: Table, row: int, id: str) -> bool:
-    """By this packed table."""
+    """Return whether the cell is readable in this packed table."""
     return row < len(table.rows) and any(
         cell.storage == id and cell.state in (CellState.UP_TO_DATE, CellState.FEEDING)
         for cell in table.rows[row])

@@ -1,10 +1,9 @@
-"""What storages say they have, compared when a cluster recovers: plain functions of a table and of
-{storage: RequestTerm.Answer} (docs/design/masters.md).
+"""Comparison of what the storages report when a cluster recovers: pure functions of a table and of
+their answers to RequestTerm (docs/design/masters.md).
 
-A row is complete in a readable cell if that holds the last transaction of which any storage with a
-readable cell knows that it was told, and its storage does not know that it lacks others.  A cell
-that is behind lacks what clients have seen: its disk was put back to an older copy, or has lied
-about what was written.
+A readable cell is complete if it holds the last transaction that any storage with a readable cell
+knows was acknowledged, and its own storage knows of no gap.  A cell that is behind lacks what
+clients have seen: its disk was restored from an older copy, or lied about a write.
 """
 
 from collections.abc import Iterable
@@ -29,7 +28,7 @@ class Missing(NamedTuple):
 
 
 def locked_by(state: Grant) -> dict[int, Unfinished]:
-    """{ttid: Unfinished} of what is locked there."""
+    """Return the transactions that are locked on a storage, by ttid."""
     return {it.ttid: it for it in state.unfinished if it.tid is not None}
 
 
@@ -40,10 +39,9 @@ def tid_of(locked: Unfinished) -> int:
 
 def compare(table: PartitionTable, states: States,
             acknowledged: Tids | None = None) -> tuple[list[tuple[int, str]], list[Missing]]:
-    """`(behind, missing)`: the readable cells, (row, storage), that are to be out of date before
-    anything is settled or served, and the Missing.  Storages without `states` are not looked at.
-    What a start was forced without is missed by nobody.  `acknowledged` is {row: tid}, as the
-    masters remember it."""
+    """Return the readable cells that must become out of date before anything is resolved or served,
+    and what no copy has.  Storages without `states` are ignored, as is what a forced start gave up.
+    `acknowledged` is the masters' own record."""
     now = {id: Now(table, states[id]) for id in table.readers() if id in states}
     told = {id: state.told for id, state in now.items()}
     kept, behind, missing = binding(table.cuts), [], []
@@ -62,8 +60,8 @@ def compare(table: PartitionTable, states: States,
 
 
 class Now:
-    """What a storage says it has, in terms of the present history: `told` is {row: tid}, `locked`
-    {(row, tid)}."""
+    """A storage's report, mapped to the current timeline: `told` has its watermarks by partition,
+    and `locked` is {(partition, tid)}."""
 
     def __init__(self, table: PartitionTable, state: Grant) -> None:
         def now(tid: int) -> int:
@@ -76,17 +74,16 @@ class Now:
         self._filled = {it.row: now(it.tid) for it in copies.filled}
 
     def holds(self, row: int, expected: int) -> int:
-        """The tid up to which it has everything of a row, of which somebody knows what was
-        `expected`."""
+        """Return the tid up to which a partition is complete here; `expected` is its watermark."""
         if row in self._lacks:
             return self._filled.get(row, 0)
-        # It has missed nothing as long as it has heard of what was told of other rows.
+        # It missed nothing for as long as it received the commits of other partitions.
         told, complete = self.told.get(row, 0), self._complete
         return complete if row not in self._filled and told < complete < expected else told
 
 
 def last_told(told: Iterable[Tids]) -> Tids:
-    """{row: the highest tid that is known to have been told in it}."""
+    """Return the highest acknowledged tid of each partition."""
     last: Tids = {}
     for rows in told:
         for row, tid in rows.items():
@@ -96,7 +93,7 @@ def last_told(told: Iterable[Tids]) -> Tids:
 
 
 def last_known(table: PartitionTable, states: States) -> int:
-    """The highest tid that was given before in the present history, as far as those with a readable
+    """Return the highest tid given in the current timeline, as far as the storages with a readable
     cell know."""
     cuts = table.cuts
     return max([cut.last for cut in binding(cuts)]
@@ -105,22 +102,25 @@ def last_known(table: PartitionTable, states: States) -> int:
                   for tid in [state.last_tid, *[it.tid for it in state.told]]], default=0)
 
 
-def knows_more(cuts: tuple[Cut, ...], state: Grant, term: int, known: int) -> int:
-    """The tid of what was told to this storage in a former term, if that is above all that those
-    knew of whom the present one has started from; else 0.  It must not be filled: what it has and
-    they lack would stay there, and only there."""
+def newest_lost_tid(cuts: tuple[Cut, ...], state: Grant, term: int, known: int) -> int:
+    """Return this storage's last acknowledged tid if the cluster has lost it, otherwise 0.
+
+    That is the case if the tid is from an earlier term and above `known`, the highest tid among the
+    storages from which the current term recovered.  Such a storage must not catch up: it would keep
+    transactions that no other copy has.
+    """
     complete, in_force = as_of_now(cuts, state.history, state.copies.complete), state.in_force
     return complete if in_force is not None and in_force.term < term and complete > known else 0
 
 
 class Locked:
-    """A transaction that is locked somewhere, and what becomes of it.  One that is `removed` was
-    settled and then removed by who has a truncation behind it: who has only settled it still has to
-    know that it was told.  One that a pack is about was told: who has carried that out may have
-    nothing of it any more.
+    """An in-doubt transaction, locked on some storage, and its resolution.
 
-    It is of a `history`; storages of a `former` one have never had it, but perhaps something that
-    was removed and had the same tid."""
+    A `removed` one was resolved, then removed by the storages that have applied a truncation; the
+    others must still learn that it was acknowledged.  A `packed` one was acknowledged, although
+    storages that have run the pack may have nothing of it left.  Storages on a timeline before
+    `history` never had it, but may have a removed transaction with the same tid.
+    """
 
     def __init__(self, it: Unfinished, history: bytes | None, table: PartitionTable, states: States,
                  has: dict[str, set[int]], cuts: tuple[Cut, ...]) -> None:
@@ -137,16 +137,16 @@ class Locked:
 
     @property
     def uncertain(self) -> set[str]:
-        """Storages that may have it unlocked: then it was told.  If only those have it locked that
-        can read nothing, all others have settled it, and something else may have come with its tid
-        since."""
+        """Return the storages that may have unlocked it, which would mean it was acknowledged.  If
+        it is locked only on storages without readable cells, all others have resolved it, and its
+        tid may have been reused since."""
         if self.removed or not self._is_open:
             return set()
         return self.cells - self.having - self._former
 
     def is_kept(self, found: set[str], table: PartitionTable) -> bool:
-        """`found`: the storages that have it unlocked.  `table` is the one in force, without the
-        cells that are behind."""
+        """Return whether it is committed.  `found` are the storages that have unlocked it, and
+        `table` is the committed one, without the cells that are behind."""
         if self.removed:
             return bool(self.having)
         readable = {id for row in self.it.rows for id in table.readable[row]}
@@ -154,12 +154,12 @@ class Locked:
                 or self.packed and bool(self.having))
 
     def _is_given_up(self) -> bool:
-        """By a start that was forced with copies that lack it: all others will remove it."""
+        """Return whether a start was forced with copies that lack it: all others remove it."""
         return all(is_removed([cut for cut in self._since if cut.kept], tid)
                    for tid in (self.it.first, self.it.tid))
 
     def lacking(self, found: set[str], table: PartitionTable) -> list[tuple[int, str]]:
-        """Readable cells in which it should be, once it is kept, and is not."""
+        """Return the readable cells that lack it although it is kept."""
         if self.removed or self.packed or self._is_given_up():
             return []
         return [(row, id) for row in self.it.rows for id in table.readable[row]
@@ -167,7 +167,7 @@ class Locked:
 
 
 def all_locked(table: PartitionTable, states: States) -> list[Locked]:
-    """What is locked on any storage, by ttid."""
+    """Return the transactions that are locked on any storage, sorted by ttid."""
     has = {id: {it.ttid for it in state.unfinished} for id, state in states.items()}
     found: dict[int, tuple[Unfinished, bytes | None]] = {}
     for state in states.values():
@@ -178,13 +178,13 @@ def all_locked(table: PartitionTable, states: States) -> list[Locked]:
 
 
 def made_by_any(table: PartitionTable, states: States) -> tuple[Cut, ...]:
-    """The truncations that some storage with a readable cell has made."""
+    """Return the truncations that some storage with a readable cell has applied."""
     return max([made(table.cuts, states[id].history) for id in table.readers()
                 if id in states and states[id].history is not None], key=len, default=())
 
 
 def contradictions(states: States) -> list[tuple[int, dict[str, Unfinished]]]:
-    """[(ttid, {storage: Unfinished})] of those that are said to have several tids."""
+    """Return the ttids that are reported with different tids, each with all the reports."""
     said: dict[int, dict[str, Unfinished]] = {}
     for id, state in states.items():
         for ttid, it in locked_by(state).items():
@@ -193,6 +193,6 @@ def contradictions(states: States) -> list[tuple[int, dict[str, Unfinished]]]:
 
 
 def is_sound(state: Grant, partitions: int) -> bool:
-    """Are all rows that a storage speaks of rows of the table?"""
+    """Return whether all partitions that a storage reports exist in the table."""
     return all(it.row < partitions for it in state.told) and all(
         row < partitions for it in state.unfinished for row in it.rows)

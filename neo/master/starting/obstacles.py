@@ -1,4 +1,4 @@
-"""What keeps the cluster from starting, in words."""
+"""Messages that say what keeps the cluster from starting."""
 from collections.abc import Set
 from typing import Any
 
@@ -7,11 +7,11 @@ from ..members import Members
 from ..tables import Tables
 from . import in_doubt
 
-SHOWN = 3                       # of several things that are missing, so many are named
+SHOWN = 3                       # missing items that a message names
 
 
 def absent_text(members: Members, tables: Tables, ids: Set[str]) -> str:
-    """Whom these nodes wait for, so that one of them can be elected."""
+    """Describe which other nodes are needed to elect one of these."""
     needed, number, others = tables.lacking(ids)
     words = [members.describe(id) for id in needed]
     if others:
@@ -21,7 +21,7 @@ def absent_text(members: Members, tables: Tables, ids: Set[str]) -> str:
 
 
 def unsound(members: Members, states: dict[str, Any], partitions: int) -> str | None:
-    """In words, if a storage speaks of rows that a table of so many does not have."""
+    """Describe a storage that reports partitions beyond the table, or return None."""
     for id, state in states.items():
         if not in_doubt.is_sound(state, partitions):
             return ('waiting for %s with its own database: the current one has partitions that the'
@@ -30,7 +30,7 @@ def unsound(members: Members, states: dict[str, Any], partitions: int) -> str | 
 
 
 def waiting_for(members: Members, tables: Tables, states: dict[str, Any]) -> str | None:
-    """What keeps the cluster from starting with what these have, or None."""
+    """Describe what keeps the cluster from starting with these storages, or return None."""
     if text := unsound(members, states, tables.newest.partitions):
         return text
     for id, state in states.items():
@@ -45,7 +45,7 @@ def waiting_for(members: Members, tables: Tables, states: dict[str, Any]) -> str
 
 
 def missing_text(members: Members, missing: list[in_doubt.Missing]) -> str:
-    """What is in no copy that is there, and who knew of it."""
+    """Describe the transactions that no connected copy has, and which storages know of them."""
     describe = members.describe
     if not all(it.knows for it in missing):
         return _back_in_time_text(members, missing)

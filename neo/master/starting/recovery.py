@@ -1,13 +1,13 @@
-"""From a term to a table in force (docs/architecture.md, "Cluster recovery").
+"""From a term to a committed table (docs/architecture.md, "Cluster recovery").
 
-    stand      every storage promises to obey this master's new term, and says what it has
+    stand      every storage promises this master's new term, and reports its state
                (leading/candidate.py)
     consider   wait for more than half of the voters of the newest table, a little for the others,
-               and for what is missing in its rows; without any table, for what a new cluster needs
-               (creation.py)
-    write      the newest table, under the new term; in force, it is verified (verification.py)
+               and for what is missing in its partitions; without any table, for what a new cluster
+               needs (creation.py)
+    write      the newest table, under the new term; verified once committed (verification.py)
 
-A storage that takes part is lost: all begins again, with another term.  Every step leaves what the
+If a participating storage is lost, recovery restarts in a new term.  Every step leaves what the
 next recovery needs.
 """
 from collections.abc import Collection
@@ -28,7 +28,7 @@ from . import in_doubt
 from .creation import Creation
 from .forcing import Forcing
 from .obstacles import absent_text, missing_text, waiting_for
-from .start_requests import StartOrders
+from .start_requests import StartRequests
 from .verification import Verification
 
 GRACE = 'grace'                 # timer
@@ -37,14 +37,14 @@ GRACE = 'grace'                 # timer
 class Recovery:
 
     def __init__(self, node: Node, status: Status, members: Members, tables: Tables,
-                 candidate: Candidate, orders: StartOrders, creation: Creation, forcing: Forcing,
+                 candidate: Candidate, orders: StartRequests, creation: Creation, forcing: Forcing,
                  verification: Verification, acknowledged: Acknowledged) -> None:
         self._node, self._status, self._members, self._tables = node, status, members, tables
         self._candidate, self._orders, self._acknowledged = candidate, orders, acknowledged
         self._creation, self._forcing, self._verification = creation, forcing, verification
 
     def consider(self) -> None:
-        """Go on if it can be done, else say what the cluster is waiting for."""
+        """Continue the recovery if possible, otherwise report what it is waiting for."""
         node, members, tables = self._node, self._members, self._tables
         if not self._candidate.leads or tables.pending or node.phase != ClusterState.RECOVERING:
             return
@@ -65,14 +65,14 @@ class Recovery:
         elif self._orders.forced is not None:
             self._force(term, states, self._orders.forced.is_question)
         else:
-            self._go_on(term, states)
+            self._recover(term, states)
 
     def _force(self, term: int, states: dict[str, Any], is_question: bool) -> None:
-        """Go on once everybody who is there has promised the term, if it can be done at all."""
+        """Continue a forced start, if it is possible, once all connected nodes grant the term."""
         if any(peer.data.grant is None for peer in self._members.reached().values()):
             return
         if is_question:
-            self._forcing.tell(states)
+            self._forcing.answer_dry_run(states)
             self.consider()
             return
         first = self._forcing.first_table(term, states)
@@ -83,7 +83,7 @@ class Recovery:
         self._tables.write(table, lambda: self._verification.begin([], behind, states),
                            [all_of(table.voters())])
 
-    def _go_on(self, term: int, states: dict[str, Any]) -> None:
+    def _recover(self, term: int, states: dict[str, Any]) -> None:
         members, table = self._members, self._tables.newest
         absent = [id for id in self._tables.readers() if id not in states]
         what = self._waits_for(states, absent)
@@ -113,7 +113,7 @@ class Recovery:
                                {peer.id for peer in members.obedient()} | {node.id})
         if absent:
             if ballot.until is None:
-                # Who has been silent before has had some of that already.
+                # The time for which a storage was already silent counts.
                 ballot.until = limits.ABSENT_GRACE + max(
                     members.last_heard.get(id, node.now) for id in absent)
                 node.set_timer(GRACE, ballot.until)

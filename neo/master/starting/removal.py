@@ -1,4 +1,4 @@
-"""What was truncated, or left out by a forced start, goes from all storages before they serve
+"""Storages remove what was truncated, or left out by a forced start, before they serve
 (serving/truncation.py)."""
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -12,21 +12,21 @@ from ..tables import Tables
 
 
 def removal(cuts: tuple[Cut, ...], peer: Peer) -> RemoveAbove | None:
-    """What this storage has to do to be of the present history, or None."""
+    """Return the request that brings this storage to the current timeline, or None."""
     span = missed(cuts, peer.data.grant.history)
     return RemoveAbove(cuts[-1].history, *span) if span else None
 
 
 def remove(node: Node, tables: Tables, answers: dict[Peer, Any],
            then: Callable[[dict[Peer, Any]], None]) -> None:
-    """Of storages that have settled and given these `answers`; call `then(answers)` with those that
-    are true afterwards."""
+    """Truncate the storages that gave these `answers` to Settle, and call `then` with the updated
+    answers."""
     questions = {peer: removal(tables.in_force.cuts, peer) for peer in answers}
     Round(node, tables, {peer: packet for peer, packet in questions.items() if packet},
           lambda removed: then({**answers, **removed}))
 
 
 def there(cuts: tuple[Cut, ...], history: bytes, tids: Iterable[int]) -> list[int]:
-    """What these are in the present history, but for those that were removed."""
+    """Map tids to the current timeline, omitting those that were removed."""
     now, kept = [as_of_now(cuts, history, tid) for tid in tids], binding(cuts)
     return [tid for tid in now if not is_removed(kept, tid)]

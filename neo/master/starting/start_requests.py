@@ -1,4 +1,4 @@
-"""Operators who have ordered that the cluster starts, and wait for that."""
+"""Operators' requests to start the cluster that are not answered yet."""
 import logging
 
 from ...cluster.node import Node, Peer
@@ -8,14 +8,14 @@ from ..status import Status
 
 
 class ForcedStart:
-    """The order of `neoctl start --force`, or only the question what would be lost."""
+    """A `neoctl start --force` command, or its dry run."""
 
     def __init__(self, peer: Peer, request_id: int, is_question: bool) -> None:
         self.peer, self.request_id, self.is_question = peer, request_id, is_question
-        self.losses: str | None = None      # in words, once it is carried out
+        self.losses: str | None = None      # described, once the start is carried out
 
 
-class StartOrders:
+class StartRequests:
 
     def __init__(self, node: Node, status: Status) -> None:
         self._node, self._status = node, status
@@ -23,14 +23,14 @@ class StartOrders:
         self.forced: ForcedStart | None = None          # one at a time
 
     def __bool__(self) -> bool:
-        """Has anybody ordered a start that is not forced?"""
+        """Return whether an unforced start was requested."""
         return bool(self._requests)
 
     def add(self, peer: Peer, request_id: int) -> None:
         self._requests.append((peer, request_id))
 
     def refuse(self, reason: str) -> None:
-        """It can't be done now."""
+        """Refuse all unforced requests."""
         requests, self._requests = self._requests, []
         for peer, request_id in requests:
             self._node.refuse(peer, request_id, ErrorCode.NOT_READY, reason)
@@ -40,25 +40,25 @@ class StartOrders:
         if order is not None and order.peer.connection in self._node.peers:
             self._node.refuse(order.peer, order.request_id, ErrorCode.NOT_READY, reason)
 
-    def tell(self, losses: str) -> None:
-        """To who has only asked."""
+    def answer_dry_run(self, losses: str) -> None:
+        """Answer the dry run."""
         order, self.forced = self.forced, None
         if order is not None and order.peer.connection in self._node.peers:
             self._node.answer(order.peer, order.request_id, PlanForcedStart.Answer(losses))
 
     def wait_for(self, what: str, level: int = logging.INFO) -> None:
-        """There is a cluster, and it can't go on."""
+        """Report what the existing cluster is waiting for, and refuse all requests."""
         self._status.wait_for(what, level)
         self.refuse_forced(what)
         self.refuse(self.advice())
 
     def advice(self) -> str:
-        """To who wants a cluster to start that waits."""
+        """Return the refusal for a request to start a cluster that is waiting."""
         return ('the cluster will start automatically once it has what it needs: %s. To start now,'
                 ' and lose what is missing: neoctl start --force' % self._status.reason)
 
     def answer(self) -> None:
-        """The cluster runs."""
+        """Answer all requests, now that the cluster is running."""
         if self.forced is not None and self.forced.is_question:
             self.refuse_forced('there is nothing to force: the cluster is RUNNING')
         order, self.forced = self.forced, None

@@ -1,13 +1,13 @@
-"""From a table in force to a cluster that serves (docs/design/masters.md).
+"""From a committed table to a cluster that serves (docs/design/masters.md).
 
-    outdate    cells that are not there, or lack what was told, are out of date, in force, before
-               anything else
+    outdate    first commit a table in which cells that are absent, or lack acknowledged
+               transactions, are out of date
     find       was a transaction that is only locked there unlocked elsewhere?
-    settle     keep what was told, or is everywhere; drop the rest, everywhere
+    settle     keep what was acknowledged, or is everywhere; drop the rest, everywhere
     remove     what was truncated, where it is still there (removal.py)
     serve      unlock what was kept
 
-Nothing outlives a loss of who is needed: recovery begins again, and cancels these steps.
+If a needed storage is lost, recovery restarts and cancels these steps.
 """
 import logging
 from collections.abc import Callable, Iterable
@@ -26,28 +26,29 @@ from ..status import Status
 from ..tables import Cell, Tables
 from . import in_doubt
 from .removal import removal, remove, there
-from .start_requests import StartOrders
+from .start_requests import StartRequests
 
-# Who is left out by a forced start may have given more oids, of which clients still have objects.
+# Nodes left out by a forced start may have given more oids, whose objects clients still hold.
 FORCED_OIDS = 1 << 32
 
 
 class Verification:
-    """Of the present term; it ends with `serve(last told tid, last given tid, next oid)`."""
+    """Verifies the current term, then calls `serve(last acknowledged tid, last given tid, next
+    oid)`."""
 
     def __init__(self, node: Node, status: Status, members: Members, tables: Tables,
-                 orders: StartOrders, acknowledged: Acknowledged,
+                 orders: StartRequests, acknowledged: Acknowledged,
                  serve: Callable[[int, int, int], None]) -> None:
         self._node, self._status, self._members = node, status, members
         self._tables, self._orders, self._serve = tables, orders, serve
         self._acknowledged = acknowledged
-        self._states: dict[str, Any] = {}       # what the storages said when they granted it
+        self._states: dict[str, Any] = {}       # the storages' answers to RequestTerm
         self.locked: list[in_doubt.Locked] = []
         self._keep: tuple[Unfinished, ...] | None = None    # of these, once that is known
         self._known_before = 0                  # the highest tid that was given before this term
 
     def begin(self, absent: list[str], behind: list[Cell], states: dict[str, Any]) -> None:
-        """The table is in force: nobody can settle anything against this master any more."""
+        """Start once the table is committed: no other master can resolve transactions now."""
         table, describe = self._tables.in_force, self._members.describe
         self._states, self._keep = states, None
         self.locked = in_doubt.all_locked(table, states)
@@ -70,7 +71,7 @@ class Verification:
                            ranges(sorted(rows), 10), level=logging.WARNING)
 
     def _find(self) -> None:
-        """Ask those who may have unlocked what others have only locked."""
+        """Ask the storages that may have unlocked what others have only locked."""
         spans: dict[str, list[Span]] = {}
         for locked in self.locked:
             for id in sorted(locked.uncertain, key=node_order):
@@ -107,7 +108,7 @@ class Verification:
         self._tables.outdate(sorted(lacking), self._settle)
 
     def _settle(self) -> None:
-        """End what a former primary left."""
+        """Resolve the in-doubt transactions that the previous primary left."""
         assert self._keep is not None
         needed = dict.fromkeys(self._tables.present(), Settle(self._keep))
         for peer in needed:
@@ -127,7 +128,7 @@ class Verification:
         remove(self._node, self._tables, answers, self._end)
 
     def _end(self, answers: dict[Peer, Any]) -> None:
-        # Tids of what was dropped or removed are not given again, and nobody hears of them.
+        # Tids of what was dropped or removed are never given again, nor acknowledged.
         assert self._keep is not None
         states, made = self._states.values(), self._tables.in_force.cuts
         kept = {it.ttid for it in self._keep}
@@ -159,14 +160,14 @@ class Verification:
         self._acknowledged.share_soon()
 
     def settle_late(self, peer: Peer) -> bool:
-        """`peer` has the table in force, and none of its cells is readable: whatever it has
-        unfinished is dropped.  False: that has been done, or it is too early."""
+        """Drop the unfinished transactions of a storage that has the committed table and no
+        readable cell.  Return False if that is already done, or if it is too early."""
         node, tables = self._node, self._tables
         if peer.data.settled or node.phase == ClusterState.RECOVERING or self._keep is None or (
                 peer.id in tables.readers()):
             return False
         peer.data.settled = True
-        lost = in_doubt.knows_more(
+        lost = in_doubt.newest_lost_tid(
             tables.cuts, peer.data.grant, tables.in_force.term, self._known_before)
         if lost:
             node.drop(peer, (

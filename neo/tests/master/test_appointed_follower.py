@@ -68,7 +68,7 @@ class Standby(Checked):
 
     @property
     def lag(self) -> Any:
-        return self.talk.node.serving.following.lag()
+        return self.talk.node.serving.standby.lag()
 
 
 def following() -> Any:

@@ -152,7 +152,7 @@ def test_the_copy_that_the_operator_has_named_stays_even_if_the_others_were_read
     desk.client.say(TableTaken(desk.table.key))
     serving.kept_cells.begin()
     assert serving.kept_cells.keep(desk.table, table('UU', 'U.')).rows[1] == cells('UF')
-    serving.kept_cells.look_again()
+    serving.kept_cells.request_review()
     assert serving.kept_cells.may_go()
 
 
@@ -228,7 +228,7 @@ def test_no_client_is_waited_for_unless_a_cell_stays_for_it() -> None:
     grown = table('FUU')
     assert kept_cells.keep(desk.table, grown) is grown
     assert kept_cells.waits_for() < routed
-    kept_cells.look_again()
+    kept_cells.request_review()
     assert not kept_cells.may_go()
 
 

@@ -312,7 +312,7 @@ def test_the_next_step_waits_while_a_table_is_written_or_the_cluster_stops(busy:
         node.tables.write(node.tables.newest.next())
     elif busy == 'stopping':
         desk.admin.say(SetClusterState(ClusterState.STOPPING))
-    node.serving.retiring.go_on()
+    node.serving.retiring.advance()
     assert ('S3' in node.tables.newest.storages()) == (busy is None)
 
 

@@ -121,8 +121,8 @@ def test_transactions_that_are_missing_are_counted() -> None:
         write(sites.a, 5)
         sites.b.order(START)
         serving = sites.b.sim.primary().serving
-        assert sites.run_for(5, lambda: serving.following.lag().transactions)
-        assert serving.following.lag().transactions == len(sites.a.tids) - 2
+        assert sites.run_for(5, lambda: serving.standby.lag().transactions)
+        assert serving.standby.lag().transactions == len(sites.a.tids) - 2
 
 
 def test_it_is_behind_while_a_batch_is_on_the_line(sites: TwoSites) -> None:
@@ -143,8 +143,8 @@ def test_it_is_behind_until_it_shows_what_it_has(sites: TwoSites) -> None:
     fall_behind_a_pack(sites)
     serving, last = sites.b.sim.primary().serving, sites.a.tids[-1]
     assert sites.run_for(30, lambda: serving.transactions.last_told == last)
-    sites.run_for(5, lambda: serving.following.lag().transactions == 0)
-    assert serving.following.last_shown == last
+    sites.run_for(5, lambda: serving.standby.lag().transactions == 0)
+    assert serving.standby.last_shown == last
 
 
 def test_an_admin_node_without_a_line_does_not_hold_up_one_with_a_slow_line() -> None:

@@ -181,7 +181,7 @@ def test_who_is_filled_meanwhile_gets_what_is_left(seed):
     write(sim, [0], range(20))
     sim.world.slice_rows = 1
     sim.restart()
-    assert sim.run_for(9, lambda: sim.primary().serving.filling.storages())
+    assert sim.run_for(9, lambda: sim.primary().serving.replication.storages())
     sim.run_for(.01 * seed)
     packing = pack(sim, sim.primary().serving.transactions.last_told)
     sim.wait(packing)
