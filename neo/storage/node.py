@@ -40,6 +40,8 @@ class Storage(StorageBase):
     Raises EngineError if the database is not one of this cluster.
     """
 
+    kind = NodeKind.STORAGE
+
     def __init__(self, rnd, engine, cluster, masters, address, name='',
                  amounts=limits.AMOUNTS, fill_rate=0, topology=None,
                  background_share=limits.SLICE_SHARE):

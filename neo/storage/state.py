@@ -74,6 +74,7 @@ class State:
     claimed: tuple[int, ...]
     passed: tuple[int, ...]
     doubted: tuple[tuple[int, int], ...]
+    in_force: Any
     broken: Any
     origins: Any
     packed: Any

@@ -1,12 +1,13 @@
 """The database of a storage: interface.py is the contract, the others keep it."""
 from importlib import import_module
+from types import ModuleType
 
-from .interface import EngineError
+from .interface import Engine, EngineError
 
 ADAPTERS = 'SQLite', 'MySQL'
 
 
-def adapter_of(adapter, database):
+def adapter_of(adapter: str | None, database: str) -> str:
     """The adapter to use; it follows from the string where none is named."""
     if adapter is None:
         local = database.startswith(('file:', '/', './', '../'))
@@ -16,28 +17,30 @@ def adapter_of(adapter, database):
     return adapter
 
 
-def _module(adapter, database):
+def _module(adapter: str | None, database: str) -> ModuleType:
     # Not before it is known that it is needed: each adapter has its own requirements.
     return import_module('.' + adapter_of(adapter, database).lower(), __name__)
 
 
-def open_engine(adapter, database, engine=None, wait=0):
+def open_engine(adapter: str | None, database: str, engine: str | None = None,
+                wait: float = 0) -> Engine:
     """The Engine of `--adapter`, `--database` and `--engine`, whose server may come within `wait`
     seconds; raises EngineError."""
     return _module(adapter, database).open_engine(database, engine, wait)
 
 
-def check(adapter, database, engine=None, wait=0):
+def check(adapter: str | None, database: str, engine: str | None = None,
+          wait: float = 0) -> str | None:
     """EngineError if it can be seen that it can't be opened; nothing is changed, and it may be in
     use.  Returns the name of the cluster whose database it is, None if that can't be seen."""
     return _module(adapter, database).check(database, engine, wait)
 
 
-def public(adapter, database):
+def public(adapter: str | None, database: str) -> tuple[str, str | None]:
     """`(what to call it in messages, a password in it that nobody should see)`."""
     return _module(adapter, database).public(database)
 
 
-def reset(adapter, database):
+def reset(adapter: str | None, database: str) -> None:
     """Delete the database, if it is one of ours and nobody uses it; else raises EngineError."""
     _module(adapter, database).reset(database)

@@ -1,10 +1,11 @@
-"""Space that is there when it is needed, whatever else fills the disk meanwhile.
+"""Disk space that is guaranteed, whatever else fills the disk meanwhile.
 
-What was promised to open transactions, and a reserve for all else, is kept in a file beside the
-database, of which some is given back to the file system when a commit would not have room.  So a
-promise costs no system call, as long as that file is large enough.
+A file next to the database holds the space promised to open transactions, and a reserve for the
+rest.  It shrinks when a commit would not fit.  So a promise costs no system call, as long as that
+file is large enough.
 """
 import os
+from collections.abc import Callable
 from contextlib import suppress
 
 from ...protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
@@ -20,32 +21,33 @@ LOG_ROW, FILE_ROW = 8 * KiB, 256
 
 
 class Reserve:
-    """`unused` tells how many bytes inside the database could be written again."""
+    """`unused()` returns the number of reusable bytes inside the database."""
 
-    def __init__(self, database, unused, kept=FREE_SPACE_RESERVE):
+    def __init__(self, database: str, unused: Callable[[], int],
+                 kept: int = FREE_SPACE_RESERVE) -> None:
         self.path, self.database = database + '-reserve', database
         self.kept = kept                # bytes for what was not promised
         self.size = 0                   # of the file
         self.turn = 0                   # bytes that the next commit will have written
         self._unused = unused
-        self._promises = {}             # ttid -> (bytes of the log, of the file)
+        self._promises: dict[int, tuple[int, int]] = {}     # ttid -> bytes in the log, in the file
         self._log = self._file = 0      # their sums
         self._checked = 0               # the turn for which there was room
         self._descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC,
                                    0o600)
         self._grow(kept + STEP) or self._grow(kept) or self._grow(self._left() // STEP * STEP)
 
-    def close(self):
+    def close(self) -> None:
         os.close(self._descriptor)
         with suppress(FileNotFoundError):
             os.unlink(self.path)
 
-    def release_all(self):
+    def release_all(self) -> None:
         """Give the whole reserve back to the file system."""
         self._resize(0)
 
     # -- promises -------------------------------------------------------------------------
-    def promise(self, ttid, size, count, frees):
+    def promise(self, ttid: int, size: int, count: int, frees: bool) -> bool:
         log, file = size + count * LOG_ROW, size + count * FILE_ROW
         # The reserve is written twice as well, and has half of it in the log.
         half = (min(self.kept, MARGIN) if frees else self.kept) // 2
@@ -55,36 +57,35 @@ class Reserve:
         self._add(ttid, log, file)
         return True
 
-    def _grows(self, log, file):
+    def _grows(self, log: int, file: int) -> bool:
         # Less of the disk is needed if the database itself has room.
         return self._covers(log + file) or self._covers(log + max(0, file - self._unused()))
 
-    def is_covered(self):
-        """Is what was promised there without the room inside the database?  The reserve need not
-        be: it can only have what that gives back."""
+    def is_covered(self) -> bool:
+        """Return whether the promises hold without the unused space inside the database.  The
+        reserve does not count: it can only get what the database releases."""
         return self._covers(self.turn + self._log + self._file)
 
-    def pended(self, ttid, size, inline, count):
-        """So much of what was promised is being written; `inline` bytes of it are moved once
-        more."""
+    def pended(self, ttid: int, size: int, inline: int, count: int) -> None:
+        """Note that this much of a promise is being written; `inline` bytes are moved later."""
         log, file = self._promises.get(ttid, (0, 0))
         moved = count * FILE_ROW
         self._add(ttid, inline + moved - min(log, size + count * LOG_ROW),
                   moved - min(file, size + moved))
         self.wrote(2 * size + count * FILE_ROW)
 
-    def locked(self, ttid):
-        """All that was promised is being written."""
+    def locked(self, ttid: int) -> None:
+        """Note that the whole promise is being written."""
         self.wrote(self.release(ttid))
 
-    def release(self, ttid):
-        """Returns how much was promised."""
+    def release(self, ttid: int) -> int:
+        """End a promise, and return its size."""
         log, file = self._promises.pop(ttid, (0, 0))
         self._log -= log
         self._file -= file
         return log + file
 
-    def _add(self, ttid, log, file):
+    def _add(self, ttid: int, log: int, file: int) -> None:
         self._log += log
         self._file += file
         before = self._promises.get(ttid)
@@ -92,30 +93,30 @@ class Reserve:
             before[0] + log, before[1] + file)
 
     # -- the disk -------------------------------------------------------------------------
-    def wrote(self, size):
+    def wrote(self, size: int) -> None:
         self.turn += size
         if self.turn - self._checked > MARGIN:
             # The log grows before the commit if it does not fit into the cache of pages.
             self.make_room()
 
-    def removed(self, count):
-        """So many rows."""
+    def removed(self, count: int) -> None:
+        """Account for the deletion of `count` SQL rows."""
         self.wrote(count * KiB)
 
-    def make_room(self):
-        """Before a commit: give back what it lacks."""
+    def make_room(self) -> None:
+        """Release the space that the next commit lacks."""
         self._checked = self.turn
         lacks = self.turn + MARGIN - self._left()
         if lacks > 0 and self.size:
             self._resize(max(0, self.size - lacks))
 
-    def committed(self):
+    def committed(self) -> None:
         self.turn = self._checked = 0
         need = self.kept + self._log + self._file
         if self.size > need + SHRINK_ABOVE:
             self._resize(need + STEP)
 
-    def space(self):
+    def space(self) -> Space:
         promised = self._log + self._file
         # A disk that is smaller than the reserve is kept as a whole, also where there is no room
         # for the file.
@@ -123,18 +124,18 @@ class Reserve:
         free = there + self._unused() - self.kept - promised - self.turn
         return Space(self.database, max(0, free), min(self.kept, there), promised, self._size())
 
-    def _covers(self, need):
+    def _covers(self, need: int) -> bool:
         return need <= self.size or self._grow(-(-need // STEP) * STEP) or self._grow(need)
 
-    def _size(self):
+    def _size(self) -> int:
         found = os.fstatvfs(self._descriptor)
         return found.f_blocks * found.f_frsize
 
-    def _left(self):
+    def _left(self) -> int:
         found = os.fstatvfs(self._descriptor)
         return found.f_bavail * found.f_frsize
 
-    def _grow(self, size):
+    def _grow(self, size: int) -> bool:
         if size - self.size > self._left():
             return False
         try:
@@ -146,6 +147,6 @@ class Reserve:
         self.size = size
         return True
 
-    def _resize(self, size):
+    def _resize(self, size: int) -> None:
         os.ftruncate(self._descriptor, size)
         self.size = size

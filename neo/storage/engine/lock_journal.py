@@ -1,101 +1,101 @@
-"""What is locked, and which tids were told (docs/design/databases.md).
+"""The locked transactions, and the last acknowledged tid per partition (docs/design/databases.md).
 
-It is kept as a journal: each commit adds one entry with all that has changed since the last one.
-Now and then an entry has everything, and those before it are removed.
+They are kept as a journal: each commit adds one entry with the changes since the previous one.
+Periodically an entry holds the complete state, and the earlier ones are removed.
 """
+from collections.abc import Iterable
+from typing import Any
+
 from ...protocol.types import RowTid, Unfinished
 
-# Changes in the journal, beside as many as are needed to tell everything.
+# Changes in the journal, beyond those that the complete state needs.
 KEPT = 128
 
 # Kinds of changes.
-LOCKED = 0      # ttid, first, tid, rows
-UNLOCKED = 1    # ttid
-DROPPED = 2     # ttid
-TOLD = 3        # partition row, tid
+LOCKED = 0          # ttid, first, tid, partitions
+UNLOCKED = 1        # ttid
+DROPPED = 2         # ttid
+ACKNOWLEDGED = 3    # partition, tid
+
+Changes = list[tuple[Any, ...]]
 
 
 class LockJournal:
     """`entries` are the `(number, changes)` of the journal.  Raises ValueError or
-    LookupError if it can be seen that any is missing."""
+    LookupError if one is visibly missing."""
 
-    def __init__(self, entries=()):
-        self.locked = {}        # ttid -> Unfinished
-        self.changes = []       # since the last entry
-        self._told = {}         # partition row -> the highest tid
-        self._number = None     # of the last entry
+    def __init__(self, entries: Iterable[tuple[int, Changes]] = ()) -> None:
+        self.locked: dict[int, Unfinished] = {}         # by ttid
+        self.changes: Changes = []              # since the last entry
+        self._acknowledged: dict[int, int] = {}         # partition -> the highest tid
+        self.number: int | None = None          # of the last entry
         self._length = 0        # changes in the journal
         for number, changes in entries:
-            if self._number not in (None, number - 1):
-                raise ValueError('entry %d after %d' % (number, self._number))
-            self._number = number
+            if self.number not in (None, number - 1):
+                raise ValueError('entry %d after %d' % (number, self.number))
+            self.number = number
             self._length += len(changes)
             for kind, *values in changes:
                 self._read(kind, *values)
 
-    def _read(self, kind, *values):
+    def _read(self, kind: int, *values: Any) -> None:
         if kind == LOCKED:
             self.locked[values[0]] = Unfinished(*values)
         elif kind == UNLOCKED:
             self._raise(self.locked.pop(*values))
         elif kind == DROPPED:
             del self.locked[values[0]]
-        elif kind == TOLD:
-            row, tid = values
-            self._told[row] = tid
+        elif kind == ACKNOWLEDGED:
+            partition, tid = values
+            self._acknowledged[partition] = tid
         else:
             raise ValueError('change of kind %r' % kind)
 
-    def _raise(self, locked):
-        told, tid = self._told, locked.tid
-        for row in locked.rows:
-            if tid > told.get(row, -1):
-                told[row] = tid
+    def _raise(self, locked: Unfinished) -> None:
+        acknowledged, tid = self._acknowledged, locked.tid
+        assert tid is not None
+        for partition in locked.rows:
+            if tid > acknowledged.get(partition, -1):
+                acknowledged[partition] = tid
 
-    @property
-    def number(self):
-        """Return the number of the last entry, or None."""
-        return self._number
-
-    def lock(self, locked):
+    def lock(self, locked: Unfinished) -> None:
         self.locked[locked.ttid] = locked
         self.changes.append((LOCKED, *locked))
 
-    def unlock(self, ttid):
-        """It was told."""
+    def unlock(self, ttid: int) -> None:
         self._raise(self.locked.pop(ttid))
         self.changes.append((UNLOCKED, ttid))
 
-    def drop(self, ttid):
-        """It never was; returns its Unfinished."""
+    def drop(self, ttid: int) -> Unfinished:
+        """Forget a transaction that will not be committed, and return it."""
         self.changes.append((DROPPED, ttid))
         return self.locked.pop(ttid)
 
-    def raise_told(self, told):
-        """Others know of these RowTids."""
-        for row, tid in told:
-            if tid > self._told.get(row, -1):
-                self._told[row] = tid
-                self.changes.append((TOLD, row, tid))
+    def raise_told(self, told: Iterable[RowTid]) -> None:
+        """Record tids that other storages know to be acknowledged."""
+        for partition, tid in told:
+            if tid > self._acknowledged.get(partition, -1):
+                self._acknowledged[partition] = tid
+                self.changes.append((ACKNOWLEDGED, partition, tid))
 
-    def lower_told(self, tid):
-        """That history has ended there."""
-        for row, told in self._told.items():
-            if told > tid:
-                self._told[row] = tid
-                self.changes.append((TOLD, row, tid))
+    def lower_told(self, tid: int) -> None:
+        """Record that the timeline has ended at `tid`."""
+        for partition, last in self._acknowledged.items():
+            if last > tid:
+                self._acknowledged[partition] = tid
+                self.changes.append((ACKNOWLEDGED, partition, tid))
 
-    def told(self):
-        return sorted(RowTid(*told) for told in self._told.items())
+    def told(self) -> list[RowTid]:
+        return sorted(RowTid(*it) for it in self._acknowledged.items())
 
-    def entry(self):
-        """`(number, changes, does it replace all others?)`: to be added to the journal."""
+    def entry(self) -> tuple[int, Changes, bool]:
+        """Return the next entry: its number, its changes, and whether it replaces all others."""
         changes, self.changes = self.changes, []
-        self._number = 0 if self._number is None else self._number + 1
+        self.number = 0 if self.number is None else self.number + 1
         self._length += len(changes)
-        whole = self._length > KEPT + len(self._told) + len(self.locked)
-        if whole:
-            changes = [(TOLD, *told) for told in self._told.items()]
+        complete = self._length > KEPT + len(self._acknowledged) + len(self.locked)
+        if complete:
+            changes = [(ACKNOWLEDGED, *it) for it in self._acknowledged.items()]
             changes += [(LOCKED, *locked) for locked in self.locked.values()]
             self._length = len(changes)
-        return self._number, changes, whole
+        return self.number, changes, complete

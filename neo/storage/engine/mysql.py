@@ -242,7 +242,7 @@ class MysqlEngine(SqlEngine):
         """The server hears that somebody is here, too."""
         self._check_current()
         self._server.execute('DO 0')
-        self._space.look()
+        self._space.maintain()
         return super().space()
 
     def _unused(self):

@@ -1,7 +1,7 @@
-"""How much is free on the disk of a server that does not tell: a table is filled, and emptied.
+"""Measure the free space of a server that does not report it, by filling and emptying a table.
 
-InnoDB may end the server on a full disk, so the table has another engine.  MyISAM waits for space
-until its statement is ended, for which only MariaDB has a time limit.  CSV fails at once, and is
+InnoDB may crash the server on a full disk, so the table has another engine.  MyISAM waits for space
+until its statement is killed, for which only MariaDB has a time limit.  CSV fails at once, and is
 slower: five times on MySQL, and twelve times on MariaDB.
 """
 from collections.abc import Callable
@@ -16,7 +16,7 @@ ENGINES = {'MariaDB': 'MyISAM', 'MySQL': 'CSV'}
 CREATE = ("CREATE TABLE IF NOT EXISTS %s (data MEDIUMBLOB NOT NULL) ENGINE=%%s COMMENT='%s'"
           % (TABLE, COMMENT))
 EMPTY = 'TRUNCATE TABLE ' + TABLE
-STEP = 2 * MiB          # bytes of one statement: so exact is the result
+STEP = 2 * MiB          # bytes of one statement: the precision of the result
 FILL = "INSERT INTO %s VALUES (REPEAT('%s', %d))" % (TABLE, 'x' * 256, STEP // 256)
 # Seconds for a statement that takes 2 ms.  Nothing is free for others while it waits for space.
 LIMIT = 0.02
@@ -24,17 +24,17 @@ TOO_SLOW = 1969         # the error if it did not wait for space
 
 
 class NotConnected(EngineError):
-    """Nothing was probed: the server may have all the connections that it takes."""
+    """Nothing was probed: the server may have reached its connection limit."""
 
 
 def probe(address: Address, answered: Callable[[], None], size: int) -> int:
-    """The bytes that are free, counted up to `size`.  Raises EngineError."""
+    """Return the free bytes, counted up to `size`.  Raises EngineError."""
     try:
         server = Server(address, 0, answered)
     except EngineError as error:
         raise NotConnected(str(error)) from error
     try:
-        # Or a server that lacks the engine takes InnoDB.
+        # Otherwise a server without that engine uses InnoDB.
         server.execute("SET SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION'")
         if server.execute('SELECT @@log_bin').fetchone()[0]:
             _stop_logging(server)
@@ -46,7 +46,7 @@ def probe(address: Address, answered: Callable[[], None], size: int) -> int:
 
 
 def _stop_logging(server: Server) -> None:
-    """A server that can't write its binary log stands still, and would never empty the table."""
+    """Disable the binary log: a server that cannot write it hangs, and never empties the table."""
     try:
         server.execute('SET SESSION sql_log_bin = 0')
     except server.Error as error:

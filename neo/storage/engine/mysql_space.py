@@ -1,9 +1,9 @@
-"""Space on the disk of a server of MySQL or MariaDB.
+"""Disk space of a MySQL or MariaDB server.
 
-No such server should meet a full disk.  InnoDB needs space to take back the statement that did: if
-there is none, MariaDB ends, and ends again soon after each start.  So what is written is compared
-with what is free before, and a table keeps some space, which is given back to the file system when
-a commit would not have enough.  What is free is seen, told by the server, or probed.
+Such a server must never run out of space.  InnoDB needs space to roll back the failed statement:
+without it, MariaDB crashes, and again soon after each start.  So writes are checked against the
+free space beforehand, and a table holds a reserve, which is released when a commit would not fit.
+The free space is read from the file system, reported by the server, or probed.
 """
 import logging
 import os
@@ -46,13 +46,13 @@ STEP = 16 * MiB         # it grows by this much at a time, which takes up to 0.1
 # by 64.  A commit finds as much.
 AHEAD = 16 * MiB
 MARGIN = 64 * MiB + AHEAD
-# Stores are refused below: the table is still whole then.
+# Stores are refused below: the reserve is still complete then.
 FULL = KEPT + MARGIN + AHEAD
-# Nobody tells how much room there is inside the files, which never shrink.  Once something was
+# The server does not report the space inside the files, which never shrink.  Once something was
 # removed, it is tried: the disk may become fuller by so much, if as much as a pack needs is left.
 TRIED = SPACE_BACK + AHEAD
 
-# What a plugin of MariaDB tells, to users with the right FILE.
+# A plugin of MariaDB reports this to users with the FILE privilege.
 DISK = ("SELECT 1024 * available, 1024 * total FROM information_schema.disks"
         " WHERE @@datadir LIKE CONCAT(TRIM(TRAILING '/' FROM path), '/%%')"
         ' ORDER BY LENGTH(path) DESC LIMIT 1')
@@ -81,8 +81,7 @@ class Promises:
         return True
 
     def pended(self, ttid: int, size: int, inline: int, count: int) -> None:
-        """So much of what was promised is being written; `inline` bytes of it are moved once
-        more."""
+        """Note that this much of a promise is being written; `inline` bytes are moved later."""
         size, moved = size + count * FILE_ROW, inline + count * FILE_ROW
         self._promises[ttid] = max(0, self._promises.get(ttid, 0) - size) + moved
         self.wrote(size)
@@ -100,13 +99,13 @@ class Promises:
         self.wrote(count * KiB)
 
     def make_room(self, size: int = 0) -> None:
-        """So many bytes are going to be written."""
+        """Prepare for writing `size` bytes."""
 
     def check(self, size: int) -> None:
-        """So many are, of large data."""
+        """Raise EngineError unless `size` bytes of large data fit."""
 
-    def look(self) -> None:
-        """To be called now and then."""
+    def maintain(self) -> None:
+        """Do periodic maintenance."""
 
     def committed(self) -> None:
         self.turn = 0
@@ -123,7 +122,7 @@ class ServerReserve(Promises):
         super().__init__()
         self._name, self._disk, self._size, self._execute = name, disk, size, execute
         self._can_grow = True
-        # So many bytes are not promised to anybody.  Who has met a full disk may have packed it.
+        # So many bytes are not promised to anybody.  A full disk may have been packed.
         self._floor = FULL if self._left() + size > FULL + AHEAD else self._tried()
         self.make_room()
 
@@ -134,7 +133,7 @@ class ServerReserve(Promises):
         return max(MARGIN, min(FULL, self._left() + self._size - TRIED))
 
     def _free(self, floor: int) -> int:
-        """Beside all that was promised.  Pages are half full, at worst."""
+        """Return the bytes that are not promised.  Pages are half full, at worst."""
         return self._left() + self._size - floor - 2 * sum(self._promises.values())
 
     def promise(self, ttid: int, size: int, count: int, frees: bool) -> bool:
@@ -156,12 +155,12 @@ class ServerReserve(Promises):
             self._size = 0
 
     def check(self, size: int) -> None:
-        """They are what InnoDB can't take back, and others need the server."""
+        """Refuse a write that InnoDB could not roll back: others need the server."""
         if self._left() < size + AHEAD // 4:
             raise EngineError('%s: the disk is full' % self._name)
 
-    def look(self) -> None:
-        """Keep some more, if there is enough for all of it."""
+    def maintain(self) -> None:
+        """Grow the reserve, if there is space for all of it."""
         missing = KEPT - self._size
         if self._can_grow and missing > 0 and self._left() > missing + 2 * MARGIN:
             rows = min(missing, STEP) // ROW + 1
@@ -204,7 +203,7 @@ class ProbedReserve(ServerReserve):
         super().__init__(name, lambda: (self._known, 0), size, execute)
 
     def _count(self, size: int) -> int:
-        """As `probe`.  While none can be made, the disk is taken to be as the last one found it."""
+        """Probe the disk; while that is impossible, assume the last result."""
         try:
             found = self._probe(size)
         except NotConnected as error:
@@ -234,7 +233,7 @@ class ProbedReserve(ServerReserve):
             self._measure(size)
 
     def _confirm(self, size: int) -> None:
-        """Have others left so much?"""
+        """Check that other writers have left `size` bytes free."""
         if self._now() - self._probed_at > STALE:
             found = self._count(size)
             self._probed_at = self._now()
@@ -242,7 +241,7 @@ class ProbedReserve(ServerReserve):
                 self._learn(found, size)
 
     def _resized(self, before: int) -> None:
-        """The table had so many bytes."""
+        """Account for the change of the table, which had `before` bytes."""
         self._known += before - self._size
         if self._found is not None:
             self._found += before - self._size
@@ -268,12 +267,12 @@ class ProbedReserve(ServerReserve):
         self._resized(before)
 
     def check(self, size: int) -> None:
-        """`wrote` has taken them off already."""
+        """Check only the margin: `wrote` has subtracted `size` already."""
         self._need(AHEAD // 4)
         super().check(0)
 
-    def look(self) -> None:
-        if self._has_refused:           # the error is going to tell what was found
+    def maintain(self) -> None:
+        if self._has_refused:           # the error will report the last probe
             self._has_refused = False
         elif self._found is not None and self._now() >= self._next_at:
             self._measure(0)
@@ -281,18 +280,18 @@ class ProbedReserve(ServerReserve):
             self._need(KEPT - self._size + 2 * MARGIN + 1)
             self._confirm(2 * STEP)
         before = self._size
-        super().look()
+        super().maintain()
         self._resized(before)
 
     def space(self) -> Space | None:
-        """None as long as probes find all that they look for."""
+        """Return None as long as probes find all the space that they ask for."""
         if self._found is None:
             self._floor = FULL
             return None
         return super().space()
 
 
-class Told:
+class ReportedDisk:
     """A Disk of another machine."""
 
     def __init__(self, server: Server, found: tuple[int, int]) -> None:
@@ -305,17 +304,17 @@ class Told:
         return self._found
 
 
-def _seen(folder: str) -> tuple[int, int]:
-    found = os.statvfs(folder)
+def _local(directory: str) -> tuple[int, int]:
+    found = os.statvfs(directory)
     return found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize
 
 
-def _told(server: Server) -> Disk | None:
+def _reported(server: Server) -> Disk | None:
     try:
         found = server.execute(DISK).fetchone()
     except server.Error:                # it does not have the plugin
         return None
-    return found and Told(server, found)
+    return found and ReportedDisk(server, found)
 
 
 def _drop_substitutes(server: Server) -> None:
@@ -331,11 +330,11 @@ def _drop_substitutes(server: Server) -> None:
 
 
 def space_of(server: Server, address: Address, answered: Callable[[], None]) -> Promises:
-    """For the database of `server`, which has this address.  Long work calls `answered`."""
-    host, folder = server.execute('SELECT @@hostname, @@datadir').fetchone()
-    is_here = host == socket.gethostname() and os.path.isdir(folder)
-    name = folder if is_here else '%s:%s' % (host, folder)
-    disk = partial(_seen, folder) if is_here else _told(server)
+    """Return the space accounting for this server.  Long probes call `answered`."""
+    host, directory = server.execute('SELECT @@hostname, @@datadir').fetchone()
+    is_here = host == socket.gethostname() and os.path.isdir(directory)
+    name = directory if is_here else '%s:%s' % (host, directory)
+    disk = partial(_local, directory) if is_here else _reported(server)
     _drop_substitutes(server)
     found = server.execute(SIZE).fetchone()
     size, execute = found[0] or 0 if found else 0, partial(_execute, address)
@@ -353,7 +352,7 @@ def space_of(server: Server, address: Address, answered: Callable[[], None]) -> 
 
 
 def _execute(address: Address, *statements: str) -> Any:
-    """On another connection."""
+    """Execute the statements on a separate connection."""
     server = Server(address)
     try:
         return [server.execute(statement) for statement in statements][-1]

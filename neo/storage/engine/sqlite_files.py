@@ -168,9 +168,9 @@ class Files:
 
 def _copy(source: str, name: str, gets_on: Callable[[], None]) -> None:
     """Copy durably, and completely or not at all."""
-    folder, partial = os.path.dirname(name), name + '.partial'
-    os.makedirs(folder, 0o700, exist_ok=True)
-    disk = os.statvfs(folder)
+    directory, partial = os.path.dirname(name), name + '.partial'
+    os.makedirs(directory, 0o700, exist_ok=True)
+    disk = os.statvfs(directory)
     missing = os.path.getsize(source) + RESCUE_MARGIN - disk.f_bavail * disk.f_frsize
     if missing > 0:
         raise OSError('the disk needs %d MiB more free space' % (missing // MiB + 1))
@@ -186,4 +186,4 @@ def _copy(source: str, name: str, gets_on: Callable[[], None]) -> None:
     finally:
         with suppress(FileNotFoundError):
             os.unlink(partial)
-    fsync_path(folder)
+    fsync_path(directory)

@@ -1,6 +1,6 @@
-"""Where long chains of undos end, each of which points to the one before.
+"""A cache of where long chains of undo back-pointers end.
 
-To follow one takes a statement for each revision.  It is done once: commits only make it longer.
+Following a chain takes one statement per revision.  Once is enough: commits only extend it.
 """
 from collections.abc import Iterable
 
@@ -12,14 +12,14 @@ OF_ALL = 100_000        # … and of all, at up to 150 bytes each
 class UndoChains:
 
     def __init__(self) -> None:
-        self._ends: dict[int, dict[int, int]] = {}      # oid -> {tid: that which has the data}
+        self._ends: dict[int, dict[int, int]] = {}      # oid -> {tid: the tid with the data}
         self._count = 0
 
     def ends(self, oid: int) -> dict[int, int]:
         return self._ends.get(oid, {})
 
     def followed(self, oid: int, passed: list[int], end: int) -> None:
-        """The revisions with these tids lead to that one."""
+        """Remember that the `passed` revisions lead to `end`."""
         if len(passed) < SHORT:
             return
         if self._count > OF_ALL:
@@ -30,7 +30,7 @@ class UndoChains:
         self._count += len(ends) - known
 
     def removed(self, keys: Iterable[tuple[int, int]]) -> None:
-        """These revisions, `(oid, tid)`, are gone."""
+        """Forget the chains of these removed `(oid, tid)` revisions."""
         for oid, _ in keys if self._ends else ():
             self._count -= len(self._ends.pop(oid, ()))
 

@@ -192,7 +192,7 @@ def test_probes_notice_what_others_take_and_give(tmp_path: Any) -> None:
         space.make_room()
         assert small.disk.free() >= KEPT
         assert not space.promise(1, MiB, 1, False) and space.promise(2, 0, 1, True)
-        space.look()
+        space.maintain()
         small.disk.relieve()
         assert not space.promise(1, MiB, 1, False)      # not each attempt is worth a probe
         now += LATEST

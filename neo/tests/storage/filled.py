@@ -1,9 +1,11 @@
 """A storage with rows that are out of date, and another one that it copies them from."""
+from typing import Any
+
 from neo.cluster import events
 from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, Identify, ListRecords,
                                   ListTransactions, NodesChanged, RequestTerm, RowsTold, Settle,
                                   TableInForce, WriteTable)
-from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, ErrorCode, NodeInfo,
+from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, ErrorCode, Member, NodeInfo,
                                 NodeKind, NodeState, RecordPosition, RowTid, Table, TableKey)
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.memory import MemoryEngine
@@ -31,7 +33,7 @@ class Source:
     def __init__(self, script, id='S2', address=SOURCE):
         self.script, self.engine = script, MemoryEngine()
         self.id, self.address = id, address
-        self.party = None
+        self.party: Any = None
         self.asked = []             # what it has answered
         self.origins = ()           # from whom it has copied that
 
@@ -43,8 +45,8 @@ class Source:
         self.engine.unlock(ttid)
 
     def announced(self):
-        self.script.announcer.say(NodesChanged([NodeInfo(
-            self.id, NodeKind.STORAGE, self.address, NodeState.RUNNING, '', '', '', '')], ()))
+        self.script.announcer.say(NodesChanged((NodeInfo(
+            self.id, NodeKind.STORAGE, self.address, NodeState.RUNNING, '', '', '', ''),), ()))
 
     def connected(self):
         """S1 has wanted a connection, and gets it."""
@@ -69,14 +71,14 @@ class Source:
             packet, request_id = self.party.heard.pop(0)
             self.asked.append(packet)
             if type(packet) is ListTransactions:
-                answer = ListTransactions.Answer(*engine.transactions(
-                    packet.start, packet.stop, PARTITIONS, packet.rows, rows, 1 << 20),
-                    None, self.origins)
+                found, next = engine.transactions(
+                    packet.start, packet.stop, PARTITIONS, packet.rows, rows, 1 << 20)
+                answer: object = ListTransactions.Answer(found, next, None, self.origins)
             elif type(packet) is ListRecords:
                 answer = self._records(packet, rows)
             else:
-                answer = RowsTold.Answer([RowTid(*it) for it in engine.told()
-                                          if it.row in packet.rows])
+                answer = RowsTold.Answer(tuple(RowTid(*it) for it in engine.told()
+                                               if it.row in packet.rows))
             self.party.say(answer, request_id)
 
     def _records(self, packet, rows):
@@ -86,7 +88,7 @@ class Source:
                 1 << 20))
         except BrokenData as error:
             if packet.around:
-                return ListRecords.Answer([], RecordPosition(*error.position), True)
+                return ListRecords.Answer((), RecordPosition(*error.position), True)
             return Error(ErrorCode.BROKEN_DATA, str(error))
 
 
@@ -121,10 +123,14 @@ def again(script, letters, keep=()):
     return state
 
 
+def members(script):
+    return Member('S1', script.node.identity, '', None, True),
+
+
 def put_in_force(script, table, master=None):
     master = master or script.m
-    assert master.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, table,
-                                 [('S1', script.node.identity, '', None, True)])).key == table[:2]
+    written = master.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, table, members(script)))
+    assert written.key == table[:2]
     master.say(TableInForce(table[:2]))
 
 

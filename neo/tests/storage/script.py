@@ -1,5 +1,6 @@
 """A storage and the conversation with it: what tests of its steps are written in."""
 import random
+from typing import Any
 
 from neo.cluster import events
 from neo.cluster.ids import first_ttid
@@ -96,6 +97,15 @@ class Party(driven.Party):
 
 class Script(driven.Driven):
     """Drives a storage; what needs a commit is sent after it, or never if that fails."""
+
+    # Tests keep their parties here.
+    m: Any
+    a: Any
+    b: Any
+    c: Any
+    s2: Any
+    s3: Any
+    other: Any
 
     def __init__(self, engine=None, masters=(MASTER_ADDRESS,), **options):
         self.engine = engine or MemoryEngine()

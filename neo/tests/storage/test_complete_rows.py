@@ -7,8 +7,8 @@ from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, Iden
 from neo.protocol.types import ClusterState, Cut, ErrorCode, NodeKind, RowTid, TableKey
 
 from ..engine import samples
-from .filled import (FAR, again, beginning, cells, complete, copied, fill, from_s2, put_in_force,
-                     with_clients)
+from .filled import (FAR, again, beginning, cells, complete, copied, fill, from_s2, members,
+                     put_in_force, with_clients)
 from .script import CANDIDATE, CLUSTER_ID, HISTORY, PARTITIONS, TTID, Script, record
 
 
@@ -202,7 +202,7 @@ def test_who_obeys_another_primary_does_not_copy_from_here(script):
 
 def test_a_storage_that_copies_stores_nothing(script):
     reader = another_storage(script)
-    reader.say(Store(TTID, [record(0)], ()))
+    reader.say(Store(TTID, (record(0),), ()))
     assert not script.node.transactions.by_ttid
 
 
@@ -212,8 +212,7 @@ def test_tables_that_were_in_force_before_it_is_told_so_of_a_later_one():
     script = beginning()
     script.a = script.client('C1')
     script.commit(script.a, script.m, TTID, 100, record(1))
-    members = [('S1', script.node.identity, '', None, True)]
-    script.m.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, cells(1, 2, '.UOO'), members))
+    script.m.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, cells(1, 2, '.UOO'), members(script)))
     script.commit(script.a, script.m, TTID + 1, 120, record(1, 100))   # 110 was in row 0
     put_in_force(script, cells(1, 3, 'OUOO'))
     assert complete(script)[0] == 0
@@ -258,14 +257,13 @@ def test_an_order_may_come_before_the_table_is_known(new):
     if new:
         script.m = script.join()
         assert script.m.ask(RequestTerm(1, CANDIDATE)).granted
-    members = [('S1', script.node.identity, '', None, True)]
-    script.m.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, cells(1, 3, 'OOOO'), members))
-    script.m.say(TableInForce((1, 2)))
+    script.m.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, cells(1, 3, 'OOOO'), members(script)))
+    script.m.say(TableInForce(TableKey(1, 2)))
     if new:
         script.m.ask(Settle(()))
         script.m.say(TableChanged(cells(1, 2, 'OOOO')))
         script.m.say(ClusterStateChanged(ClusterState.RUNNING, ''))
     script.m.say(Fill(TableKey(1, 2), (0, 1), 0, 100, 0))
     assert not script.node.cells.orders
-    script.m.say(TableInForce((1, 3)))
+    script.m.say(TableInForce(TableKey(1, 3)))
     assert script.node.cells.orders == {0: [(0, 100)], 1: [(0, 100)]}

@@ -4,7 +4,7 @@ import pytest
 
 from neo.protocol.limits import FILL_BUSY
 from neo.protocol.packets import ListObjects, ListRecords, NodesChanged
-from neo.protocol.types import NO_PACK, NodeInfo, NodeKind, NodeState
+from neo.protocol.types import NO_PACK, Address, NodeInfo, NodeKind, NodeState
 from neo.storage.replication.throttle import SCAN, SEND
 
 from .script import ROWS, TTID, Script, record
@@ -17,8 +17,8 @@ def script():
     script.m = script.serve()
     script.c = script.client('C1')
     script.commit(script.c, script.m, TTID, 100, record(1))
-    script.m.say(NodesChanged([NodeInfo(
-        'S3', NodeKind.STORAGE, ('10.0.0.3', 1), NodeState.RUNNING, '', '', '', '')], ()))
+    script.m.say(NodesChanged((NodeInfo(
+        'S3', NodeKind.STORAGE, Address('10.0.0.3', 1), NodeState.RUNNING, '', '', '', ''),), ()))
     script.other = script.knock('S3', kind=NodeKind.STORAGE)
     return script
 

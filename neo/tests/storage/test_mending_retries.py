@@ -17,14 +17,14 @@ class Counting(Fragile):
 
 def test_what_can_not_be_removed_is_not_tried_all_the_time():
     """A pack had to leave it, and where it is nothing can be written."""
-    script = Script(Counting())
+    engine = Counting()
+    script = Script(engine)
     script.m = script.join()
     cells = tuple((Cell('S1', int(CellState.UP_TO_DATE)),) for _ in range(PARTITIONS))
     script.recover(script.m, cells=Table(1, 1, 0, cells, (), (), 0, NO_PACK))
     client = script.client()
     for tid in range(10, 14):
         script.commit(client, script.m, TTID + tid, tid, record(1, tid - 1 if tid > 10 else 0))
-    engine = script.engine
     engine.broken.add((11, 1))
     engine.stuck = True
     put_in_force(script, Table(1, 2, 0, cells, (), (), 12, Pack(12, 13, 0)))

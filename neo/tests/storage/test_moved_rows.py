@@ -5,13 +5,13 @@ from neo.cluster import events
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, Lock, Store, TableInForce, Vote,
                                   WriteTable)
-from neo.protocol.types import ClusterState, ErrorCode, RowTid
+from neo.protocol.types import ClusterState, ErrorCode, RowTid, TableKey
 from neo.storage.commit.preparing import PREPARE
 from neo.storage.engine.sqlite import SqliteEngine
 from neo.storage.replication.cleanup import LEFTOVERS
 
 from ..engine import samples
-from .filled import again, cells, complete, put_in_force
+from .filled import again, cells, complete, members, put_in_force
 from .script import CLUSTER_ID, HISTORY, PARTITIONS, ROWS, TTID, Script, record
 
 
@@ -47,11 +47,10 @@ def of_row(script, *rows):
 
 def test_a_row_that_was_taken_away_is_removed(script):
     others = of_row(script, 0, 2)
-    script.m.say(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, cells(1, 2, 'U.U.'),
-                            [('S1', script.node.identity, '', None, True)]))
+    script.m.say(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, cells(1, 2, 'U.U.'), members(script)))
     script.slices()
     assert left(script) == {0, 1, 2, 3}                 # that table is not in force yet
-    script.m.say(TableInForce((1, 2)))
+    script.m.say(TableInForce(TableKey(1, 2)))
     assert script.slices(3) > 3
     assert left(script) == {0, 2} and of_row(script, 0, 2) == others
     script.wait(2 * limits.RETIREMENT)          # nobody writes there any more
@@ -92,7 +91,7 @@ def test_what_was_begun_before_ends_as_it_would_have(size):
     script.a.voted(ttid, *[record(oid, None, bytes(size)) for oid in range(16)])
     put_in_force(script, cells(1, 2, 'U.U.'))
     script.wait(limits.RETIREMENT)
-    assert script.a.ask(Store(ttid + 8, [record(5, 109)], ())).error == ErrorCode.NOT_HERE
+    assert script.a.ask(Store(ttid + 8, (record(5, 109),), ())).error == ErrorCode.NOT_HERE
     assert script.slices() and left(script) == {0, 2}
     request = script.m.say(Lock(ttid, 201, 201, ROWS))
     script.step(events.Slice(3))

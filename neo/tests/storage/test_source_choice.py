@@ -81,22 +81,22 @@ def described(tid):
 @pytest.mark.parametrize('answer', [
     Error(ErrorCode.NOT_HERE, 'no more'),
     Error(ErrorCode.BROKEN_DATA, 'broken page'),
-    ListTransactions.Answer([described(1)], None),                      # of row 1
-    ListTransactions.Answer([described(16)], None),                     # too late
-    ListTransactions.Answer([described(12), described(8)], None),       # not in order
-    ListTransactions.Answer([described(12)], 12),                       # again and again
-    ListTransactions.Answer([], 1),
-    ListTransactions.Answer([], 14),
-    ListRecords.Answer([stored(1, 12)], None),
-    ListRecords.Answer([stored(0, 14)], None),
-    ListRecords.Answer([stored(0, 12), stored(0, 11)], None),
-    ListRecords.Answer([stored(4, 12), stored(0, 12)], None),
-    ListRecords.Answer([stored(0, 12), stored(0, 12)], None),
-    ListRecords.Answer([stored(0, 12)], RecordPosition(11, 0)),
-    ListRecords.Answer([stored(0, 12)], RecordPosition(14, 0)),
-    ListRecords.Answer([], RecordPosition(1, None)),
-    ListRecords.Answer([stored(0, 12, sum=checksum(b'y'))], None),
-    RowsTold.Answer([RowTid(1, 99)]),
+    ListTransactions.Answer((described(1),), None),                      # of row 1
+    ListTransactions.Answer((described(16),), None),                     # too late
+    ListTransactions.Answer((described(12), described(8)), None),       # not in order
+    ListTransactions.Answer((described(12),), 12),                       # again and again
+    ListTransactions.Answer((), 1),
+    ListTransactions.Answer((), 14),
+    ListRecords.Answer((stored(1, 12),), None),
+    ListRecords.Answer((stored(0, 14),), None),
+    ListRecords.Answer((stored(0, 12), stored(0, 11)), None),
+    ListRecords.Answer((stored(4, 12), stored(0, 12)), None),
+    ListRecords.Answer((stored(0, 12), stored(0, 12)), None),
+    ListRecords.Answer((stored(0, 12),), RecordPosition(11, 0)),
+    ListRecords.Answer((stored(0, 12),), RecordPosition(14, 0)),
+    ListRecords.Answer((), RecordPosition(1, None)),
+    ListRecords.Answer((stored(0, 12, sum=checksum(b'y')),), None),
+    RowsTold.Answer((RowTid(1, 99),)),
 ])
 def test_one_that_refuses_or_sends_what_it_should_not_is_left_for_another(script, answer):
     both(script)
