@@ -104,5 +104,5 @@ def test_all_errors_of_applications_are_explained() -> None:
     for path in (NEO / 'client').rglob('*.py'):
         names |= {name for name in re.findall(r'raise (\w+)\(', path.read_text())
                   if hasattr(POSException, name)}
-    errors = text('troubleshooting.md').partition('## Errors of applications')[2]
+    errors = text('troubleshooting.md').partition('## Client exceptions')[2]
     assert [name for name in sorted(names) if '`%s`' % name not in errors] == []
