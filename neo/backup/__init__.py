@@ -1,1 +1,1 @@
-"""Backups in a folder, and the way back: what neobackup does (docs/design/backups.md)."""
+"""Backups in a directory, and the way back: what neobackup does (docs/design/backups.md)."""

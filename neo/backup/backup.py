@@ -1,4 +1,4 @@
-"""Making backups: once, or again and again; and the chores that follow each."""
+"""Making backups, once or continuously, and the maintenance chores that follow."""
 import errno
 import time
 from collections.abc import Callable, Iterator
@@ -15,13 +15,13 @@ from .branches import Branch
 from .copying import FILE_SECONDS, Copying
 from .errors import BackupError, Damaged, LostObjects
 from .expiry import new_copy_pays, remove_expired
-from .folder import Folder
+from .directory import Directory
 from .losses import check_no_loss
 from .merging import merge, remove_merged, remove_old_extents
 from .source import Source, State
 
-# Seconds, for who follows a cluster:
-ROUND = .5                      # between two looks at it
+# Intervals of --follow, in seconds:
+ROUND = .5                      # between two polls of the cluster
 REPORT = 10.0                   # … two reports to it
 CHORES = 60.0                   # … the end of all chores, and their next beginning
 AFTER_FAILURE = 6 * 3600.0      # … a full copy or an expiry that has failed, and the next attempt
@@ -29,38 +29,39 @@ FULL_DISK = errno.ENOSPC, errno.EDQUOT
 
 
 class ChoreFailed(BackupError):
-    """The backup is up to date, but a new full copy or an expiry has failed."""
+    """The backup is up to date, but a new full backup or an expiry has failed."""
 
 
 class Backup:
-    """`connect()` gives a Source, `say(text)` tells people something, and `stop()` says whether
-    they want it to end.  Moments are kept for `keep` seconds (None: for ever).  With `full`, a new
-    full copy is made.  `share` is that of Copying."""
+    """`connect()` returns a Source, `notify(text)` prints a message, and `stop()` returns whether
+    to exit.  `keep` is the retention period in seconds (None: forever).  `full` requests a new full
+    backup.  For `share`, see Copying."""
 
-    def __init__(self, folder: Folder, connect: Callable[[], Source], progress: Progress,
-                 say: Callable[[str], None], stop: Callable[[], bool], keep: float | None = None,
+    def __init__(self, directory: Directory, connect: Callable[[], Source], progress: Progress,
+                 notify: Callable[[str], None], stop: Callable[[], bool], keep: float | None = None,
                  full: bool = False, share: float = 1.0) -> None:
-        self._folder, self._connect, self._progress = folder, connect, progress
-        self._say, self._stop, self._keep = say, stop, keep
-        # A new full copy is wanted as long as this is the current one.
+        self._directory, self._connect, self._progress = directory, connect, progress
+        self._notify, self._stop, self._keep = notify, stop, keep
+        # A new full backup is due as long as this is the current one.
         self._outdated = self._current_copy() if full else None
         self._shows_progress = True
         self._warning: str | None = None
         self._retry_at = 0.0
-        self._replaced: Branch | None = None    # not yet compared with the full copy after it
-        self.copying = Copying(folder, connect(), say, self._is_to_stop, share)
+        self._replaced: Branch | None = None    # not yet compared with its successor
+        self.copying = Copying(directory, connect(), notify, self._should_stop, share)
 
     def close(self) -> None:
         self.copying.source.storage.close()
 
-    def _is_to_stop(self) -> bool:
+    def _should_stop(self) -> bool:
         if self._shows_progress:
             self._progress.update(self.copying.copied, self.copying.copied)
         return self._stop()
 
     def run(self) -> State:
-        """One backup; gives what it has.  Each loss of the cluster is waited out, unless nothing
-        was written since the last one.  Interrupted; BackupError also if a chore fails."""
+        """Make one backup, and return the state that it covers.  Retry after losing the cluster,
+        unless nothing was written since the previous loss.  Raises Interrupted, or BackupError
+        (also if a chore fails)."""
         self._progress.start('copying', 0, None, False)
         written = None
         while True:
@@ -77,15 +78,15 @@ class Backup:
                 if written == self.copying.written or not isinstance(error, TransientError):
                     raise
                 written = self.copying.written
-                self._say('trying again: %s' % reason(error))
+                self._notify('trying again: %s' % reason(error))
 
     def follow(self) -> None:
-        """Until it is to stop, whatever happens to the cluster."""
+        """Back up continuously until asked to stop, whatever happens to the cluster."""
         self._progress.start('copying', 0, None, False)
         lost = False
         while not self._stop():
             try:
-                if lost:                # a client does not come back to a cluster that has less
+                if lost:                # a client does not reconnect to a truncated cluster
                     self.close()
                     self.copying.source, lost = self._connect(), False
                 self._follow()
@@ -94,7 +95,7 @@ class Backup:
                     break
                 if not isinstance(error, TransientError):
                     raise
-                self._say('trying again: %s' % reason(error))
+                self._notify('trying again: %s' % reason(error))
                 lost = True
             except Interrupted:
                 break
@@ -106,7 +107,7 @@ class Backup:
         while True:
             began = time.monotonic()
             if began >= report_at:
-                self._folder.refresh()  # what is reported has to be there still
+                self._directory.refresh()  # report only files that still exist
             state = self._catch_up()
             self._shows_progress = False
             self._progress.clear()
@@ -119,7 +120,7 @@ class Backup:
                 if chores is not None and not _work(chores, began + ROUND):
                     chores, chores_at = None, time.monotonic() + CHORES
             except ChoreFailed as error:
-                self._say(str(error))
+                self._notify(str(error))
                 chores, self._retry_at = None, time.monotonic() + AFTER_FAILURE
                 chores_at = time.monotonic() + CHORES
             time.sleep(max(0.0, began + ROUND - time.monotonic()))
@@ -127,13 +128,13 @@ class Backup:
                 return
 
     def _catch_up(self) -> State:
-        before = self._folder.current
+        before = self._directory.current
         try:
             state = self.copying.catch_up()
         except OSError as error:
             if error.errno not in FULL_DISK:
                 raise
-            self._make_room()           # else a full disk would stay so
+            self._make_room()           # otherwise a full disk would stay full
             state = self.copying.catch_up()
         if before is not None and before.copy != self._current_copy():
             self._replaced = before
@@ -145,84 +146,85 @@ class Backup:
             for _ in self._remove():
                 pass
         except ChoreFailed as error:
-            self._say(str(error))
+            self._notify(str(error))
 
     def _remove_spare_copies(self) -> None:
-        for branch in self.copying.spare_copies(self.copying.look()):
-            if self._folder.remove(branch.names):
-                self._say('the disk is full: removed the unfinished full backup %d' % branch.copy)
+        for branch in self.copying.spare_copies(self.copying.read_state()):
+            if self._directory.remove(branch.names):
+                self._notify('the disk is full: removed the unfinished full backup %d'
+                             % branch.copy)
 
     def _record_extent(self) -> None:
         """A full disk must not keep the chores from making room: the previous extent is valid."""
         try:
-            self._folder.record_extent()
+            self._directory.record_extent()
         except OSError as error:
             if error.errno not in FULL_DISK:
                 raise
-            self._say('%s: %s. The backup is complete, but its extent was not recorded. Free'
+            self._notify('%s: %s. The backup is complete, but its extent was not recorded. Free'
                       ' some disk space'
-                      % (self._folder.path, error.strerror))
+                      % (self._directory.path, error.strerror))
 
     def _report(self, state: State) -> None:
         self._record_extent()
-        if state.last or not self._folder.branches:     # else it was emptied, and is not backed up
+        if state.last or not self._directory.branches:      # an emptied cluster is not backed up
             warning = report_backup(self.copying.source.storage, state.last,
                                     time.time() - state.time)
             if warning and warning != self._warning:
-                self._say(warning)
+                self._notify(warning)
             self._warning = warning
 
     # -- chores -----------------------------------------------------------------------------------
     def _chores(self, seconds: float) -> Iterator[None]:
-        """No step takes much longer than so many seconds."""
+        """Run the chores, in steps of about `seconds` at most."""
         try:
-            yield from merge(self._folder)
+            yield from merge(self._directory)
         except Damaged as error:
-            self._say(str(error))
+            self._notify(str(error))
         except OSError as error:
             if error.errno not in FULL_DISK:
                 raise
-            self._say('cannot merge small files: %s' % error.strerror)
+            self._notify('cannot merge small files: %s' % error.strerror)
         yield from self._compare()
         yield from self._remove()
         if time.monotonic() >= self._retry_at and self._wants_new_copy():
             yield from self._make_full_copy(seconds)
 
     def _make_full_copy(self, seconds: float) -> Iterator[None]:
-        self._say('making a new full backup')
-        before = self._folder.current
+        self._notify('making a new full backup')
+        before = self._directory.current
         assert before is not None
         try:
             while not self.copying.copy_all(seconds):
                 yield
                 if self._current_copy() != before.copy:
-                    return              # the cluster was brought back, and that has made one
+                    return              # a rollback of the cluster has already caused one
         except OSError as error:
             if error.errno not in FULL_DISK:
                 raise
             self._remove_spare_copies()
             raise ChoreFailed('%s: %s for a second full backup. Free some space; incremental'
-                              ' backups still run' % (self._folder.path, error.strerror))
-        self._replaced = [it for it in self._folder.branches if it.copy == before.copy
+                              ' backups still run' % (self._directory.path, error.strerror))
+        self._replaced = [it for it in self._directory.branches if it.copy == before.copy
                           and it.complete][-1]
         yield from self._compare()
         self._record_extent()
 
     def _compare(self) -> Iterator[None]:
-        """Check that a new full copy lacks no live object of the one that it has replaced.  If it
-        does, and the old one can be continued, the new one is removed."""
-        old, new = self._replaced, self._folder.current
+        """Check that a new full backup has every live object of its predecessor.  If not, and the
+        old one can be continued, remove the new one."""
+        old, new = self._replaced, self._directory.current
         if old is None or new is None or old.copy == new.copy:
             return
         failure = None
         try:
-            yield from check_no_loss(self._folder, old, new, self.copying.look())
+            yield from check_no_loss(self._directory, old, new, self.copying.read_state())
         except Damaged as error:
             failure = str(error)
         except LostObjects as error:
-            names = [name for it in self._folder.branches if it.copy == new.copy
+            names = [name for it in self._directory.branches if it.copy == new.copy
                      for name in it.names]
-            removed = self.copying.can_continue(old) and self._folder.remove(names)
+            removed = self.copying.can_continue(old) and self._directory.remove(names)
             failure = '%s. The new full backup %s' % (
                 error, 'was removed, and the old one continues' if removed else 'is incomplete')
         self._replaced = None
@@ -230,31 +232,32 @@ class Backup:
             raise ChoreFailed(failure)
 
     def _remove(self) -> Iterator[None]:
-        remove_old_extents(self._folder, time.time())
+        remove_old_extents(self._directory, time.time())
         try:
-            yield from remove_merged(self._folder, time.time())
+            yield from remove_merged(self._directory, time.time())
             if self._keep is not None and time.monotonic() >= self._retry_at:
-                yield from remove_expired(self._folder, self.copying.look(), self._keep, self._say)
+                yield from remove_expired(self._directory, self.copying.read_state(), self._keep,
+                                          self._notify)
         except Damaged as error:
-            self._say('%s; no older file is removed' % error)
+            self._notify('%s; no older file is removed' % error)
         except LostObjects as error:
             raise ChoreFailed('%s. Until then, no old backup is removed' % error)
 
     def _current_copy(self) -> int | None:
-        current = self._folder.current
+        current = self._directory.current
         return None if current is None else current.copy
 
     def _wants_new_copy(self) -> bool:
-        state, current = self.copying.look(), self._folder.current
+        state, current = self.copying.read_state(), self._directory.current
         if current is None or not state.last:
             return False
         return bool(current.copy == self._outdated or current.problem
-                    or self._folder.branches[-1].problem or self.copying.unfinished(state)
-                    or self._keep is not None and new_copy_pays(self._folder, state, self._keep))
+                    or self._directory.branches[-1].problem or self.copying.unfinished(state)
+                    or self._keep is not None and new_copy_pays(self._directory, state, self._keep))
 
 
 def _work(chores: Iterator[None], deadline: float) -> bool:
-    """One step at least; false if none is left."""
+    """Run at least one step.  Return whether any are left."""
     with suppress(StopIteration):
         next(chores)
         while time.monotonic() < deadline - ROUND / 2:

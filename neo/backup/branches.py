@@ -1,8 +1,8 @@
-"""Which moments the files of a folder can give back.
+"""Which points in time the files of a backup can restore.
 
-A *branch* has transactions of one history of the cluster, in files that follow each other.  It
-begins with a full copy, or goes on from a transaction of its parent.  A *moment* is a tid, which
-need not be that of a transaction.
+A *branch* holds transactions of one timeline of the cluster, in consecutive files.  It starts with
+a full backup, or continues from a transaction of its parent.  A *point* in time is a tid, not
+necessarily that of a transaction.
 """
 from collections.abc import Iterable, Mapping
 from itertools import groupby
@@ -12,22 +12,22 @@ from ..cluster.ids import tid_text
 from .errors import BackupError
 from .files import DISCARDED, Extent, Hole, Name, Summary
 
-Span = tuple[int, int]          # moments: the first and the last one
+Span = tuple[int, int]          # the first and the last point in time
 
 
 class Branch:
-    """`names` are those of all its files, `whole` has the summaries of those that can be used.
+    """`names` lists all its files; `intact` has the summaries of the usable ones.
 
-    `files` are those of its own that lead to `last`, without what was merged into others.  `chain`
-    is all that has to be read, each file with the last tid that counts in it.  `problem` says why
-    it does not lead as far as it did, by these names or by its `extent`."""
+    `files` are its own files that lead to `last`, except those merged into others.  `chain` lists
+    every file to read, with the last tid that counts in it.  `problem` explains why the branch ends
+    earlier than these names or its `extent` say."""
 
-    def __init__(self, names: list[Name], extent: Extent, whole: Mapping[Name, Summary],
+    def __init__(self, names: list[Name], extent: Extent, intact: Mapping[Name, Summary],
                  earlier: Mapping[int, 'Branch']) -> None:
         self.names = names
         self.copy, self.number = extent[:2]
-        found = [whole[name] for name in names if name in whole]
-        self.origin = found[0] if found else None       # any file tells where it comes from
+        found = [intact[name] for name in names if name in intact]
+        self.origin = found[0] if found else None       # every file records the branch point
         self.complete = any(file.complete for file in found)
         self.files: list[Summary] = []
         self.chain: list[tuple[Summary, int]] = []
@@ -59,8 +59,8 @@ class Branch:
             self.chain.append((file, self.last))
 
     def spans(self) -> list[Span]:
-        """The moments that can be restored.  No clock can tell what followed the last transaction:
-        it may be wrong, and the cluster may have lagged behind another one."""
+        """Return the restorable ranges.  They end at the last transaction: a clock may be wrong,
+        and the cluster may have been a lagging standby."""
         if not self.files:
             return []
         start, end = self.chain[0][0].first, self.last
@@ -71,12 +71,12 @@ class Branch:
         return [(first, last) for first, last in (*found, (start, end)) if first <= last]
 
     def best(self, wanted: Span) -> int:
-        """The last of these moments that can be restored; 0: none."""
+        """Return the last restorable point in `wanted`, or 0."""
         return max([min(last, wanted[1]) for first, last in self.spans()
                     if first <= wanted[1] and wanted[0] <= last], default=0)
 
     def latest(self) -> int:
-        """The last moment that can be restored, not above the last transaction; 0: none."""
+        """Return the last restorable point up to the last transaction, or 0."""
         return self.best((0, self.last))
 
     def packed_holes(self) -> list[Hole]:
@@ -84,8 +84,8 @@ class Branch:
 
 
 def branches_of(names: Iterable[Name], extents: Iterable[Extent],
-                whole: Mapping[Name, Summary]) -> list[Branch]:
-    """The newest one last.  An older branch without any file was removed on purpose."""
+                intact: Mapping[Name, Summary]) -> list[Branch]:
+    """Return the branches, oldest first.  An older branch without files was removed on purpose."""
     extents = sorted(extents)
     discarded = {extent.branch: extent.last for extent in extents if extent.copy == DISCARDED}
     recorded = {extent.branch: extent for extent in extents if extent.copy != DISCARDED}
@@ -95,18 +95,18 @@ def branches_of(names: Iterable[Name], extents: Iterable[Extent],
         files = list(own)
         last = max(it.last for it in [*files, recorded.get(number, files[0])])
         if last > discarded.get(number, -1):    # NEO 2.1 may have used the number again
-            found[number] = Branch(files, Extent(files[0].copy, number, last), whole, found)
+            found[number] = Branch(files, Extent(files[0].copy, number, last), intact, found)
     newest = max(found, default=0)
     for number in sorted(recorded):
         if number > newest and recorded[number].last > discarded.get(number, -1):
-            found[number] = Branch([], recorded[number], whole, found)
+            found[number] = Branch([], recorded[number], intact, found)
     return list(found.values())
 
 
 def choose(branches: list[Branch], wanted: Span | None, number: int | None = None) -> tuple[
         Branch, int]:
-    """The branch and the moment to be restored: of those that are `wanted`, or the last one that
-    was backed up.  No other one is ever taken instead: BackupError."""
+    """Return the branch and the point to restore: within `wanted`, or else the latest.  Raises
+    BackupError rather than substitute another point."""
     if number is not None:
         branches = [branch for branch in branches if branch.number == number]
         if not branches:
@@ -138,9 +138,9 @@ def _last(branches: list[Branch]) -> tuple[Branch, int]:
         problem, _nearest(branches, 1 << 64)))
 
 
-def _nearest(branches: list[Branch], moment: int) -> str:
+def _nearest(branches: list[Branch], point: int) -> str:
     spans = [span for branch in branches for span in branch.spans()]
-    before = max([last for _, last in spans if last < moment], default=0)
-    after = min([first for first, _ in spans if first > moment], default=0)
+    before = max([last for _, last in spans if last < point], default=0)
+    after = min([first for first, _ in spans if first > point], default=0)
     found = ' and '.join([tid_text(tid) for tid in (before, after) if tid])
     return 'Nearest: %s; see --list' % found if found else 'Nothing can be restored'

@@ -1,4 +1,4 @@
-"""Adding to a folder what is new in a cluster: to which branch, and one file after another."""
+"""Appending new transactions to a backup: choosing the branch, and writing file after file."""
 import time
 from collections.abc import Callable
 from typing import NamedTuple
@@ -14,12 +14,12 @@ from .branches import Branch
 from .entries import BLOB, REMOVED
 from .errors import BackupError
 from .files import Name, Summary, Writer
-from .folder import Folder
+from .directory import Directory
 from .holes import Holes
 from .pace import Pace
 from .source import Source, State
 
-# A file ends with the transaction that brings it above one of these: so much is lost by a crash.
+# A file ends with the transaction that exceeds one of these limits; a crash loses that much.
 FILE_SIZE = 64 * MiB
 FILE_SECONDS = 30.0
 
@@ -36,42 +36,43 @@ class Tip(NamedTuple):
 
 
 class Copying:
-    """`stop()` says whether the user wants it to end, and is asked after each transaction.
-    `say(text)` tells people of a new branch.  `copied` counts transactions, `written` bytes.
-    It takes this `share` of the time while applications commit."""
+    """`stop()` is asked after each transaction, and `notify(text)` announces a new branch.
+    `copied` counts transactions, `written` bytes.  While applications commit, copying takes only
+    `share` of the time."""
 
-    def __init__(self, folder: Folder, source: Source, say: Callable[[str], None],
+    def __init__(self, directory: Directory, source: Source, notify: Callable[[str], None],
                  stop: Callable[[], bool], share: float = 1.0) -> None:
-        self._folder, self.source, self._say, self._stop = folder, source, say, stop
+        self._directory, self.source, self._notify, self._stop = directory, source, notify, stop
         self.copied = self.written = 0
         self._pace = Pace(share)
         self._has_begun = False
 
     def catch_up(self) -> State:
-        """Until the folder has a complete backup of the cluster in the state that is returned, or
-        that is empty.  Interrupted."""
+        """Copy until the backup is complete or the cluster is empty, and return the cluster's
+        state.  Raises Interrupted."""
         while True:
-            state = self.look()
+            state = self.read_state()
             if not state.last or self._advance(self._tip(state), state, FILE_SECONDS):
                 return state
 
     def copy_all(self, seconds: float) -> bool:
-        """Add a file to a new full copy beside the current one; true once that is complete."""
-        state = self.look()
+        """Add a file to a new full backup beside the current one.  Return whether it is
+        complete."""
+        state = self.read_state()
         return not state.last or self._advance(
             self.unfinished(state) or self._new_copy(), state, seconds)
 
-    def look(self) -> State:
-        state, file = self.source.look(), self._folder.any_file
+    def read_state(self) -> State:
+        state, file = self.source.read_state(), self._directory.any_file
         if file is not None and file.cluster_id != state.cluster_id:
             raise BackupError('%s holds the backup of another cluster, %snamed %s: use a new'
-                              ' directory' % (self._folder.path, 'also ' * (
+                              ' directory' % (self._directory.path, 'also ' * (
                                   file.cluster == self.source.name), file.cluster))
         return state
 
     # -- to which branch ------------------------------------------------------------------------
     def _tip(self, state: State) -> Tip:
-        current = self._folder.current
+        current = self._directory.current
         tip = current and self._continued(current, state) or self.unfinished(state)
         if tip:
             return tip
@@ -79,26 +80,26 @@ class Copying:
             return self._new_copy()
         tip = self._forked(current, state)
         if tip:
-            self._say('the cluster was rolled back: branch %d continues from %s' % (
+            self._notify('the cluster was rolled back: branch %d continues from %s' % (
                 tip.branch, tid_text(tip.fork)))
             return tip
-        self._say('%s; starting a new full backup' % (
+        self._notify('%s; starting a new full backup' % (
             current.problem or 'the cluster was rolled back to an earlier state'))
         return self._new_copy()
 
     def unfinished(self, state: State) -> Tip | None:
-        """That of the newest branch, if no backup was completed in it, and one can be."""
-        branches = self._folder.branches
+        """Return the tip of the newest branch if that is unfinished and can be continued."""
+        branches = self._directory.branches
         if branches and not branches[-1].complete:
             return self._continued(branches[-1], state)
         return None
 
     def can_continue(self, branch: Branch) -> bool:
-        return self._continued(branch, self.look()) is not None
+        return self._continued(branch, self.read_state()) is not None
 
     def spare_copies(self, state: State) -> list[Branch]:
-        """Return the unfinished full copies of histories that have an intact backup."""
-        current, branches = self._folder.current, self._folder.branches
+        """Return the unfinished full backups of timelines that have an intact backup."""
+        current, branches = self._directory.current, self._directory.branches
         if current is None:
             return []
         if not self.can_continue(current) and self.unfinished(state):
@@ -110,7 +111,7 @@ class Copying:
 
     def _continued(self, branch: Branch, state: State) -> Tip | None:
         origin = branch.origin
-        # Databases that were put back to older copies are of the same history, and lack its end.
+        # A database restored from an old copy has the same timeline, but lacks its end.
         if (branch.problem or origin is None or origin.history != state.history
                 or not self._has(branch.last, state)):
             return None
@@ -131,42 +132,44 @@ class Copying:
         return tid <= state.last and self.source.metadata(tid) is not None
 
     def _new_copy(self) -> Tip:
-        number = self._folder.next_number()
+        number = self._directory.next_number()
         return Tip(number, number)
 
     # -- one file ---------------------------------------------------------------------------------
     def _advance(self, tip: Tip, state: State, seconds: float) -> bool:
-        """Write the next one; true if the backup is complete with it."""
+        """Write the next file.  Return whether it completes the backup."""
         if self._stop():
             raise Interrupted
         if tip.complete and tip.after == state.last and self._has_settings(tip):
             return True
-        if not (self._has_begun and tip.after):     # a run begins, or a new full copy
+        if not (self._has_begun and tip.after):     # a run or a new full backup starts
             self._pace.begin(state.last)
             self._has_begun = True
-        with self._folder.new_file() as writer:
+        with self._directory.new_file() as writer:
             try:
-                summary = self._fill(writer, tip, state, time.monotonic() + seconds)
+                summary = self._write_file(writer, tip, state, time.monotonic() + seconds)
             except (BackupError, POSError):
-                if self.source.look().past == state.past:
+                if self.source.read_state().past == state.past:
                     raise
                 summary = None
             if summary is None:
                 return False
-            self._folder.add(writer, summary)
-        self.written += self._folder.size([summary.name])
+            self._directory.add(writer, summary)
+        self.written += self._directory.size([summary.name])
         return summary.complete
 
     def _has_settings(self, tip: Tip) -> bool:
         """Return whether the branch has the cluster's settings.  If not, it gets a file without
         transactions."""
-        branch, = [it for it in self._folder.branches if it.number == tip.branch]
+        branch, = [it for it in self._directory.branches if it.number == tip.branch]
         return (branch.files[-1].facts or Facts()).collects == self.source.facts.read().collects
 
-    def _fill(self, writer: Writer, tip: Tip, state: State, deadline: float) -> Summary | None:
-        """None if the cluster was brought back meanwhile: nobody knows of which history it is."""
+    def _write_file(self, writer: Writer, tip: Tip, state: State,
+                    deadline: float) -> Summary | None:
+        """Write transactions, and return their summary.  Return None if the cluster was rolled back
+        meanwhile, since their timeline is then unknown."""
         holes = Holes(state, self.source.metadata(tip.after) if tip.after else None,
-                      [branch.last for branch in self._folder.branches])
+                      [branch.last for branch in self._directory.branches])
         first, last, count, blobs = 0, tip.after, 0, 0
         for metadata, entries in self.source.transactions(tip.after + 1, state.last + 1):
             holes.see(metadata)
@@ -184,7 +187,7 @@ class Copying:
             if last != state.last:
                 raise BackupError('the cluster is missing its last transaction, %#018x: run'
                                   ' `neoctl check`' % state.last)
-        facts, after = self.source.facts.read(), self.source.look()
+        facts, after = self.source.facts.read(), self.source.read_state()
         if after.past != state.past:
             return None
         at_end = last == state.last

@@ -26,11 +26,11 @@ IN_MEMORY = 4 * MiB             # bytes of the records of a transaction; more wa
 
 
 class StreamedBlob(ForeignBlob):
-    """Its bytes wait in a file in the folder `spool` for as long as it is referred to.  Without
-    one, it can only be compared."""
+    """A blob whose bytes stay in a file in `spool` while it is referenced.  Without a spool
+    directory, it can only be compared."""
 
     def __init__(self, spool: str | None) -> None:
-        self.size, self._whole = 0, blake2b(digest_size=16)
+        self.size, self._hash = 0, blake2b(digest_size=16)
         self._path = None
         if spool is not None:
             file, self._path = tempfile.mkstemp(dir=spool)
@@ -39,7 +39,7 @@ class StreamedBlob(ForeignBlob):
 
     def add(self, chunk: bytes) -> None:
         self.size += len(chunk)
-        self._whole.update(chunk)
+        self._hash.update(chunk)
         if self._path is not None:
             with open(self._path, 'ab') as file:
                 file.write(chunk)
@@ -49,7 +49,7 @@ class StreamedBlob(ForeignBlob):
         return open(self._path, 'rb')
 
     def digest(self) -> bytes:
-        return self._whole.digest()
+        return self._hash.digest()
 
 
 def _remove(path: str) -> None:
@@ -94,7 +94,7 @@ class Assembly:
         return slice(start, start + self._file.write(data))
 
     def past(self) -> Past:
-        """Data that are in the file are memoryviews."""
+        """Return the transaction.  Spooled data is returned as memoryviews."""
         _, tid, status, user, description, extension, oids = self._begun
         records = self._records
         found = [*[records.pop(oid) for oid in oids if oid in records], *records.values()]
@@ -109,8 +109,8 @@ class Assembly:
 
 def transactions(entries: Iterable[Entry], spool: str, keeps_blobs: bool = False) -> Iterator[
         tuple[Past, list[int]]]:
-    """Each with the oids of its records that a pack has removed.  What is large waits in the folder
-    `spool`.  Unless it `keeps_blobs`, these can only be compared."""
+    """Yield each transaction with the oids of the records that a pack has removed.  Large data is
+    kept in the directory `spool`.  Without `keeps_blobs`, blobs can only be compared."""
     assembly = None
     for entry in chain(entries, [(TRANSACTION,)]):
         try:

@@ -1,13 +1,13 @@
-"""Why a backup or a restore can't go on."""
+"""Errors of backups and restores."""
 from ..migrate.sides import MigrationError
 
 
 class BackupError(MigrationError):
-    """Says it in one line."""
+    """A failure with a one-line message."""
 
 
 class Damaged(BackupError):
-    """A file is not as it was written.  Others may be whole."""
+    """One file is corrupt.  Others may be intact."""
 
 
 class LostObjects(BackupError):

@@ -1,21 +1,21 @@
-"""`--keep`: when a new full copy pays, and when an old one goes, with all its branches.
+"""`--keep`: when to make a new full backup, and when to remove an old one with its branches.
 
-The local clock can be wrong, and so can a master's: whatever counts as old is old by both.
+The local clock can be wrong, and so can a master's: a backup is old only if both agree.
 """
 from collections.abc import Callable, Iterator
 
 from ..cluster.ids import time_of
 from .branches import Branch
-from .folder import Folder
+from .directory import Directory
 from .losses import check_no_loss
 from .source import State
 
-GROWTH = .1                     # of a full copy: with less, the next one waits twice as long
+GROWTH = .1                     # of a full backup: below that, the next one waits twice as long
 
 
-def new_copy_pays(folder: Folder, state: State, keep: float) -> bool:
-    """The current one has what need not be kept, and a new one would lack that."""
-    current = folder.current
+def new_copy_pays(directory: Directory, state: State, keep: float) -> bool:
+    """Return whether the current full backup holds expired data that a new one would omit."""
+    current = directory.current
     if current is None or current.problem:
         return False
     files = [file for file, _ in current.chain]
@@ -24,34 +24,34 @@ def new_copy_pays(folder: Folder, state: State, keep: float) -> bool:
     if age < keep or state.packed <= files[0].packed and current.number == current.copy:
         return False
     names = [file.name for file in files]
-    return age >= 2 * keep or folder.size(names[full:]) >= GROWTH * folder.size(names[:full])
+    return age >= 2 * keep or directory.size(names[full:]) >= GROWTH * directory.size(names[:full])
 
 
-def remove_expired(folder: Folder, state: State, keep: float,
-                   say: Callable[[str], None]) -> Iterator[None]:
-    """A full copy goes when a later one has been complete for `keep` seconds, and all of that one
-    was read back just now.  Damaged, LostObjects."""
-    current = folder.current
-    good = [branch for branch in folder.branches
+def remove_expired(directory: Directory, state: State, keep: float,
+                   notify: Callable[[str], None]) -> Iterator[None]:
+    """Remove a full backup once a later one has been complete for `keep` seconds, and has just been
+    read back.  Raises Damaged or LostObjects."""
+    current = directory.current
+    good = [branch for branch in directory.branches
             if not branch.problem and _complete_for(branch, state) >= keep]
     if not good or current is None:
         return
     kept = good[-1]
     # After a truncation, an older copy can have later transactions than its replacement.
-    needed = {branch.copy for branch in folder.branches
+    needed = {branch.copy for branch in directory.branches
               if branch.number >= kept.number or _age(state, 0, branch.last) < keep}
-    expired = [branch for branch in folder.branches if branch.copy not in needed]
+    expired = [branch for branch in directory.branches if branch.copy not in needed]
     if expired:
         for branch in {kept, current}:
             for file, _ in branch.chain:
-                for _ in folder.frames(file.name):
+                for _ in directory.frames(file.name):
                     yield
         for branch in {branch.copy: branch for branch in expired}.values():
-            yield from check_no_loss(folder, branch, current, state)
+            yield from check_no_loss(directory, branch, current, state)
         old = [name for branch in expired for name in branch.names]
-        size = folder.size(old)
-        if folder.remove(old):
-            say('removed %d old files, %.1f MB' % (len(old), size / 1e6))
+        size = directory.size(old)
+        if directory.remove(old):
+            notify('removed %d old files, %.1f MB' % (len(old), size / 1e6))
 
 
 def _complete_for(branch: Branch, state: State) -> float:

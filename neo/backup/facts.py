@@ -7,14 +7,14 @@ from ..protocol.types import MAX_TID, StoredMetadata
 from .branches import Branch
 from .entries import TRANSACTION
 from .files import Summary
-from .folder import Folder
+from .directory import Directory
 
 
-def facts_at(folder: Folder, branch: Branch, moment: int) -> Facts:
+def facts_at(directory: Directory, branch: Branch, point: int) -> Facts:
     """Return the facts for a restore of this point in time.  Later packs do not count; oids that
     were given out later do, and so does a later `pack-gc false`."""
-    files = [(file, min(last, moment), most) for file, last, most in _bounded(branch)
-             if file.name.after < moment]
+    files = [(file, min(last, point), most) for file, last, most in _bounded(branch)
+             if file.name.after < point]
     known = [Facts(file.packed) if file.facts is None else file.facts
              for file, last, _ in files if file.name.last <= last]
     packed = max([facts.packed for facts in known], default=0)
@@ -26,13 +26,13 @@ def facts_at(folder: Folder, branch: Branch, moment: int) -> Facts:
     for file, last, most in reversed(files):
         # The summary does not say when the pack ran, but its deletions do.
         if most > packed and (file.name.last > last or file.facts is None and file.level):
-            packed = max(packed, min(most, _last_collection(folder, file, last)))
-    newest = [branch.files[-1] for branch in folder.branches if branch.files][-1:]
+            packed = max(packed, min(most, _last_collection(directory, file, last)))
+    newest = [branch.files[-1] for branch in directory.branches if branch.files][-1:]
     settings = [*[file for file, _, _ in files[-1:]], *newest]
     return Facts(packed, collected,
-                 max([file.facts.next_oid for file in folder.whole.values() if file.facts],
+                 max([file.facts.next_oid for file in directory.intact.values() if file.facts],
                      default=0),
-                 all(file.facts.collects for file in settings if file.facts)).up_to(moment)
+                 all(file.facts.collects for file in settings if file.facts)).up_to(point)
 
 
 def _bounded(branch: Branch) -> Iterator[tuple[Summary, int, int]]:
@@ -43,8 +43,8 @@ def _bounded(branch: Branch) -> Iterator[tuple[Summary, int, int]]:
         yield file, last, most if file.facts is None else file.facts.packed
 
 
-def _last_collection(folder: Folder, file: Summary, last: int) -> int:
+def _last_collection(directory: Directory, file: Summary, last: int) -> int:
     """Return the tid of the last transaction of a pack in this file, up to `last`; 0 if none."""
-    return max((entry[1] for entry in folder.entries([(file, last)], last)
+    return max((entry[1] for entry in directory.entries([(file, last)], last)
                 if entry[0] == TRANSACTION and is_of_pack(StoredMetadata(entry[1], 0, *entry[2:]))),
                default=0)

@@ -23,17 +23,17 @@ HEADER = struct.Struct('>11sB?32s16s')  # magic, version, encrypted, salt, key c
 START = HEADER.size + TAG               # where frames begin
 LENGTH = struct.Struct('>I')
 FRAME = MiB                     # bytes of entries in a frame
-SUMMARY = (1 << 64) - 1         # its number as a frame
+SUMMARY = (1 << 64) - 1         # the frame number of the summary
 PLAIN, ZLIB = b'\0', b'\1'
-UNFINISHED = '.unfinished-'     # how the name of a file begins while it is written
+UNFINISHED = '.unfinished-'     # name prefix of a file that is being written
 NAME = re.compile(r'(\d{4,})-(\d{4,})-([0-9a-f]{16})-([0-9a-f]{16})\.neobackup')
-DISCARDED = 0                   # in place of the number of a full copy: see Extent
+DISCARDED = 0                   # replaces the number of a full backup: see Extent
 EXTENT = re.compile(r'0000-(\d{4,})-(\d{4,})-([0-9a-f]{16})\.extent')
 
 
 class Name(NamedTuple):
     """The file has the transactions above `after`, up to `last`."""
-    copy: int                   # the first branch of its full copy
+    copy: int                   # the first branch of its full backup
     branch: int
     after: int
     last: int
@@ -65,10 +65,10 @@ class Extent(NamedTuple):
 
 
 class Hole(NamedTuple):
-    """The moments from `start` to below `stop` can't be restored."""
+    """The points in time with start <= tid < stop cannot be restored."""
     start: int
     stop: int
-    packed: bool                # else a truncation has removed them
+    packed: bool                # otherwise a truncation caused the hole
 
 
 class Summary(NamedTuple):
@@ -76,7 +76,7 @@ class Summary(NamedTuple):
     cluster: str
     cluster_id: bytes
     history: bytes
-    parent: int                 # the branch that has what is up to `fork`; 0: none
+    parent: int                 # the branch that covers everything up to `fork`; 0: none
     fork: int
     first: int                  # tid of its first transaction; 0: it has none
     transactions: int
@@ -84,7 +84,7 @@ class Summary(NamedTuple):
     holes: tuple[Hole, ...]
     packed: int                 # up to where the cluster was packed
     complete: bool              # `last` was the last transaction at `time`, and can be restored
-    upto: int                   # `last`; NEO 2.1 took a later moment from its own clock
+    upto: int                   # `last`; NEO 2.1 took a later time from its own clock
     began: float                # `time` of the first file that was merged into it
     time: float
     level: int                  # how often it was merged
@@ -92,12 +92,12 @@ class Summary(NamedTuple):
 
 
 class Writer:
-    """A new file in `folder`.  Unless it is finished, `close` removes it."""
+    """A new file in `directory`.  `close` removes it unless it was finished."""
 
-    def __init__(self, folder: str, key: bytes | None) -> None:
+    def __init__(self, directory: str, key: bytes | None) -> None:
         salt = os.urandom(32)
-        self._folder, self._seal = folder, seal_of(salt, key)
-        self._path = os.path.join(folder, UNFINISHED + salt[:8].hex())
+        self._directory, self._seal = directory, seal_of(salt, key)
+        self._path = os.path.join(directory, UNFINISHED + salt[:8].hex())
         self._file = open(self._path, 'xb')
         header = HEADER.pack(MAGIC, VERSION, key is not None, salt, self._seal.key_check)
         self._file.write(header + checksum(header))
@@ -120,7 +120,7 @@ class Writer:
         self.size += LENGTH.size + len(sealed)
 
     def finish(self, summary: Summary) -> None:
-        """It gets its name when all of it is on the disk, and counts when that name is."""
+        """Flush the file, rename it, and make the new name durable: only then does it count."""
         if self._waiting:
             self.add_frame(_compressed(bytes(self._waiting)))
         sealed = self._seal.seal(SUMMARY, self._pack({**summary._asdict(), 'end': self.size}))
@@ -128,8 +128,8 @@ class Writer:
         self._file.flush()
         os.fsync(self._file.fileno())
         self._file.close()
-        os.rename(self._path, os.path.join(self._folder, str(summary.name)))
-        fsync_path(self._folder)
+        os.rename(self._path, os.path.join(self._directory, str(summary.name)))
+        fsync_path(self._directory)
 
     def close(self) -> None:
         with suppress(OSError):         # a full disk refuses again what it has refused
@@ -139,7 +139,8 @@ class Writer:
 
 
 def _compressed(data: bytes) -> bytes:
-    """Images and archives would take most of the time, and get no smaller: a sample tells."""
+    """Compress a frame, unless a sample shows that it is incompressible, as images and archives
+    are: those would take most of the time."""
     if len(data) == FRAME:
         sample = b''.join([data[at:at + 1024] for at in range(0, FRAME, FRAME // 16)])
         if len(zlib.compress(sample, 1)) > .95 * len(sample):
@@ -147,15 +148,15 @@ def _compressed(data: bytes) -> bytes:
     return ZLIB + zlib.compress(data, 1)
 
 
-def read_summary(folder: str, name: Name, key: bytes | None) -> Summary:
-    """Damaged if the file is torn; BackupError if the key is wrong."""
-    with _opened(folder, name, key) as (_, _, summary, _):
+def read_summary(directory: str, name: Name, key: bytes | None) -> Summary:
+    """Return the summary.  Raises Damaged for a torn file, BackupError for a wrong key."""
+    with _opened(directory, name, key) as (_, _, summary, _):
         return summary
 
 
-def read_frames(folder: str, name: Name, key: bytes | None) -> Iterator[bytes]:
-    """As `Writer.add_frame` takes them; Damaged."""
-    with _opened(folder, name, key) as (file, seal, _, end):
+def read_frames(directory: str, name: Name, key: bytes | None) -> Iterator[bytes]:
+    """Yield the frames as passed to `Writer.add_frame`.  Raises Damaged."""
+    with _opened(directory, name, key) as (file, seal, _, end):
         place, number = file.seek(START), 0
         while place < end:
             length = int.from_bytes(file.read(LENGTH.size), 'big')
@@ -166,20 +167,20 @@ def read_frames(folder: str, name: Name, key: bytes | None) -> Iterator[bytes]:
             place, number = place + LENGTH.size + length, number + 1
 
 
-def read_entries(folder: str, name: Name, key: bytes | None) -> Iterator[tuple[Any, ...]]:
-    """As `Writer.add` took them; Damaged."""
+def read_entries(directory: str, name: Name, key: bytes | None) -> Iterator[tuple[Any, ...]]:
+    """Yield the entries as passed to `Writer.add`.  Raises Damaged."""
     entries = msgpack.Unpacker(use_list=False, max_buffer_size=0)
-    for frame in read_frames(folder, name, key):
+    for frame in read_frames(directory, name, key):
         entries.feed(zlib.decompress(frame[1:]) if frame[:1] == ZLIB else frame[1:])
         yield from entries
 
 
 @contextmanager
-def _opened(folder: str, name: Name, key: bytes | None) -> Iterator[
+def _opened(directory: str, name: Name, key: bytes | None) -> Iterator[
         tuple[BinaryIO, Seal, Summary, int]]:
-    """… and where its frames end."""
+    """Open a file, and yield it with its seal, its summary and the end of its frames."""
     try:
-        with open(os.path.join(folder, str(name)), 'rb') as file:
+        with open(os.path.join(directory, str(name)), 'rb') as file:
             seal = _read_header(file, name, key)
             yield file, seal, *_read_summary(file, name, seal)
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Which moments can't be restored from what is read (docs/design/backups.md, "Packs")."""
+"""Which points in time cannot be restored from what was read (docs/design/backups.md)."""
 from collections.abc import Iterable
 
 from ..client.packing.deletions import is_of_pack
@@ -11,14 +11,14 @@ PACKED = 'p'                    # the status of a transaction
 
 
 class Holes:
-    """Of one file, which follows the transaction `previous` of the cluster in this `state`.
-    `ends` are the last transactions of all branches: the cluster may have lost some unawares."""
+    """Finds the holes of one file, which follows transaction `previous`.  `ends` are the last tids
+    of all branches: the cluster may have lost some without knowing."""
 
     def __init__(self, state: State, previous: StoredMetadata | None,
                  ends: Iterable[int] = ()) -> None:
         self._found: list[Hole] = []
         self._last = previous.tid if previous else 0
-        # The highest tids that truncations have removed, of those that were not passed yet.
+        # The highest tid that each truncation has removed, for those still ahead.
         highest = {*ends, *[cut.last for cut in state.cuts if cut.tid < cut.last]}
         self._cuts = sorted([tid for tid in highest if tid > self._last], reverse=True)
         self._packed_elsewhere = previous is not None and _is_packed_elsewhere(previous)
@@ -26,7 +26,7 @@ class Holes:
         self._last_removed = 0, 0       # tid, oid
 
     def see(self, metadata: StoredMetadata) -> None:
-        """The next transaction."""
+        """Account for the next transaction."""
         tid = metadata.tid
         while self._cuts and self._cuts[-1] <= tid:
             if self._cuts.pop() < tid:
@@ -38,12 +38,13 @@ class Holes:
         self._last = tid
 
     def removed(self, oid: int) -> None:
-        """That transaction lacks a record."""
+        """Note that the current transaction lacks a record."""
         self._first_removed = self._first_removed or self._last
         self._last_removed = self._last, oid
 
     def end(self, state: State, at_end: bool) -> tuple[Hole, ...]:
-        """`state` is of after all was read; `at_end`: no transaction was known to follow."""
+        """Return the holes.  `state` dates from after the read; `at_end` means that no later
+        transaction was known."""
         tid, oid = self._last_removed
         if tid > state.packed:
             raise BackupError('the cluster is missing object %#x of transaction %#018x, which no'
@@ -61,5 +62,6 @@ class Holes:
 
 
 def _is_packed_elsewhere(metadata: StoredMetadata) -> bool:
-    """Before it was imported or restored: of several in a row, only the last one is whole."""
+    """Return whether it was packed before an import or restore.  In a run of such transactions,
+    only the last one is a consistent state."""
     return metadata.status == PACKED and not is_of_pack(metadata)

@@ -10,25 +10,25 @@ from itertools import islice
 from .branches import Branch
 from .entries import BLOB, RECORD, REMOVED, TRANSACTION
 from .errors import Damaged, LostObjects
-from .folder import Folder
+from .directory import Directory
 from .restore import Oids
 from .source import State
 
 NAMED = 10                      # oids in a message
 
 
-def check_no_loss(folder: Folder, old: Branch, new: Branch, state: State) -> Iterator[None]:
+def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State) -> Iterator[None]:
     """Raise LostObjects if `new` lacks the last revision of an object, and `old` has its data.
 
     This is a chore: it yields after each entry.  Raises Damaged if `new` is corrupt.
     """
     if not new.packed_holes() or old.origin is None or state.lacks_deletions(old.origin.history):
         return
-    lost, moment = Oids(), new.latest()
-    older = _stored(folder, old, moment)
+    lost, point = Oids(), new.latest()
+    older = _stored(directory, old, point)
     tid = old_tid = 0
     had: set[int] = set()
-    for entry in folder.entries(new.chain, moment):
+    for entry in directory.entries(new.chain, point):
         yield
         if entry[0] == TRANSACTION:
             tid = entry[1]
@@ -36,7 +36,7 @@ def check_no_loss(folder: Folder, old: Branch, new: Branch, state: State) -> Ite
             lost.set(entry[1], False)
         elif entry[0] == REMOVED:
             while old_tid < tid:
-                old_tid, had = next(older, (moment + 1, set()))
+                old_tid, had = next(older, (point + 1, set()))
                 yield
             lost.set(entry[1], old_tid == tid and entry[1] in had)
     older.close()
@@ -44,13 +44,13 @@ def check_no_loss(folder: Folder, old: Branch, new: Branch, state: State) -> Ite
         raise LostObjects(_message(named, sum(1 for _ in lost), old))
 
 
-def _stored(folder: Folder, branch: Branch, moment: int) -> Generator[
+def _stored(directory: Directory, branch: Branch, point: int) -> Generator[
         tuple[int, set[int]], None, None]:
     """Yield each tid of a branch with the oids whose data it has.  Corrupt files are skipped."""
     for link in branch.chain:
         tid, oids = 0, set[int]()
         with suppress(Damaged):
-            for entry in folder.entries([link], moment):
+            for entry in directory.entries([link], point):
                 if entry[0] == TRANSACTION:
                     yield tid, oids
                     tid, oids = entry[1], set()

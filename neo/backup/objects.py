@@ -1,4 +1,4 @@
-"""One object back into a cluster that serves, with what it refers to that is gone."""
+"""Restoring one object into a running cluster, with the deleted objects that it refers to."""
 import os
 import sqlite3
 import sys
@@ -22,7 +22,7 @@ from ..protocol.types import Encoding
 from .branches import Branch
 from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION
 from .errors import BackupError
-from .folder import Folder
+from .directory import Directory
 from .source import Source
 
 USER = 'neobackup'              # of the transactions that restore objects
@@ -37,13 +37,13 @@ class Wanted(NamedTuple):
 
 
 class ObjectRestore:
-    """Of that moment of a branch.  `spool` is a folder for temporary files, and `update(count)`
-    hears how many transactions were read.  After `plan`, `wanted` has the objects that are to be
-    written, and `lost` those that are referred to, and are not in the backup either."""
+    """Restores from a point in time of a branch.  `spool` is a temporary directory, and
+    `update(count)` receives the number of transactions read.  After `plan`, `wanted` has the
+    objects to write, and `lost` the referenced ones that the backup lacks too."""
 
-    def __init__(self, folder: Folder, branch: Branch, moment: int, source: Source, spool: str,
+    def __init__(self, directory: Directory, branch: Branch, point: int, source: Source, spool: str,
                  update: Callable[[int], None]) -> None:
-        self._folder, self._branch, self._moment = folder, branch, moment
+        self._directory, self._branch, self._point = directory, branch, point
         self._source, self._storage = source, source.storage
         self._spool, self._update = spool, update
         self._has_transaction = cache(lambda tid: source.metadata(tid) is not None)
@@ -51,7 +51,7 @@ class ObjectRestore:
         self.lost: list[int] = []
 
     def plan(self, oid: int) -> None:
-        """All of the backup is read, to know what refers to what."""
+        """Find the objects to restore.  This reads the whole backup to index the references."""
         try:
             with closing(sqlite3.connect(os.path.join(self._spool, 'index'))) as index:
                 index.execute('PRAGMA journal_mode = OFF')
@@ -67,9 +67,9 @@ class ObjectRestore:
                               % (self._spool, error))
 
     def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None, int]]:
-        """Without a tid, the object is gone; without references, they can't be read."""
+        """Yield the rows of the index.  No tid means deleted; no references means unreadable."""
         tid = count = 0
-        for entry in self._folder.entries(self._branch.chain, self._moment):
+        for entry in self._directory.entries(self._branch.chain, self._point):
             if entry[0] == TRANSACTION:
                 tid, count = entry[1], count + 1
                 self._update(count)
@@ -81,10 +81,10 @@ class ObjectRestore:
         self._check_cluster(tid)
 
     def _check_cluster(self, last: int) -> None:
-        """In another database, the same oids are those of other objects.  So they are if its files
-        were put back to older copies; after a cut, no oid is given again."""
+        """Check that the cluster is the backup's database, in which oids mean the same objects.
+        That fails if it was restored from old copies; a truncation never reuses oids."""
         oldest, _ = self._branch.chain[0]
-        state = self._source.look()
+        state = self._source.read_state()
         same = state.cluster_id == oldest.cluster_id and since(
             state.cuts, self._branch.files[0].history)
         if not (self._source.metadata(last) or same and self._source.metadata(oldest.first)):
@@ -104,7 +104,7 @@ class ObjectRestore:
             if exists and oid != first:
                 continue
             if tid is None and oid == first:
-                raise BackupError('there was no object %#x at %s' % (oid, tid_text(self._moment)))
+                raise BackupError('there was no object %#x at %s' % (oid, tid_text(self._point)))
             if tid is None:
                 self.lost.append(oid)
                 continue
@@ -130,7 +130,7 @@ class ObjectRestore:
                     self._source.name, oid, tid_text(created)))
 
     def _present(self, oid: int) -> tuple[bytes, bool]:
-        """The tid of its last revision in the cluster, and whether that is no deletion."""
+        """Return the tid of the object's last revision in the cluster, and whether it exists."""
         try:
             return self._storage.getTid(p64(oid)), True
         except POSKeyError:
@@ -141,10 +141,11 @@ class ObjectRestore:
             return z64, False
 
     def commit(self) -> int:
-        """All that is wanted, as one transaction; its tid.  ConflictError."""
+        """Commit the wanted objects in one transaction, and return its tid.  Raises
+        ConflictError."""
         storage = self._storage
         transaction = TransactionMetaData(USER, 'restore object %#x as of %s' % (
-            next(iter(self.wanted)), tid_text(self._moment)))
+            next(iter(self.wanted)), tid_text(self._point)))
         records = list(self._records())         # before anything is locked
         storage.tpc_begin(transaction)
         try:
@@ -160,12 +161,13 @@ class ObjectRestore:
             storage.tpc_abort(transaction)
 
     def _records(self) -> Iterator[tuple[int, bytes, str | None]]:
-        """`(oid, data, path of the file of a blob)`; that is whole once the next one is given."""
+        """Yield `(oid, data, blob path)`.  A blob file is complete once the next item is
+        yielded."""
         tids = sorted({wanted.tid for wanted in self.wanted.values()})
         chain = [(file, last) for file, last in self._branch.chain
                  if bisect_right(tids, file.name.after) < bisect_right(tids, last)]
         tid, path = 0, None
-        for entry in self._folder.entries(chain, tids[-1]):
+        for entry in self._directory.entries(chain, tids[-1]):
             if entry[0] == CHUNK:
                 if path is not None:
                     with open(path, 'ab') as file:
@@ -184,5 +186,5 @@ class ObjectRestore:
 def _references(data: bytes) -> bytes | None:
     try:
         return b''.join(of_record(data))
-    except Exception:                   # whatever a pickle can raise that is none
+    except Exception:                   # an invalid pickle can raise anything
         return None

@@ -4,27 +4,27 @@ from collections.abc import Callable
 
 SHARE = 10              # percent of the time
 WORK = 0.02             # seconds between two pauses, at least
-LONGEST = 0.25          # seconds of one: Ctrl-C is noticed, and who follows stays near
+LONGEST = 0.25          # longest pause, in seconds: Ctrl-C is noticed, and --follow keeps up
 
 
 class Pace:
-    """Work gets this `share` of the time, from 0 to 1, while others commit."""
+    """Limits the backup to `share` of the time, from 0 to 1, while applications commit."""
 
     def __init__(self, share: float, clock: Callable[[], float] = time.monotonic,
                  sleep: Callable[[float], None] = time.sleep) -> None:
         self._share, self._clock, self._sleep = share, clock, sleep
         self._old = 0                   # the last tid when the work began …
-        self._heard = 0                 # … and at the last look
+        self._heard = 0                 # … and at the last check
         self._since = 0.0
 
     def begin(self, last: int) -> None:
-        """What is committed after this tid is copied without pauses, or a backup might never catch
-        up."""
+        """Start pacing.  Transactions after `last` are copied without pauses, or the backup might
+        never catch up."""
         self._old = self._heard = last
         self._since = self._clock()
 
     def worked(self, tid: int, heard: int) -> None:
-        """… on this transaction; `heard` is the last one of the cluster."""
+        """Pause if it is due after work on `tid`.  `heard` is the cluster's last tid."""
         took = self._clock() - self._since
         if took >= WORK:
             if tid <= self._old and heard != self._heard:

@@ -1,4 +1,4 @@
-"""Restoring a moment into a cluster or a FileStorage: a migration whose source is a backup."""
+"""Restoring a point in time into a cluster or a FileStorage: a migration from a backup."""
 import os
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
@@ -18,7 +18,7 @@ from ..protocol.limits import MiB
 from .branches import Branch
 from .entries import BLOB, CHUNK, RECORD, TRANSACTION, Entry, transactions
 from .facts import facts_at
-from .folder import Folder
+from .directory import Directory
 from .holes import PACKED
 from .source import Source
 
@@ -26,21 +26,21 @@ PAGE = 4096                     # oids
 
 
 class BackupSide(Side):
-    """A branch up to a moment.  What is large waits in the folder `spool`."""
+    """A branch up to a point in time.  Large data is kept in the directory `spool`."""
 
     size: Any
 
-    def __init__(self, folder: Folder, branch: Branch, moment: int, spool: str) -> None:
-        super().__init__(folder.path)
-        self._entries = partial(folder.entries, branch.chain, moment)
+    def __init__(self, directory: Directory, branch: Branch, point: int, spool: str) -> None:
+        super().__init__(directory.path)
+        self._entries = partial(directory.entries, branch.chain, point)
         self._spool = spool
-        files = [file for file, _ in branch.chain if file.name.after < moment]
+        files = [file for file, _ in branch.chain if file.name.after < point]
         self.size = sum(file.transactions for file in files)
         self.has_blobs = any(file.blobs for file in files)
         holes = branch.packed_holes()
         self._starts = [hole.start for hole in holes]
         self._stops = list(accumulate([hole.stop for hole in holes], max))
-        self._facts = facts_at(folder, branch, moment)
+        self._facts = facts_at(directory, branch, point)
 
     def facts(self) -> Facts:
         return self._facts
@@ -53,7 +53,7 @@ class BackupSide(Side):
             # one follows before the end of the hole.
             revisions = [(oid, None, None) for oid in removed if oid in existing]
             if removed and max(removed) > highest:
-                # Its oid must not be given again: --object would take one object for the other.
+                # Its oid must not be reused: --object would confuse the two objects.
                 revisions.append((max(removed), None, None))
             for oid, data, data_tid in past.revisions:
                 if data_tid is not None and self._is_packed(data_tid):
@@ -74,7 +74,7 @@ class BackupSide(Side):
 
 
 class Oids:
-    """A set that takes about a bit for each."""
+    """A set of oids that takes about one bit for each."""
 
     def __init__(self) -> None:
         self._pages: dict[int, int] = {}
@@ -92,33 +92,33 @@ class Oids:
 
 
 class ClusterSide(NEOSide):
-    """It is read back as it is backed up: blobs need no files, whatever wrapper has stored them."""
+    """A cluster, read back as for a backup: blobs need no files, whatever wrapper stored them."""
 
     def __init__(self, source: Source, spool: str,
                  unavailable: Callable[[Exception], None]) -> None:
-        # Whatever ids the backup has, a cluster has taken them before.
+        # A cluster has already accepted the ids in the backup.
         super().__init__('cluster %s' % source.name, source.storage, unavailable, future=True)
         self._source, self._spool = source, spool
 
-    def transactions(self, start: int = 0) -> Any:
-        return self._steady(self._read, lambda past: past.tid, start)
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        return self._resume(self._read, lambda past: past.tid, start)
 
-    def adopt_settings(self, facts: Facts) -> Any:
-        """The cluster of the backup may have given out more oids after its last file."""
+    def adopt_settings(self, facts: Facts) -> list[str]:
+        """Adopt them with a margin: the source may have allocated oids after the last file."""
         return super().adopt_settings(facts._replace(next_oid=beyond(facts.next_oid)))
 
     def mark_restore(self, restoring: bool) -> None:
-        self._insist(ClusterFacts.mark_restore, restoring)
+        self._retry(ClusterFacts.mark_restore, restoring)
 
     def _read(self, start: int) -> Iterator[Past]:
-        found = self._source.transactions(start, self._source.look().last + 1)
+        found = self._source.transactions(start, self._source.read_state().last + 1)
         for past, _ in transactions(chain.from_iterable(entries for _, entries in found),
                                     self._spool):
             yield past
 
 
 class FileSide(NewFileSide):
-    """It is read back likewise.  Blobs are known by their files."""
+    """A FileStorage, read back in the same way.  Blobs are recognized by their files."""
 
     def __init__(self, path: str, blob_dir: str | None, spool: str) -> None:
         super().__init__(path, blob_dir)
@@ -148,7 +148,8 @@ class FileSide(NewFileSide):
 class Restore(Migration):
 
     def restore(self) -> None:
-        """Compare what is there, copy the rest, and read that back.  Interrupted."""
+        """Compare the existing transactions, copy the rest, and read it back.  Raises
+        Interrupted."""
         self.carry_facts()
         self.run()
         self.check()

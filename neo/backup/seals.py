@@ -1,4 +1,4 @@
-"""What shows that a frame of a file is as it was written: a checksum, or encryption with a key."""
+"""Integrity protection for the frames of a file: a checksum, or authenticated encryption."""
 from hashlib import blake2b
 
 from .errors import BackupError
@@ -9,8 +9,8 @@ TAG = 16                        # bytes that a seal adds
 
 
 class Checksums:
-    """Of one file, which has this random `salt`.  Frames are numbered, so that none can take the
-    place of another one.  `key_check` tells a wrong key from damage."""
+    """Seals the frames of the file with this random `salt`.  Frames are numbered, so that none can
+    replace another.  `key_check` distinguishes a wrong key from damage."""
 
     key_check = bytes(TAG)
 
@@ -21,7 +21,7 @@ class Checksums:
         return data + self._tag(number, data)
 
     def open(self, number: int, sealed: bytes) -> bytes | None:
-        """None if it was changed."""
+        """Return the data, or None if it was modified."""
         data = sealed[:-TAG]
         return data if sealed[-TAG:] == self._tag(number, data) else None
 
@@ -32,7 +32,7 @@ class Checksums:
 
 
 class Encryption:
-    """The same with AES-256-GCM.  Each file has a key of its own, so numbers are safe as nonces."""
+    """Seals with AES-256-GCM. Each file has its own key, so frame numbers are safe as nonces."""
 
     def __init__(self, salt: bytes, key: bytes) -> None:
         try:
@@ -65,7 +65,7 @@ def seal_of(salt: bytes, key: bytes | None) -> Seal:
 
 
 def read_key(path: str) -> bytes:
-    """What is in that file, without white space around it."""
+    """Return the key in a file, without surrounding whitespace."""
     with open(path, 'rb') as file:
         key = file.read(LONGEST_KEY + 1)
     if len(key) > LONGEST_KEY or len(key.strip()) < SHORTEST_KEY:

@@ -1,4 +1,4 @@
-"""A cluster, read as entries, in bounded memory, while it serves and packs."""
+"""Reading a cluster as entries, in bounded memory, while it serves and packs."""
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -11,6 +11,7 @@ from ..client.core.reads.scans import RowsRead
 from ..client.exception import BrokenData, NoObject, NoRevision
 from ..client.facts import ClusterFacts
 from ..client.records import unpack
+from ..client.Storage import Storage
 from ..cluster.facts import Facts
 from ..cluster.ids import without_chunks
 from ..cluster.timelines import since
@@ -21,11 +22,11 @@ from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION, Entry
 
 
 class State(NamedTuple):
-    """Of a cluster, at `time` or a little later."""
+    """The state of a cluster at `time`, or slightly later."""
     time: float
     cluster_id: bytes
     history: bytes
-    past: Any                   # of the client: what was read in another one does not count
+    past: Any                   # the client's timeline: reads from another one do not count
     last: int
     cuts: tuple[Cut, ...]
     packed: int                 # no record above it was removed
@@ -33,7 +34,7 @@ class State(NamedTuple):
 
     @property
     def whole_from(self) -> int:
-        """The first moment of which packs have removed nothing."""
+        """The first point in time from which packs have removed nothing."""
         return Facts(self.packed, self.collected).up_to(self.last).whole_from
 
     def lacks_deletions(self, history: bytes) -> bool:
@@ -46,20 +47,20 @@ class State(NamedTuple):
 class Source:
     """`storage` is a client of the cluster `name`, best without a cache."""
 
-    def __init__(self, name: str, storage: Any) -> None:
+    def __init__(self, name: str, storage: Storage) -> None:
         self.name, self.storage = name, storage
         self._access, self._history = storage._access, storage._history
         self.facts = ClusterFacts(storage)
 
     @property
     def heard(self) -> int:
-        """The last tid, as far as that is known without asking."""
+        """The last tid that the client knows without asking."""
         heard: int = self._access.session.core.heard
         return heard
 
-    def look(self) -> State:
-        """The primary sends a table before its answer to a later sync: every pack that has removed
-        something by now is in it."""
+    def read_state(self) -> State:
+        """Return the current state.  The primary sends a table before it answers a later sync, so
+        the state includes every pack that has removed anything."""
         while True:
             now, past = time.time(), self._access.ready().core.past
             last = self._access.run(Client.sync)
@@ -68,7 +69,7 @@ class Source:
                 return state
 
     def metadata(self, tid: int) -> StoredMetadata | None:
-        """None if there is no such transaction.  No pack removes them."""
+        """Return the metadata of a transaction, or None.  Packs never remove it."""
         found: StoredMetadata | None = self._access.run(Client.transaction_info, tid)
         return found
 
@@ -96,7 +97,7 @@ class Source:
             if stored is None and encoding == REMOVED_BY_PACK:
                 continue
             if is_dangling(record):
-                packed = self.look().packed     # a pack may have removed a deletion there
+                packed = self.read_state().packed     # a pack may have removed a deletion there
                 if (data_tid or 0) > packed:
                     raise BrokenData('the data of object %#x of transaction %#018x is missing: run'
                                      ' `neoctl check`' % (oid, tid))
@@ -153,19 +154,19 @@ class Source:
                 yield self._access.run(_ask, packet, partition, storage)
 
     def _is_packed(self, oid: int, tid: int) -> bool:
-        """Is that revision gone, or about to go?"""
-        state = self.look()
+        """Return whether a pack has removed that revision, or is about to."""
+        state = self.read_state()
         if tid > state.packed:
             return False
         answers = self._ask_each_copy(ObjectHistory(oid, state.whole_from + 1, 1))
         return tid != max([it.tid for _, revisions in answers for it in revisions], default=0)
 
 
-def _ask(core: Any, packet: Any, partition: int, storage: str) -> Any:
+def _ask(core: Client, packet: Any, partition: int, storage: str) -> Any:
     return core.attempt(RowsRead(packet, (partition,), storage))
 
 
-def _state(core: Any, now: float, last: int) -> State:
+def _state(core: Client, now: float, last: int) -> State:
     table = core.table
-    return State(now, core.cluster_id, core.history, core.past, last, tuple(table.cuts),
+    return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
                  table.packed, table.last_pack.collected)

@@ -1,4 +1,4 @@
-"""What a FileStorage has no room for: above 64 KiB it takes no user, description or extension."""
+"""FileStorage limits the user, description and extension of a transaction to 64 KiB each."""
 from typing import Any
 
 from ZODB.FileStorage import FileStorage
@@ -7,7 +7,7 @@ LONGEST = 65535                 # bytes
 
 
 def is_file(storage: Any) -> bool:
-    """Is it a FileStorage, maybe in a wrapper that compresses or encrypts?"""
+    """Return whether it is a FileStorage, possibly in a compressing or encrypting wrapper."""
     while storage is not None:
         if isinstance(storage, FileStorage):
             return True
@@ -16,12 +16,12 @@ def is_file(storage: Any) -> bool:
 
 
 def may_be_file(storage: Any) -> bool:
-    """… or is it behind a ZEO server?"""
+    """Return whether it is a FileStorage, or a ZEO client whose server may use one."""
     return is_file(storage) or type(storage).__module__.partition('.')[0] == 'ZEO'
 
 
 def fitted(past: Any) -> tuple[Any, list[str]]:
-    """The `Past` as a FileStorage can take it, and what was lost, in words."""
+    """Return the `Past` reduced to these limits, and descriptions of what was lost."""
     lost = []
     for name in 'user', 'description':
         text = getattr(past, name)
@@ -37,8 +37,8 @@ def fitted(past: Any) -> tuple[Any, list[str]]:
 
 
 def cut(text: bytes) -> bytes:
-    """What there is room for, without a part of a character of UTF-8 at the end."""
+    """Truncate a text to the limit, without splitting a UTF-8 character."""
     for end in range(LONGEST, LONGEST - 4, -1):
         if text[end] & 0xC0 != 0x80:
             return text[:end]
-    return text[:LONGEST]                       # it is something else
+    return text[:LONGEST]                       # it is not UTF-8

@@ -1,40 +1,49 @@
 """A NEO cluster as one side of a migration."""
 from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
+from typing import Any, TypeVar
 
 from transaction.interfaces import TransientError
 from ZODB.utils import p64
 
 from ..client.exception import NEOStorageError
 from ..client.facts import ClusterFacts
-from .sides import NO_BLOB_DIR, MigrationError, StorageSide, reason
+from ..client.Storage import Storage
+from ..cluster.facts import Facts
+from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
+
+T = TypeVar('T')
 
 
-def report_backup(storage, tid, age):
-    """Tell a cluster.  A warning if that can't be done, else None: the backup is good all the
-    same."""
+def report_backup(storage: Storage, tid: int, age: float) -> str | None:
+    """Report a backup to the cluster.  Return a warning if that fails: the backup is still
+    valid."""
     try:
         storage.report_backup(p64(tid), age)
     except NEOStorageError as error:
         return 'this backup could not be reported to the cluster: %s' % reason(error)
+    return None
 
 
 class NEOSide(StorageSide):
-    """`unavailable(error)` is called when the cluster, or a part of it, has been lost: it raises
-    to give up, else the same is tried again."""
+    """`unavailable(error)` is called when all or part of the cluster is lost.  It raises to give
+    up; otherwise the operation is retried."""
 
+    size: Any
     may_not_have_blobs = False
 
-    def __init__(self, name, storage, unavailable, future=False):
+    def __init__(self, name: str, storage: Storage, unavailable: Callable[[Exception], None],
+                 future: bool = False) -> None:
         super().__init__(name, storage)
         if future:                      # transactions may be far ahead of the clock
             storage._imports.future = True
         self._unavailable = unavailable
         self._adopted = 0               # the last transaction when it last adopted a pack
 
-    def survey(self, update):
-        """There are no ids that a cluster did not take, but maybe blobs for which the destination
-        has no place."""
+    def survey(self, update: Callable[[int, int], None]) -> None:
+        """Count the transactions.  Any cluster id is valid, but the destination may not take
+        blobs."""
         if self.may_not_have_blobs and self.storage._history.has_chunks():
             raise MigrationError(NO_BLOB_DIR)
         self.size = 0
@@ -42,38 +51,39 @@ class NEOSide(StorageSide):
             self.size += 1
             update(self.size, self.size)
 
-    def facts(self):
-        return self._insist(ClusterFacts.read)
+    def facts(self) -> Facts:
+        return self._retry(ClusterFacts.read)
 
-    def branch_points(self):
+    def branch_points(self) -> int:
         return len(self.storage._history.table().cuts)
 
-    def adopt_settings(self, facts):
-        return self._insist(ClusterFacts.adopt_settings, facts)
+    def adopt_settings(self, facts: Facts) -> list[str]:
+        return self._retry(ClusterFacts.adopt_settings, facts)
 
-    def adopt_pack(self, facts):
+    def adopt_pack(self, facts: Facts) -> list[str]:
         last = self.last_tid()
-        dropped = self._insist(ClusterFacts.adopt_pack, facts, self._adopted)
+        dropped = self._retry(ClusterFacts.adopt_pack, facts, self._adopted)
         if not dropped:
             self._adopted = last
         return dropped
 
-    def _insist(self, method, *arguments):
+    def _retry(self, method: Callable[..., T], *arguments: Any) -> T:
         while True:
             try:
                 return method(ClusterFacts(self.storage), *arguments)
             except TransientError as error:
                 self._unavailable(error)
 
-    def tids(self, start=0):
-        # Records are asked for only where somebody iterates over a transaction.
-        return self._steady(super().tids, int, start)
+    def tids(self, start: int = 0) -> Iterator[int]:
+        # Records are fetched only when a transaction is iterated over.
+        return self._resume(super().tids, int, start)
 
-    def transactions(self, start=0):
-        return self._steady(super().transactions, lambda past: past.tid, start)
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        return self._resume(super().transactions, lambda past: past.tid, start)
 
-    def _steady(self, read, tid_of, start=0):
-        """What `read(start)` gives, from one transaction to the next whatever is lost meanwhile."""
+    def _resume(self, read: Callable[[int], Iterable[T]], tid_of: Callable[[T], int],
+                start: int = 0) -> Iterator[T]:
+        """Yield from `read(start)`, resuming at the next transaction after a transient error."""
         while True:
             try:
                 for found in read(start):
@@ -83,21 +93,23 @@ class NEOSide(StorageSide):
             except TransientError as error:
                 self._unavailable(error)
 
-    def _known(self, oid, data, data_tid):
+    def _known(self, oid: int, data: bytes | None,
+               data_tid: int | None) -> tuple[int, bytes | None, int | None]:
         if data is None and data_tid and data_tid <= self.storage._history.table().packed:
             return oid, None, None      # the pack has removed the deletion that it points to
-        return oid, data, data_tid      # what it says of data is no hint
+        return oid, data, data_tid      # its back-pointers are reliable, not hints
 
-    def write(self, batches):
-        """`batches` must raise no TransientError: that would be taken for one of the cluster."""
-        under_way = deque()
+    def write(self, batches: Iterable[Batch]) -> Iterator[Batch]:
+        """Import the batches.  They must not raise TransientError, which would be blamed on the
+        cluster."""
+        under_way = deque[Batch]()
 
-        def taken():
+        def taken() -> Iterator[Batch]:
             for batch in batches:
                 under_way.append(batch)
                 yield batch
 
-        coming, again = taken(), []
+        coming, again = taken(), list[Batch]()
         while True:
             try:
                 for _ in self.storage.import_transactions(
@@ -106,5 +118,5 @@ class NEOSide(StorageSide):
                 return
             except TransientError as error:
                 self._unavailable(error)
-                # Whatever follows one that has failed has failed as well.
+                # All batches after a failed one have failed too.
                 again = list(under_way)

@@ -1,4 +1,4 @@
-"""Is a transaction the same at two places?  Where many are compared: checksums, to keep none."""
+"""Comparing transactions: directly, or by checksum to avoid holding many in memory."""
 import struct
 from collections.abc import Iterable
 from hashlib import blake2b
@@ -13,18 +13,18 @@ NO_DATA, NO_TID = -1, (1 << 64) - 1     # no length, and no tid
 
 
 def digest(transactions: Iterable[Past]) -> bytes:
-    """16 bytes, of several `Past`, of their number and order, and of all that is in them."""
-    whole = blake2b(digest_size=16)
+    """Return a 16-byte checksum of the number, order and contents of the transactions."""
+    checksum = blake2b(digest_size=16)
     for past in transactions:
-        whole.update(repr((*past[:5], len(past.revisions))).encode())
+        checksum.update(repr((*past[:5], len(past.revisions))).encode())
         # Of a large transaction, a cluster gives the records by oid, not as they were stored.
         for oid, data, data_tid in sorted(past.revisions, key=itemgetter(0)):
-            whole.update(_REVISION.pack(oid, NO_DATA if data is None else len(data),
+            checksum.update(_REVISION.pack(oid, NO_DATA if data is None else len(data),
                                         NO_TID if data_tid is None else data_tid))
-            whole.update(data or b'')
+            checksum.update(data or b'')
         for oid, blob in sorted(past.blobs.items()):
-            whole.update(_REVISION.pack(oid, blob.size, NO_TID) + blob.digest())
-    return whole.digest()
+            checksum.update(_REVISION.pack(oid, blob.size, NO_TID) + blob.digest())
+    return checksum.digest()
 
 
 def difference_of_blobs(ours: dict[int, Any], theirs: dict[int, Any]) -> str | None:
@@ -36,7 +36,7 @@ def difference_of_blobs(ours: dict[int, Any], theirs: dict[int, Any]) -> str | N
 
 
 def difference(ours: Past, theirs: Past) -> str | None:
-    """What of one transaction differs, in words."""
+    """Describe how two versions of a transaction differ, or return None."""
     for name in 'status', 'user', 'description', 'extension':
         if getattr(ours, name) != getattr(theirs, name):
             return '%s %r instead of %r' % (name, getattr(theirs, name), getattr(ours, name))
@@ -63,7 +63,7 @@ def without_pointers(past: Past, packed: int) -> Past:
 
 
 def is_rest_of(packed: Past, whole: Past) -> bool:
-    """Is it the same transaction, but for what packs have removed, or copied into it?"""
+    """Return whether the transactions match, except for what packs removed or copied into one."""
     data = {oid: data for oid, data, _ in whole.revisions}
     return (packed[2:5] == whole[2:5]
             and (packed.status == 'p' or len(packed.revisions) == len(data))
@@ -72,7 +72,7 @@ def is_rest_of(packed: Past, whole: Past) -> bool:
 
 
 def lacks_what_was_packed(one: Past, other: Past) -> bool:
-    """Has a pack removed something of the transaction `one`, or before it, that `other` has?"""
+    """Return whether a pack has removed something in or before `one` that `other` still has."""
     if one.tid == other.tid and {oid for oid, *_ in one.revisions} < {
             oid for oid, *_ in other.revisions}:
         return True

@@ -48,7 +48,7 @@ class FileSide(Side):
             for transaction in self._read():
                 highest.begin(u64(transaction.tid))
                 for place in self._look_at(file, transaction, highest.see, mentions):
-                    missing.look(self._record(transaction, place))
+                    missing.check(self._record(transaction, place))
                 count += 1
                 update(self.position, count)
         self.check_files(missing)

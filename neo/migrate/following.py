@@ -1,8 +1,8 @@
-"""Copying from a database that goes on to serve, and may be packed: `neomigrate --follow`.
+"""`neomigrate --follow`: copying from a database that is in use, and may be packed.
 
-A pack keeps the tids, and of each object the revision that was current at its time.  So whatever it
-has removed, the transactions above the last one that was copied complete the copy.  It only has to
-be made sure that they are of the same history.
+A pack keeps the tids, and each object's revision that was current at the pack time.  So whatever it
+removes, the transactions above the last copied one complete the copy.  They only need to belong to
+the same history.
 """
 import io
 import time
@@ -18,31 +18,31 @@ from .migration import Differ, Interrupted, Migration, reading
 from .progress import Progress
 from .sides import MigrationError, Past
 
-PAUSE = 0.25            # seconds between two looks at a source that has nothing new
-QUIET = 1.0             # seconds after the end in which it is to have nothing new
-MANY = 1000             # transactions, for which it is shown how far the copy is
-# What may pass: a server is restarted, or a pack has just removed a file.
+PAUSE = 0.25            # seconds between two polls of an idle source
+QUIET = 1.0             # seconds for which the source must be idle at the end
+MANY = 1000             # transactions from which progress is shown
+# Possibly transient: a server restarts, or a pack has just removed a file.
 FAILURES = MigrationError, POSError, OSError
 
 
 class Following:
-    """`failed(error)` hears why the source can't be read just now."""
+    """`failed(error)` is called when the source is temporarily unreadable."""
 
     def __init__(self, migration: Migration, failed: Callable[[Exception], None]) -> None:
         self._migration, self._failed = migration, failed
         self._source, self._destination = migration.source, migration.destination
         self._progress = migration.progress
-        self._is_unsure = False         # of how far the last copy has come
+        self._is_unsure = False         # how far the last copy got is unknown
 
     def run(self) -> None:
-        """Until the user wants it to end, and then once more.  Raises Interrupted if that is before
-        it has caught up."""
+        """Copy until asked to stop, then once more.  Raises Interrupted if it has not caught up
+        yet."""
         migration, stop = self._migration, self._migration.stop
         self.begin()
         has_caught_up, said = False, None
         while not stop():
             try:
-                behind = self.catch_up() if has_caught_up else self._insist()
+                behind = self.catch_up() if has_caught_up else self._retry()
                 if not has_caught_up:
                     migration.finish()  # the long part of that, while applications still run
             except Differ:
@@ -62,10 +62,10 @@ class Following:
         if not has_caught_up:
             raise Interrupted
         migration.stop = lambda: False
-        self._insist()
+        self._retry()
         migration.progress = self._progress
         time.sleep(QUIET)
-        if self._insist():
+        if self._retry():
             raise MigrationError('%s is still being written to, so %s may be missing the latest'
                                  ' transactions. Stop all applications, then run the same command'
                                  ' again' % (
@@ -73,8 +73,8 @@ class Following:
         if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
             raise self._changed()
 
-    def _insist(self) -> int:
-        """Catch up, unless the same goes wrong twice: after a pack, other things are read."""
+    def _retry(self) -> int:
+        """Catch up, retrying until an error repeats: after a pack, different data is read."""
         seen = set()
         while True:
             try:
@@ -88,7 +88,7 @@ class Following:
             time.sleep(PAUSE)
 
     def begin(self, is_known: bool = False) -> None:
-        """Look at what was copied before."""
+        """Compare what an earlier run has copied."""
         migration = self._migration
         migration.begin()
         if migration.last:
@@ -96,7 +96,7 @@ class Following:
         self._is_unsure = False
 
     def catch_up(self) -> int:
-        """Copy what is new, and read it back.  Gives how many transactions that were."""
+        """Copy the new transactions, read them back, and return their number."""
         migration = self._migration
         with reading(self._source):
             self._source.sync()
@@ -123,7 +123,7 @@ class Following:
                           self._destination.name, tid_text(self._migration.last)))
 
     def _missing(self) -> tuple[int, int]:
-        """How many transactions the destination lacks, and the tid of the first one."""
+        """Return the number of transactions that the destination lacks, and the first tid."""
         last = self._migration.last
         with reading(self._source):
             tids = self._source.tids(last)
@@ -137,9 +137,9 @@ class Following:
         return count, first or 0
 
     def _compare(self, is_known: bool) -> tuple[int, int]:
-        """Differ unless the destination has the beginning of the source, as it was before packs.
-        Gives how many transactions were not compared, and how many were.  Of a source that
-        `is_known`, a pack may have left none."""
+        """Raise Differ unless the destination has the beginning of the source, as it was before
+        packs.  Return the numbers of skipped and of compared transactions.  If the source
+        `is_known`, a pack may have removed all of them."""
         source, last = self._source, self._migration.last
         tids, count = deque[int](maxlen=self._migration.tail), 0
         with reading(source):
@@ -158,8 +158,9 @@ class Following:
         return count - len(tids), len(tids)
 
     def _check_removed(self, common: int) -> None:
-        """Differ unless a pack can have removed what the destination has after this tid.  It leaves
-        no object with an older revision, as a backup that is put back does."""
+        """Raise Differ unless a pack can have removed the destination's transactions after
+        `common`.  Unlike a restore from a backup, a pack never leaves an object at an older
+        revision."""
         changed = {oid for past in self._destination.transactions(common + 1)
                    for oid, *_ in past.revisions}
         older: set[int] = set()
@@ -174,7 +175,7 @@ class Following:
                                        self._source.name))
 
     def _is_packed(self, tid: int) -> bool:
-        """Was the source packed beyond this tid?"""
+        """Return whether the source was packed beyond this tid."""
         following = next(self._source.tids(tid), None)
         return following is not None and next(self._source.transactions(following)).status == 'p'
 

@@ -1,4 +1,4 @@
-"""Files of blobs that are not there: they are looked for before anything is changed."""
+"""Finding missing blob files before anything is changed."""
 from collections.abc import Iterator
 from typing import Any
 
@@ -12,14 +12,14 @@ NOWHERE = 1 << 63               # behind the end of any file
 
 
 class MissingFiles:
-    """`files` has a `loadBlob` that only looks for the file; `number` are not there."""
+    """Counts missing files in `number`.  `files.loadBlob` must only locate the file."""
 
     def __init__(self, files: Any) -> None:
         self._files = files
         self.number, self._first = 0, list[str]()
 
-    def look(self, record: Any) -> None:
-        """Remember this record, as ZODB's iterators give it, if it is a blob without its file."""
+    def check(self, record: Any) -> None:
+        """Count this record of a ZODB iterator if it is a blob without a file."""
         if not is_blob_record(record.data):
             return
         try:
@@ -37,16 +37,14 @@ class MissingFiles:
 
 
 class Mentions:
-    """Where `text` is in a file, from the beginning on.  Much faster than reading records.
-
-    `next` is the next place."""
+    """Finds `text` in a file, much faster than reading records.  `next` is the next offset."""
 
     def __init__(self, path: str, text: bytes) -> None:
         self._places = _places(path, text)
         self.next = next(self._places, NOWHERE)
 
     def after(self, place: int) -> int:
-        """The next one from there on."""
+        """Return the first occurrence at or after `place`."""
         while self.next < place:
             self.next = next(self._places, NOWHERE)
         return self.next

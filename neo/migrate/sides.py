@@ -241,7 +241,7 @@ class StorageSide(Side):
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
                 if self._is_file:       # others may have to fetch it
-                    missing.look(record)
+                    missing.check(record)
             update(count, count)
         self.size = count
         self.check_files(missing)

@@ -1,4 +1,4 @@
-"""neobackup: back up a NEO cluster into a folder, and restore any moment from there."""
+"""neobackup: back up a NEO cluster into a directory, and restore any point in time."""
 import argparse
 import errno
 import logging
@@ -20,7 +20,7 @@ from ..backup import report
 from ..backup.backup import Backup
 from ..backup.branches import Branch, Span, choose
 from ..backup.errors import BackupError, Damaged
-from ..backup.folder import Folder
+from ..backup.directory import Directory
 from ..backup.merging import read_merged
 from ..backup.objects import ObjectRestore
 from ..backup.pace import SHARE
@@ -48,7 +48,7 @@ EXAMPLE = """\
 To resume an interrupted backup or restore, run the same command again."""
 GRACE = 2.0                     # seconds in which a backup can finish its file after a signal
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
-# The options that each job takes, beside those of all.
+# The options of each job, in addition to the common ones.
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'keep', 'full', 'background_share'),
     '--list': ('list',),
@@ -58,13 +58,13 @@ TAKES = {
     '--object': (*CLUSTER, 'restore', 'object', 'dry_run', 'at', 'branch', 'compress')}
 
 
-def moments(text: str) -> Span:
-    """A time in whole seconds is any moment of that second."""
+def points(text: str) -> Span:
+    """Parse a point in time.  Whole seconds stand for any point within that second."""
     return tids.tid(text), tids.tid_to_keep(text)
 
 
 def oid(text: str) -> int:
-    """Only with `0x`: digits alone might be meant as decimal, or not, and name another object."""
+    """Parse an oid.  `0x` is required: bare digits are ambiguous, and might name another object."""
     try:
         found = int(text, 16) if text.lower().startswith('0x') else -1
     except ValueError:
@@ -75,7 +75,7 @@ def oid(text: str) -> int:
 
 
 def time_to_keep(text: str) -> int:
-    """Not in minutes: who writes 2m means months."""
+    """Parse a retention period.  Minutes are refused, because 2m would be meant as months."""
     if not text.endswith(('h', 'd', 'w')) or not text[:-1].strip().lstrip('0').isdigit():
         raise ValueError('%r is not a period in hours, days or weeks, such as 26h, 90d or 8w'
                          % text)
@@ -88,7 +88,7 @@ def parser() -> Parser:
                     ' restore any point in time.', epilog=EXAMPLE, allow_abbrev=False,
                     formatter_class=argparse.RawDescriptionHelpFormatter)
     add = result.add_argument
-    add('folder', metavar='DIRECTORY', help='backup directory, one per cluster; created if missing')
+    add('directory', metavar='DIRECTORY', help='backup directory of one cluster; created if needed')
     add('-m', '--masters', metavar='"HOST:PORT …"', help='addresses of the masters')
     add('-c', '--cluster', metavar='NAME', help='cluster name')
     add('--follow', action='store_true', help='keep running, and back up each commit within a'
@@ -107,7 +107,7 @@ def parser() -> Parser:
     add('--object', metavar='OID', type=typed(oid), help='restore only this object, and any deleted'
         ' objects that it refers to, in a new transaction; requires --at')
     add('-n', '--dry-run', action='store_true', help='list what --object would restore')
-    add('--at', metavar='WHEN', type=moments, help='point in time to restore: a tid, or a time, in'
+    add('--at', metavar='WHEN', type=points, help='point in time to restore: a tid, or a time, in'
         ' UTC unless it has an offset (default: the latest)')
     add('--branch', metavar='N', type=int, help='restore from this branch, as shown by --list'
         ' (default: the newest one that covers the point in time)')
@@ -122,7 +122,7 @@ def parser() -> Parser:
 
 
 def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
-    """The job, as in TAKES, and the options.  None is ignored that does not belong to it."""
+    """Return the job (a key of TAKES) and the options.  Refuse options of other jobs."""
     reader = parser()
     options = reader.parse_args(arguments)
     given = {name for name, value in vars(options).items()
@@ -148,22 +148,22 @@ class Command:
         self.progress, self.stop = Progress(sys.stderr), Stop()
 
     def run(self, job: str) -> int:
-        """The exit status."""
+        """Run the job, and return the exit status."""
         key = self.options.encryption_key
-        folder = Folder(self.options.folder, None if key is None else read_key(key))
+        directory = Directory(self.options.directory, None if key is None else read_key(key))
         if job == 'a backup':
-            with writing(folder.path), folder.writing():
-                return self.back_up(folder)
-        with folder.reading():
+            with writing(directory.path), directory.writing():
+                return self.back_up(directory)
+        with directory.reading():
             if job in ('--list', '--check'):
-                return self.show(folder)
-            read_merged(folder)
-            branch, moment = choose(folder.branches, self.options.at, self.options.branch)
+                return self.show(directory)
+            read_merged(directory)
+            branch, point = choose(directory.branches, self.options.at, self.options.branch)
             with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
                 restore = self.restore_object if job == '--object' else self.restore
-                return restore(folder, branch, moment, spool)
+                return restore(directory, branch, point, spool)
 
-    def say(self, text: str) -> None:
+    def notify(self, text: str) -> None:
         self.progress.clear()
         print('neobackup: %s' % text, file=sys.stderr, flush=True)
 
@@ -193,20 +193,20 @@ class Command:
             watcher.join()
 
     # -- the jobs ---------------------------------------------------------------------------------
-    def back_up(self, folder: Folder) -> int:
+    def back_up(self, directory: Directory) -> int:
         options = self.options
-        with closing(Backup(folder, self.connect, self.progress, self.say, self.stop, options.keep,
-                            options.full, (options.background_share or SHARE) / 100)
+        with closing(Backup(directory, self.connect, self.progress, self.notify, self.stop,
+                            options.keep, options.full, (options.background_share or SHARE) / 100)
                      ) as backup, self.closed_on_stop(backup):
             self.stop.listen()
-            if not folder.branches:
-                self.say('starting a new backup in %s' % folder.path)
+            if not directory.branches:
+                self.notify('starting a new backup in %s' % directory.path)
             if options.follow:
-                self.say('following cluster %s until Ctrl-C or SIGTERM' % options.cluster)
+                self.notify('following cluster %s until Ctrl-C or SIGTERM' % options.cluster)
                 backup.follow()
-                last = folder.current and folder.current.last
-                self.say('stopped. %s' % ('%s is complete up to %s'
-                                          % (folder.path, tid_text(last))
+                last = directory.current and directory.current.last
+                self.notify('stopped. %s' % ('%s is complete up to %s'
+                                          % (directory.path, tid_text(last))
                                           if last else 'No backup was completed'))
                 return 0
             try:
@@ -215,34 +215,35 @@ class Command:
                 raise BackupError('interrupted. To resume, run the same command')
         self.progress.clear()
         print('%s has cluster %s up to %s: %s added, %.1f MB' % (
-            folder.path, options.cluster, tid_text(state.last),
+            directory.path, options.cluster, tid_text(state.last),
             count(backup.copying.copied, 'transaction'), backup.copying.written / MB)
             if state.last else 'cluster %s is empty: nothing to back up' % options.cluster)
         return 0
 
-    def show(self, folder: Folder) -> int:
+    def show(self, directory: Directory) -> int:
         if self.options.check:
-            report.read_all(folder, self.progress)
-        print(*report.lines(folder, time.time()), sep='\n', flush=True)
-        problems = report.problems(folder)
-        if folder.current is None:
+            report.read_all(directory, self.progress)
+        print(*report.lines(directory, time.time()), sep='\n', flush=True)
+        problems = report.problems(directory)
+        if directory.current is None:
             problems.append('no backup was completed')
         for problem in problems:
-            self.say(problem)
-        if folder.damaged or any(branch.problem for branch in folder.branches):
-            self.say('replace these files from another copy, or %s' % report.other_remedy(folder))
+            self.notify(problem)
+        if directory.damaged or any(branch.problem for branch in directory.branches):
+            self.notify('replace these files from another copy, or %s'
+                        % report.other_remedy(directory))
         if self.options.check and not problems:
-            print('nothing is damaged in %s' % count(len(folder.whole), 'file'))
+            print('nothing is damaged in %s' % count(len(directory.intact), 'file'))
         return 1 if problems else 0
 
-    def restore(self, folder: Folder, branch: Branch, moment: int, spool: str) -> int:
-        source = BackupSide(folder, branch, moment, spool)
-        again = '--at %#018x --branch %d' % (moment, branch.number)
-        with self.destination(folder, branch, source, spool) as destination:
-            self.say('restoring %s from branch %d' % (tid_text(moment), branch.number))
-            if len(folder.branches) > 1 and not (self.options.at or self.options.branch):
-                self.say('that is the newest of %d branches: --list shows the others'
-                         % len(folder.branches))
+    def restore(self, directory: Directory, branch: Branch, point: int, spool: str) -> int:
+        source = BackupSide(directory, branch, point, spool)
+        again = '--at %#018x --branch %d' % (point, branch.number)
+        with self.destination(directory, branch, source, spool) as destination:
+            self.notify('restoring %s from branch %d' % (tid_text(point), branch.number))
+            if len(directory.branches) > 1 and not (self.options.at or self.options.branch):
+                self.notify('that is the newest of %d branches: --list shows the others'
+                         % len(directory.branches))
             self.stop.listen()
             restore = Restore(source, destination, self.progress, self.stop)
             try:
@@ -254,16 +255,16 @@ class Command:
                 raise BackupError('%s: %s is incomplete. --check shows what can be restored' % (
                     error, destination.name))
         for tid, lost in sorted(destination.shortened.items()):
-            self.say('%s cannot keep all metadata of transaction %#018x: %s' % (
+            self.notify('%s cannot keep all metadata of transaction %#018x: %s' % (
                 destination.name, tid, lost))
         for dropped in restore.dropped:
-            self.say('%s does not keep %s' % (destination.name, dropped))
+            self.notify('%s does not keep %s' % (destination.name, dropped))
         print('%s is restored and compared: %s, up to %s' % (
             destination.name, count(restore.total, 'transaction'), tid_text(restore.last)))
         return 0
 
     @contextmanager
-    def destination(self, folder: Folder, branch: Branch, source: BackupSide,
+    def destination(self, directory: Directory, branch: Branch, source: BackupSide,
                     spool: str) -> Iterator[Any]:
         path, blob_dir = self.options.to_filestorage, self.options.blob_dir
         with ExitStack() as stack:
@@ -276,7 +277,7 @@ class Command:
                 return
             cluster = self.connect(read_only=False)
             side = stack.enter_context(closing(ClusterSide(cluster, spool, self.unavailable)))
-            state, file = cluster.look(), branch.files[0]
+            state, file = cluster.read_state(), branch.files[0]
             if state.cluster_id == file.cluster_id:
                 # Half of a restore must not be taken for the last backup.
                 if state.history == file.history:
@@ -285,7 +286,7 @@ class Command:
                         ' with `neoctl truncate 0x0`, or resume a restore with its --branch' % (
                             side.name, branch.number))
                 try:
-                    stack.enter_context(folder.alone())
+                    stack.enter_context(directory.alone())
                 except OSError as error:
                     if error.errno not in (errno.EROFS, errno.EACCES):
                         raise
@@ -294,14 +295,14 @@ class Command:
     def unavailable(self, error: Exception) -> None:
         if self.stop():
             raise Interrupted
-        self.say('trying again: %s' % reason(error))
+        self.notify('trying again: %s' % reason(error))
 
-    def restore_object(self, folder: Folder, branch: Branch, moment: int, spool: str) -> int:
+    def restore_object(self, directory: Directory, branch: Branch, point: int, spool: str) -> int:
         cluster = self.connect(read_only=self.options.dry_run)
         with closing(cluster.storage):
-            cluster.look()              # before the long part
+            cluster.read_state()              # before the long part
             self.progress.start('reading', 0, None, False)
-            restore = ObjectRestore(folder, branch, moment, cluster, spool,
+            restore = ObjectRestore(directory, branch, point, cluster, spool,
                                     lambda done: self.progress.update(done, done))
             restore.plan(self.options.object)
             self.progress.clear()
@@ -310,7 +311,7 @@ class Command:
                     number, wanted.class_name or '?', 'replaced' if wanted.exists else 'recreated',
                     tid_text(wanted.tid)))
             for number in restore.lost:
-                self.say('object %#x is referenced, but did not exist then either' % number)
+                self.notify('object %#x is referenced, but did not exist then either' % number)
             objects = count(len(restore.wanted), 'object')
             print('%s would be restored' % objects if self.options.dry_run else
                   '%s restored by transaction %s' % (objects, tid_text(restore.commit())))
@@ -327,7 +328,7 @@ def main(arguments: list[str] | None = None) -> int:
             format='%(asctime)s %(levelname)s %(name)s: %(message)s')
         return command.run(job)
     except (MigrationError, POSError, TransientError, LockError, OSError, ValueError) as error:
-        command.say('the FileStorage is in use: ' * isinstance(error, LockError) + reason(error))
+        command.notify('the FileStorage is in use: ' * isinstance(error, LockError) + reason(error))
         return INTERRUPTED if command.stop.asked else 1
     except KeyboardInterrupt:
         return INTERRUPTED

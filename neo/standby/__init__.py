@@ -1,1 +1,1 @@
-"""Copying all that another cluster commits (docs/design/standby.md)."""
+"""The standby: asynchronous replication of another cluster (docs/design/standby.md)."""

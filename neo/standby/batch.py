@@ -44,19 +44,19 @@ class Reading:
 
 
 class Batch:
-    """Records go to the storages as they come.  It is full with `most` transactions, and has to be
-    closed.  It can be committed only by the connection of the `state` in which it was appointed."""
+    """Streams records to the storages; full at `most` transactions, and must be closed.  Only the
+    connection of the `state` in which the follower was appointed can commit it."""
 
     def __init__(self, site: Site, state: State, most: int) -> None:
         self._session, self._most = site.session, most
         self._transaction = self._session.run(_begin)
         if self._session.core.activity.connections != state.connection:
-            self.close()                # the cluster may serve by now, and take anybody's import
+            self.close()                # the cluster may be promoted by now, and accept any import
             raise TransactionFailed('the primary of cluster %s was lost' % site.name)
         self._described: list[StoredMetadata] = []
         self.imported: list[Imported] = []
-        self._records: list[Record] = []        # that were not given yet
-        self._size = self._given = self._count = 0
+        self._records: list[Record] = []        # not sent yet
+        self._size = self._sent = self._count = 0
 
     def is_full(self) -> bool:
         return (self._size >= BATCH_BYTES or self._count >= BATCH_RECORDS
@@ -68,21 +68,21 @@ class Batch:
             oids.append(record.oid)
             self._records.append(record)
             self._size += size_of(record)
-            if len(self._records) >= STORED_AT_ONCE or self._size - self._given >= BATCH_BYTES:
-                self._give()
+            if len(self._records) >= STORED_AT_ONCE or self._size - self._sent >= BATCH_BYTES:
+                self._send()
         self._count += len(oids)
         self._size += len(metadata.user) + len(metadata.description) + len(metadata.extension)
         self._described.append(metadata)
         self.imported.append(Imported(metadata.tid, tuple(oids)))
 
-    def _give(self) -> None:
-        self._given = self._size
+    def _send(self) -> None:
+        self._sent = self._size
         self._records.reverse()
         while self._records:
             self._session.run(_store, self._transaction, self._records)
 
     def commit(self) -> None:
-        self._give()
+        self._send()
         self._session.run(_vote, self._transaction, self._described, self.imported)
         self._session.run(Client.finish, self._transaction)
 
@@ -90,15 +90,15 @@ class Batch:
         self._session.call(Client.abort, self._transaction)
 
 
-def _begin(core: Any) -> Any:
+def _begin(core: Client) -> Any:
     for peer in core.peers.values():    # the upstream cluster has accepted these ids
         if peer.identified:
             core.send(peer, MayBeAhead())
     return core.begin()
 
 
-def _store(core: Any, transaction: Any, records: list[Record]) -> Any:
-    """From the last one on, until storages have to be waited for."""
+def _store(core: Client, transaction: Any, records: list[Record]) -> Any:
+    """Store records from the end of the list until the storages must be waited for."""
     operation = DONE
     while records and operation is DONE:
         if transaction.error is not None:
@@ -107,7 +107,7 @@ def _store(core: Any, transaction: Any, records: list[Record]) -> Any:
     return operation
 
 
-def _vote(core: Any, transaction: Any, described: list[StoredMetadata],
+def _vote(core: Client, transaction: Any, described: list[StoredMetadata],
           imported: list[Imported]) -> Any:
     if transaction.error is not None:
         return failed(transaction.error)

@@ -1,5 +1,5 @@
-"""What the follower does next.  Each round begins with what both primaries say, so it can be cut
-off anywhere, and another one can go on."""
+"""The standby's replication loop.  Each round starts from what both primaries report, so it can be
+interrupted anywhere and resumed by another admin node."""
 import logging
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -21,14 +21,14 @@ from .lineage import (cuts_since, has_own_collection, is_packed_beyond, last_in_
 from .sites import Site, State
 
 # Seconds:
-GLANCE = .02                    # between two looks at what the upstream primary has told
+POLL = .02                    # between two checks for upstream commits
 ROUND = .5                      # … two rounds, if there is nothing to do
 AGAIN = 2.0                     # … and after a failure
 COUNTING = 1.0                  # … two counts of the transactions that are missing
-SKIPPING = 10.0                 # … two looks at the oids that the upstream has given out
+SKIPPING = 10.0                 # … two checks of the oids that the upstream has allocated
 COUNTED = 10_000                # at once
-PASSING = 3                     # failures in a row that are no trouble, if they may pass
-START_ANEW = ('To replicate from scratch, back up this cluster, empty it while it is not a standby'
+TRANSIENT = 3                     # consecutive transient failures that are not reported
+RESYNC = ('To replicate from scratch, back up this cluster, empty it while it is not a standby'
               ' (`neoctl truncate 0x0`), then repeat STARTING_BACKUP')
 ELSEWHERE = 'STARTING_BACKUP is for the site that will become the standby'
 
@@ -43,31 +43,31 @@ class Host(Protocol):
     def log(self, level: int, message: str) -> None: ...
 
     def keep(self, after: int, last: int) -> str:
-        """Save these transactions of the own cluster, durably; where they are."""
+        """Durably save these transactions of the local cluster, and return their location."""
 
 
 class Follower:
-    """`here` and `there` are sessions, as a Site has them: with the own cluster, and the upstream
-    one.  `batch` transactions are committed as one, at most."""
+    """`here` and `there` are the sessions (see Site) with the local and the upstream cluster.  At
+    most `batch` transactions are committed together."""
 
     def __init__(self, host: Host, here: Any, there: Any, batch: int = BATCH_TRANSACTIONS) -> None:
         self._batch = batch
         self._host, self._here, self._there = host, Site(here), Site(there)
-        self._trouble, self._failures = '', 0
-        self._as_of: float | None = None        # all that was committed by then is shown here
+        self._problem, self._failures = '', 0
+        self._as_of: float | None = None        # everything committed by then is visible here
         self._missing: int | None = None        # transactions, up to …
         self._counted_to, self._counted_at = 0, 0.0
         self._more = False                      # … and there are more
         self._compared: Any = None              # the connections with which both agreed
-        self._kept: tuple[Any, str] = None, ''  # what was saved last to go back, and where
+        self._kept: tuple[Any, str] = None, ''  # the last rescue, and its location
         self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
 
     def run(self, stop: Callable[[], bool] = lambda: False) -> None:
         while not stop():
             try:
                 self._round()
-                self._trouble, self._failures = '', 0
-            except ReadOnlyError:       # another one was appointed
+                self._problem, self._failures = '', 0
+            except ReadOnlyError:       # another admin node was appointed
                 self._host.sleep(ROUND)
             except StorageError as error:
                 self._failed(error)
@@ -75,20 +75,20 @@ class Follower:
     def _failed(self, error: Exception) -> None:
         self._failures += 1
         self._missing = None
-        if isinstance(error, TransactionFailed) and self._failures <= PASSING:
-            self._host.sleep(GLANCE)
+        if isinstance(error, TransactionFailed) and self._failures <= TRANSIENT:
+            self._host.sleep(POLL)
             return
-        if str(error) != self._trouble:
+        if str(error) != self._problem:
             self._host.log(logging.WARNING, 'cannot replicate cluster %s: %s' % (
                 self._there.name, error))
-        self._trouble = str(error)
+        self._problem = str(error)
         with suppress(StorageError):
             self._report()
         self._host.sleep(AGAIN)
 
     def _report(self) -> tuple[Any, State]:
         age = None if self._as_of is None else max(0, int(1000 * (self._host.now() - self._as_of)))
-        return self._here.ask(Follow(Lag(age, self._missing, self._more, as_reason(self._trouble))))
+        return self._here.ask(Follow(Lag(age, self._missing, self._more, as_reason(self._problem))))
 
     def _round(self) -> None:
         answer, here = self._report()
@@ -96,28 +96,28 @@ class Follower:
             self._as_of = self._missing = None
             self._host.sleep(ROUND)
             return
-        began, there = self._host.now(), self._look()
+        began, there = self._host.now(), self._upstream_state()
         if there.table.follows and there.table.upstream.cluster_id == here.cluster_id:
             raise RequestRefused('cluster %s is a standby of this one: run STOPPING_BACKUP there'
                                  ' first' % self._there.name)
         if not here.table.follows:
-            self._trouble = ''
+            self._problem = ''
             self._start(here, there, answer.dry_run)
-        elif self._agree(here, there) and self._take_pack(here, there):
+        elif self._agree(here, there) and self._apply_pack(here, there):
             self._skip_oids(here, there)
             self._copy(here, there)
             if here.table.whole is None:
                 self._as_of = began
-            self._trouble = ''
+            self._problem = ''
             self._report()
             self._wait_for_more(there.last)
 
-    def _look(self) -> State:
+    def _upstream_state(self) -> State:
         return self._there.ask(Sync())[1]
 
     def _wait_for_more(self, last: int) -> None:
-        for _ in range(int(ROUND / GLANCE)):
-            self._host.sleep(GLANCE)    # what comes meanwhile shares one commit
+        for _ in range(int(ROUND / POLL)):
+            self._host.sleep(POLL)    # what comes meanwhile shares one commit
             if self._there.session.core.heard != last:
                 return
 
@@ -136,7 +136,7 @@ class Follower:
             self._here.skip_oids(beyond(self._there.next_oid()))
             self._skipped = connections, now
 
-    # -- one history ------------------------------------------------------------------------------
+    # -- timelines --------------------------------------------------------------------------------
     def _start(self, here: State, there: State, dry_run: bool) -> None:
         name = self._there.name
         if there.cluster_id == here.cluster_id:
@@ -147,18 +147,18 @@ class Follower:
         fork = last_in_both(self._here, self._there, shared(here, there))
         if here.last and not fork:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
-                                 ' %s' % (name, START_ANEW))
+                                 ' %s' % (name, RESYNC))
         packed = has_own_collection(here, there, fork) or is_packed_beyond(self._here, here, fork)
-        anew = ('this cluster was packed after %s, the last transaction that it shares with cluster'
-                ' %s. %s' % (tid_text(fork), name, START_ANEW))
+        resync = ('this cluster was packed after %s, the last transaction that it shares with'
+                  ' cluster %s. %s' % (tid_text(fork), name, RESYNC))
         if fork < here.last and took_over_last(here, there):
             raise RequestRefused(
                 'this cluster has taken over from cluster %s, and has the only copy of the'
                 ' later commits. %s: run it there. If this was a trial%s' % (
-                    name, ELSEWHERE, ': ' + anew if packed else
+                    name, ELSEWHERE, ': ' + resync if packed else
                     ', remove them first: neoctl truncate %#018x' % fork))
         if packed:
-            raise RequestRefused(anew)
+            raise RequestRefused(resync)
         text = ('the cluster would become a read-only standby of cluster %s' if dry_run
                 else 'the cluster is now a read-only standby of cluster %s') % name
         if fork < here.last and dry_run:
@@ -181,22 +181,24 @@ class Follower:
             self._own(fork, last), self._host.keep(fork, last))
 
     def _compare(self, tid: int) -> None:
-        """A database that was put back to an older copy has the same history, without its end."""
+        """Check that the upstream has this transaction.  A database restored from an old copy has
+        the same timeline, but lacks its end."""
         if self._here.described(tid) != self._there.described(tid):
             raise RequestRefused('cluster %s has lost transaction %s, which this one has. To keep'
                                  ' it, promote this cluster with STOPPING_BACKUP. %s' % (
-                                     self._there.name, tid_text(tid), START_ANEW))
+                                     self._there.name, tid_text(tid), RESYNC))
 
     def _agree(self, here: State, there: State) -> bool:
-        """Is all that is here in the upstream cluster?  Else that is seen to."""
+        """Return whether the upstream has everything that is here.  If not, take one step to fix
+        it."""
         upstream = here.table.upstream
         if there.cluster_id != upstream.cluster_id:
             raise RequestRefused('cluster %s is not the cluster that was replicated so far. %s'
-                                 % (self._there.name, START_ANEW))
+                                 % (self._there.name, RESYNC))
         if (upstream.whole or 0) > here.last:           # a forced start here has lost some
             self._set(here, upstream._replace(whole=here.last))
         elif there.history != upstream.history:
-            self._go_back(here, there)
+            self._roll_back(here, there)
         elif any(cut.last > here.last for cut in binding(here.table.cuts)):
             self._set(here, upstream, here.last)        # tids that a forced start has kept in use
         elif here.facts.collects and not there.facts.collects:
@@ -208,22 +210,22 @@ class Follower:
             return True
         return False
 
-    def _go_back(self, here: State, there: State) -> None:
+    def _roll_back(self, here: State, there: State) -> None:
         upstream = here.table.upstream
         cuts = cuts_since(there, upstream.history)
         if cuts is None:
             raise RequestRefused('cluster %s does not know the timeline that was replicated. %s'
-                                 % (self._there.name, START_ANEW))
+                                 % (self._there.name, RESYNC))
         most, text = min(here.last, left_of(there, upstream.history)), ''
         last = last_in_both(self._here, self._there, most)
         if is_packed_beyond(self._here, here, last):
             raise RequestRefused('cluster %s was truncated to %s, and this one was packed after'
-                                 ' that. %s' % (self._there.name, tid_text(last), START_ANEW))
+                                 ' that. %s' % (self._there.name, tid_text(last), RESYNC))
         shown = here.last if upstream.whole is None else min(upstream.whole, here.last)
         if last < here.last:
             text = 'cluster %s was rolled back to %s' % (self._there.name, tid_text(last))
         if last < shown and (last < most or any(cut.kept for cut in cuts)):
-            if self._kept[0] != (here.history, last, shown):    # else the rest was refused before
+            if self._kept[0] != (here.history, last, shown):    # else a refused attempt saved it
                 self._kept = (here.history, last, shown), self._keep(last, shown)
             text += '. ' + self._kept[1]
         self._as_of = self._missing = None
@@ -232,8 +234,8 @@ class Follower:
                   last if last < here.last else None, message=text)
 
     # -- packs ------------------------------------------------------------------------------------
-    def _take_pack(self, here: State, there: State) -> bool:
-        """True if there is nothing to be done about one before more is copied."""
+    def _apply_pack(self, here: State, there: State) -> bool:
+        """Apply an upstream pack.  Return True if copying can continue in this round."""
         upstream, pack = here.table.upstream, there.pack
         if here.last < there.whole_from:
             if upstream.whole is not None:
@@ -255,10 +257,10 @@ class Follower:
 
     # -- transactions -----------------------------------------------------------------------------
     def _copy(self, here: State, there: State) -> None:
-        """All up to the last one `there`.  Errors: TransactionFailed, if that has another history
-        or pack by now."""
+        """Copy up to the last transaction of `there`.  Raises TransactionFailed if the upstream's
+        timeline or pack has changed."""
         reading, last = Reading(self._there, there, here.last), here.last
-        if last < there.last and self._missing == 0:    # people switch by that: a batch may be long
+        if last < there.last and self._missing == 0:    # failover relies on it; a batch may be long
             self._missing, self._more = 1, True
             self._check_appointed(here)
         while last < there.last:
@@ -275,7 +277,7 @@ class Follower:
                     raise
                 now = self._check_same(there)
                 batch.commit()
-            last, self._trouble, self._failures = batch.imported[-1].tid, '', 0
+            last, self._problem, self._failures = batch.imported[-1].tid, '', 0
             self._count(len(batch.imported), last, now.last)
             if last < there.last:
                 self._check_appointed(here._replace(last=last))
@@ -283,22 +285,22 @@ class Follower:
             self._count(0, last, last)
 
     def _check_appointed(self, before: State) -> None:
-        """… still, and nobody else has changed anything in between."""
+        """Check that this follower is still appointed, and that no other one has made changes."""
         answer, now = self._report()
         if not answer.appointed or (now.last, now.history, now.table.upstream) != (
                 before.last, before.history, before.table.upstream):
             raise TransactionFailed('another admin node has taken over replication')
 
     def _check_same(self, before: State) -> State:
-        """Else what was read does not belong together."""
-        now = self._look()
+        """Check that the upstream was not packed or truncated, so that the reads are consistent."""
+        now = self._upstream_state()
         if now.last < before.last or _past(now) != _past(before):
             raise TransactionFailed('cluster %s was packed or truncated during the read'
                                     % self._there.name)
         return now
 
     def _count(self, copied: int, last: int, wanted: int) -> None:
-        """The transactions after `last`, up to `wanted`; none is counted twice."""
+        """Count the transactions above `last` up to `wanted`, each only once."""
         if self._missing is None or self._counted_to <= last:
             self._missing, self._counted_to = 0, last
         else:

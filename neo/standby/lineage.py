@@ -1,34 +1,35 @@
-"""Up to which transaction two clusters have the same.  Tids do not tell: they may come back after a
-truncation, and a copy by `neomigrate` has the same ones, with other chunks for its blobs."""
+"""Finding the last transaction that two clusters share.  Tids alone cannot tell: they may recur
+after a truncation, and a copy by `neomigrate` has the same tids but other blob chunks."""
 from ..cluster.timelines import since
 from ..protocol.types import MAX_TID, Cut
 from .sites import Site, State
 
 
 def cuts_since(state: State, history: bytes) -> tuple[Cut, ...] | None:
-    """None if the cluster does not know that history."""
+    """Return the branch points since that timeline, or None if the cluster does not know it."""
     return () if history == state.history else since(state.table.cuts, history) or None
 
 
 def left_of(state: State, history: bytes) -> int:
-    """Up to which tid it may still have what it had in that history."""
+    """Return the tid up to which the cluster may still have that timeline."""
     cuts = cuts_since(state, history)
     return 0 if cuts is None else min([cut.tid for cut in cuts], default=MAX_TID)
 
 
 def shared(one: State, other: State) -> int:
-    """Of two that serve, since one of them has followed the other one; 0: nothing."""
+    """Return the last tid that two writable clusters may share because one was the other's standby,
+    or 0."""
     return min(max(_copied(one, other), _copied(other, one)), one.last, other.last)
 
 
 def took_over_last(one: State, other: State) -> bool:
-    """Has `one` followed the other one, and for longer than that has ever followed it?"""
+    """Return whether `one` has replicated the other cluster further than the reverse."""
     return _copied(one, other) > _copied(other, one)
 
 
 def last_in_both(here: Site, there: Site, most: int) -> int:
-    """The last transaction up to `most`, which the tables allow.  It may be a lower one: a forced
-    start does not know what only the storages had that are away."""
+    """Return the last shared transaction up to `most`, the bound from the tables.  It may be lower:
+    a forced start does not know what only the absent storages had."""
     def is_in_both(tid: int) -> bool:
         found = here.described(tid)
         return found is not None and bool(found == there.described(tid))

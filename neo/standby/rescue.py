@@ -18,44 +18,44 @@ from ..migrate.filestorage import NewFileSide
 from ..migrate.sides import MigrationError, Past
 
 
-def rescue(storage: Storage, after: int, last: int, folder: str) -> str:
+def rescue(storage: Storage, after: int, last: int, directory: str) -> str:
     """Save the transactions with after < tid <= last in a new subdirectory, and return its path."""
     name = 'removed-%016x-%016x' % (after, last)
     try:
-        made = tempfile.mkdtemp(prefix=name + '-', suffix='.part', dir=folder)
+        made = tempfile.mkdtemp(prefix=name + '-', suffix='.part', dir=directory)
         try:
             _write(storage, after, last, made)
             path = made.removesuffix('.part')
             os.rename(made, path)
-            fsync_path(folder)
+            fsync_path(directory)
         finally:
             shutil.rmtree(made, ignore_errors=True)
     except (OSError, POSError, MigrationError) as error:
         raise NEOStorageError('transactions that only this cluster has cannot be saved in %s'
-                              ' (`rescue-dir`): %s' % (folder, error)) from error
+                              ' (`rescue-dir`): %s' % (directory, error)) from error
     return path
 
 
-def _write(storage: Storage, after: int, last: int, folder: str) -> None:
-    with closing(NewFileSide(os.path.join(folder, 'Data.fs'),
-                             os.path.join(folder, 'blobs'))) as file:
+def _write(storage: Storage, after: int, last: int, directory: str) -> None:
+    with closing(NewFileSide(os.path.join(directory, 'Data.fs'),
+                             os.path.join(directory, 'blobs'))) as file:
         for it in storage.iterator(p64(after + 1), p64(last)):
             past = Past(u64(it.tid), it.status, it.user, it.description, it.extension_bytes, ())
-            _save_long_metadata(past, folder)
+            _save_long_metadata(past, directory)
             file.restore(file.fit(past), ((u64(record.oid), record.data, None,
                                            _blob_of(storage, record)) for record in it))
         if file.last_tid() != last:
             raise NEOStorageError('the history has changed while it was being saved')
-    for parent, _, names in os.walk(folder):
+    for parent, _, names in os.walk(directory):
         for name in *names, '':
             fsync_path(os.path.join(parent, name))
 
 
-def _save_long_metadata(past: Past, folder: str) -> None:
+def _save_long_metadata(past: Past, directory: str) -> None:
     """Save each value that is too long for a FileStorage in a file of its own."""
     for name in 'user', 'description', 'extension':
         if len(value := getattr(past, name)) > LONGEST:
-            with open(os.path.join(folder, '%016x.%s' % (past.tid, name)), 'xb') as file:
+            with open(os.path.join(directory, '%016x.%s' % (past.tid, name)), 'xb') as file:
                 file.write(value)
 
 

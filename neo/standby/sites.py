@@ -10,6 +10,7 @@ from ..client.core.reads.scans import Chunk, RecordsChunk, TransactionsChunk
 from ..client.exception import RequestRefused, TransactionFailed
 from ..client.iteration import merged
 from ..cluster.facts import Facts
+from ..cluster.node import Peer
 from ..cluster.partition_table import PartitionTable
 from ..protocol.deflation import inflated
 from ..protocol.errors import ProtocolError
@@ -18,8 +19,10 @@ from ..protocol.types import ClusterState, ErrorCode, NodeKind, Pack, StoredMeta
 
 
 class Core(Client):
-    """A client without an application.  It meets each primary as if for the first time: the
-    follower itself finds out what has become of the history."""
+    """A client without an application.  It treats each primary as new: the follower itself detects
+    changes of the timeline."""
+
+    history: bytes | None
 
     def without_primary(self, reason: str) -> None:
         super().without_primary(reason)
@@ -35,12 +38,12 @@ class Core(Client):
 
 
 class State(NamedTuple):
-    """Of a cluster."""
+    """The state of a cluster."""
     cluster_id: bytes
     history: bytes
     table: PartitionTable
     last: int
-    connection: int             # counts those to its primaries
+    connection: int             # number of connections to its primaries so far
 
     @property
     def facts(self) -> Facts:
@@ -49,18 +52,18 @@ class State(NamedTuple):
 
     @property
     def pack(self) -> Pack:
-        """All that may have been removed by now."""
+        """The pack that covers everything that may have been removed so far."""
         facts = self.facts.up_to(self.last)
         return Pack(facts.packed, 0, facts.collected)
 
     @property
     def whole_from(self) -> int:
-        """The first state of which packs have removed nothing."""
+        """The first point in time from which packs have removed nothing."""
         return self.facts.up_to(self.last).whole_from
 
 
 class Request(Operation):
-    """To one primary, and no later one.  Result: `(answer, State)`."""
+    """A request that is not repeated to a later primary.  Result: `(answer, State)`."""
 
     __slots__ = 'packet',
 
@@ -68,7 +71,7 @@ class Request(Operation):
         super().__init__()
         self.packet = packet
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: Client) -> None:
         if client.phase != ClusterState.RUNNING:
             client.operations.stall(self)
         elif client.primary.knows(CopyHistory):
@@ -76,41 +79,41 @@ class Request(Operation):
         else:
             self.fail(client, _too_old(client, client.primary))
 
-    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+    def answered(self, client: Client, peer: Peer, answer: Any) -> None:
         # A table is sent before the answers that follow it.
         self.succeed(client, (answer, State(
-            client.cluster_id, client.history, client.table, getattr(answer, 'last_tid', 0),
-            client.activity.connections)))
+            client.cluster_id, client.history or b'', client.table,
+            getattr(answer, 'last_tid', 0), client.activity.connections)))
 
-    def refused(self, client: Any, peer: Any, error: Any) -> None:
+    def refused(self, client: Client, peer: Peer, error: Any) -> None:
         self.fail(client, (TransactionFailed if error.error == ErrorCode.NOT_READY
                            else RequestRefused)(error.message))
 
-    def lost(self, client: Any, peer: Any) -> None:
+    def lost(self, client: Client, peer: Peer) -> None:
         self.fail(client, TransactionFailed('the primary of cluster %s was lost' % client.cluster))
 
 
-def _too_old(client: Any, peer: Any) -> RequestRefused:
+def _too_old(client: Client, peer: Peer) -> RequestRefused:
     return RequestRefused('%s of cluster %s runs an older release: upgrade it'
                           % (peer, client.cluster))
 
 
 class Deflated(Chunk):
-    """A chunk that comes compressed, as slowly as the line wants."""
+    """A compressed chunk, which may take as long as the link needs."""
 
     __slots__ = ()
 
-    def resume(self, client: Any) -> None:
+    def resume(self, client: Client) -> None:
         for peer in client.peers.values():
             if peer.kind == NodeKind.STORAGE and not peer.knows(CopyHistory):
                 self.fail(client, _too_old(client, peer))
                 return
         super().resume(client)
 
-    def counts(self, client: Any) -> bool:
+    def counts(self, client: Client) -> bool:
         return bool(self.lacks(client))
 
-    def answered(self, client: Any, peer: Any, answer: Any) -> None:
+    def answered(self, client: Client, peer: Peer, answer: Any) -> None:
         try:
             inner = inflated(answer.parts)
             wanted = ListTransactions.Answer if self.packet.metadata else ListRecords.Answer
@@ -142,14 +145,15 @@ class Fetch(NamedTuple):
 
 
 class Coming:
-    """A chunk that is asked for before it is needed."""
+    """A prefetched chunk."""
 
-    def __init__(self, session: Any, fetch: Fetch, rows: tuple[int, ...], position: Any) -> None:
-        self._session, self.rows, self.position = session, rows, position
+    def __init__(self, session: Any, fetch: Fetch, partitions: tuple[int, ...],
+                 position: Any) -> None:
+        self._session, self.rows, self.position = session, partitions, position
         kind = DeflatedTransactions if fetch.metadata else DeflatedRecords
         start, after_oid = (position, None) if fetch.metadata else position
         self._operation = session.call(Client.attempt, kind(
-            CopyHistory(fetch.metadata, start, after_oid, fetch.stop, rows), fetch.storage))
+            CopyHistory(fetch.metadata, start, after_oid, fetch.stop, partitions), fetch.storage))
 
     def answer(self) -> Any:
         return self._session.run(lambda core: self._operation)
@@ -173,7 +177,7 @@ class Site:
         self.session.run(Client.attempt, Adopt(Facts(next_oid=next_oid)))
 
     def described(self, tid: int) -> Any:
-        """What is the same of a transaction in both clusters; None if there is none."""
+        """Return the metadata that is identical in both clusters, or None without a transaction."""
         found = tid and self.session.run(Client.transaction_info, tid)
         return found._replace(ttid=0) if found else None
 
@@ -181,16 +185,16 @@ class Site:
         return self._merged(Fetch(True, last + 1), after + 1)
 
     def records(self, after: int, last: int) -> Iterator[StoredRecord]:
-        """As they are stored, by tid and oid, the chunks of blobs too."""
+        """Return the records as stored, including blob chunks, ordered by tid and oid."""
         return self.scan(None, None, after + 1, last + 1)
 
-    def scan(self, storage: str | None, rows: tuple[int, ...] | None, start: int,
+    def scan(self, storage: str | None, partitions: tuple[int, ...] | None, start: int,
              stop: int) -> Iterator[StoredRecord]:
-        """The same as a `Scan` of all_copies.py."""
-        return self._merged(Fetch(False, stop, storage), (start, None), rows)
+        """Implement `Scan` of all_copies.py."""
+        return self._merged(Fetch(False, stop, storage), (start, None), partitions)
 
-    def _merged(self, fetch: Fetch, position: Any, rows: Any = None) -> Iterator[Any]:
-        groups = [rows] if rows else self.session.call(Client.groups)
+    def _merged(self, fetch: Fetch, position: Any, partitions: Any = None) -> Iterator[Any]:
+        groups = [partitions] if partitions else self.session.call(Client.groups)
         found: Iterator[Any] = merged(lambda *what: Coming(self.session, *what), groups, fetch,
                                       position)
         return found

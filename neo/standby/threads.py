@@ -26,21 +26,21 @@ class Cluster(NamedTuple):
 
 
 class ThreadHost:
-    """`name` is that of the admin node; in `folder` is kept what has to be removed."""
+    """`name` is the admin node's name; removed transactions are saved in `directory`."""
 
-    def __init__(self, here: Cluster, there: Cluster, name: str, folder: str,
+    def __init__(self, here: Cluster, there: Cluster, name: str, directory: str,
                  log: Callable[[int, str], None]) -> None:
-        self._here, self._there, self._name, self._folder = here, there, name, folder
+        self._here, self._there, self._name, self._directory = here, there, name, directory
         self._log = log
 
     def run(self) -> None:
-        """For ever."""
+        """Run forever."""
         while True:
             try:
                 here, there = self._session(self._here), self._session(self._there)
                 with closing(here.threads), closing(there.threads):
                     Follower(self, here, there).run()
-            except Exception:           # the admin node goes on, and so does a new follower
+            except Exception:           # the admin node continues with a new follower
                 self.log(logging.ERROR, 'restarting replication: ' + traceback.format_exc())
                 self.sleep(AGAIN)
 
@@ -65,4 +65,4 @@ class ThreadHost:
         name, masters, files = self._here
         with closing(Storage([readable(it) for it in masters], name, read_only=True, cache_size=0,
                              **files)) as storage:
-            return rescue(storage, after, last, self._folder)
+            return rescue(storage, after, last, self._directory)

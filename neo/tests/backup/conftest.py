@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.local.mariadb import in_memory
 
 from ..daemons import Cluster
@@ -21,7 +21,7 @@ def site() -> Iterator[Site]:
 
 
 @pytest.fixture
-def folder() -> Iterator[Folder]:
+def folder() -> Iterator[Directory]:
     """An empty backup directory, locked for writing."""
-    with tempfile.TemporaryDirectory(dir=in_memory()) as path, Folder(path).writing() as folder:
+    with tempfile.TemporaryDirectory(dir=in_memory()) as path, Directory(path).writing() as folder:
         yield folder

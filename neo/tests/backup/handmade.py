@@ -5,7 +5,7 @@ from typing import Any
 
 from neo.backup.entries import TRANSACTION, Entry
 from neo.backup.files import START, Name, Summary
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 
 
 def summary(after: int, last: int, branch: int = 1, copy: int = 1, **fields: Any) -> Summary:
@@ -19,7 +19,7 @@ def begun(tid: int) -> Entry:
     return TRANSACTION, tid, ' ', b'', b'', b'', ()
 
 
-def add(folder: Folder, file: Summary, entries: Iterable[Entry] | None = None) -> Name:
+def add(folder: Directory, file: Summary, entries: Iterable[Entry] | None = None) -> Name:
     """By default, the file has an empty transaction for each of its tids."""
     if entries is None:
         entries = map(begun, range(file.name.after + 1, file.name.last + 1))
@@ -30,15 +30,15 @@ def add(folder: Folder, file: Summary, entries: Iterable[Entry] | None = None) -
     return file.name
 
 
-def path_of(folder: Folder, name: Any) -> Path:
+def path_of(folder: Directory, name: Any) -> Path:
     return Path(folder.path, str(name))
 
 
-def on_disk(folder: Folder) -> set[Name]:
+def on_disk(folder: Directory) -> set[Name]:
     return set(filter(None, [Name.parse(path.name) for path in Path(folder.path).iterdir()]))
 
 
-def corrupt(folder: Folder, name: Name) -> None:
+def corrupt(folder: Directory, name: Name) -> None:
     """Change a byte of the first frame.  The summary stays readable."""
     data = bytearray(path_of(folder, name).read_bytes())
     data[START + 5] ^= 1

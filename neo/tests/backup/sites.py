@@ -17,7 +17,7 @@ from ZODB.serialize import ObjectWriter
 from ZODB.utils import p64, u64, z64
 
 from neo.backup.backup import Backup
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.backup.source import Source
 from neo.client.undo import id_of
 from neo.migrate.progress import Progress
@@ -140,7 +140,7 @@ class Site:
         """`stop` is called after each transaction."""
         def connect() -> Source:
             return Source('test', self.cluster.client(read_only=True, cache_size=0))
-        with Folder(str(self.folder)).writing() as folder, closing(Backup(
+        with Directory(str(self.folder)).writing() as folder, closing(Backup(
                 folder, connect, Progress(io.StringIO()), self.said.append, stop,
                 **options)) as backup:
             backup.run()

@@ -1,4 +1,4 @@
-"""What a Folder notices, reads, records and removes."""
+"""What a Directory notices, reads, records and removes."""
 import os
 
 import pytest
@@ -6,22 +6,22 @@ import pytest
 from neo.backup.entries import RECORD
 from neo.backup.errors import BackupError, Damaged
 from neo.backup.files import UNFINISHED, Extent
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
 
 
-def extents(folder: Folder) -> set[Extent]:
+def extents(folder: Directory) -> set[Extent]:
     return set(filter(None, map(Extent.parse, os.listdir(folder.path))))
 
 
-def test_an_empty_directory_is_no_backup(folder: Folder) -> None:
-    with pytest.raises(BackupError, match='no backup'), Folder(folder.path).reading():
+def test_an_empty_directory_is_no_backup(folder: Directory) -> None:
+    with pytest.raises(BackupError, match='no backup'), Directory(folder.path).reading():
         pass
 
 
-def test_a_writer_removes_only_unfinished_files(folder: Folder) -> None:
-    inner = Folder(str(path_of(folder, 'inner')))
+def test_a_writer_removes_only_unfinished_files(folder: Directory) -> None:
+    inner = Directory(str(path_of(folder, 'inner')))
     with inner.writing():
         name = add(inner, summary(0, 1))
     for other in UNFINISHED + '1', 'notes':
@@ -30,7 +30,7 @@ def test_a_writer_removes_only_unfinished_files(folder: Folder) -> None:
         assert set(os.listdir(inner.path)) == {str(name), 'notes', 'lock'}
 
 
-def test_a_refresh_notices_changes_and_keeps_the_rest(folder: Folder) -> None:
+def test_a_refresh_notices_changes_and_keeps_the_rest(folder: Directory) -> None:
     first, second = add(folder, summary(0, 1)), add(folder, summary(1, 2))
     known = folder.branches
     folder.refresh()
@@ -40,31 +40,31 @@ def test_a_refresh_notices_changes_and_keeps_the_rest(folder: Folder) -> None:
     assert folder.branches[0].problem
     path_of(folder, second).write_bytes(b'')
     folder.refresh()
-    assert set(folder.whole) == {first} and set(folder.damaged) == {second}
+    assert set(folder.intact) == {first} and set(folder.damaged) == {second}
 
 
-def test_a_dangling_link_is_a_corrupt_file(folder: Folder) -> None:
+def test_a_dangling_link_is_a_corrupt_file(folder: Directory) -> None:
     name = summary(0, 1).name
     path_of(folder, name).symlink_to('nowhere')
     folder.refresh()
     assert set(folder.damaged) == {name}
 
 
-def test_files_of_two_clusters_are_refused(folder: Folder) -> None:
+def test_files_of_two_clusters_are_refused(folder: Directory) -> None:
     add(folder, summary(0, 1))
     add(folder, summary(1, 2, cluster_id=b'other'))
     with pytest.raises(BackupError, match='several clusters'):
         folder.refresh()
 
 
-def test_a_file_that_cannot_be_read_back_is_not_added(folder: Folder) -> None:
-    with folder.new_file() as writer, pytest.raises(Damaged, match='does not keep'):
+def test_a_file_that_cannot_be_read_back_is_not_added(folder: Directory) -> None:
+    with folder.new_file() as writer, pytest.raises(Damaged, match='cannot be read back'):
         writer._file.write(b'a disk that inserts bytes')
         folder.add(writer, summary(0, 1))
     assert folder.current is None
 
 
-def test_entries_end_at_the_moment(folder: Folder) -> None:
+def test_entries_end_at_the_moment(folder: Directory) -> None:
     entries = [begun(1), (RECORD, 99, b'data', None), begun(2)]
     add(folder, summary(0, 2), entries)
     corrupt(folder, add(folder, summary(2, 3)))         # an earlier moment does not need it
@@ -73,7 +73,7 @@ def test_entries_end_at_the_moment(folder: Folder) -> None:
     assert list(folder.entries(chain, 2)) == entries
 
 
-def test_the_extent_is_that_of_a_complete_and_intact_branch(folder: Folder) -> None:
+def test_the_extent_is_that_of_a_complete_and_intact_branch(folder: Directory) -> None:
     add(folder, summary(0, 1, complete=False))
     folder.record_extent()
     add(folder, summary(2, 3))
@@ -85,12 +85,12 @@ def test_the_extent_is_that_of_a_complete_and_intact_branch(folder: Folder) -> N
     assert extents(folder) == {Extent(1, 1, 3)}
 
 
-def test_an_extent_is_removed_with_the_last_file_of_its_branch(folder: Folder) -> None:
+def test_an_extent_is_removed_with_the_last_file_of_its_branch(folder: Directory) -> None:
     first, second = add(folder, summary(0, 1)), add(folder, summary(1, 2))
     own, lost = Extent(1, 1, 2), Extent(2, 2, 5)        # all files of branch 2 are missing
     for extent in own, lost:
         path_of(folder, extent).touch()
-    with Folder(folder.path).reading():
+    with Directory(folder.path).reading():
         folder.refresh()
         assert not folder.remove([first, second])
     assert folder.remove([second])

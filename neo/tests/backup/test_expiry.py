@@ -5,7 +5,7 @@ from itertools import chain, repeat
 import pytest
 
 from neo.backup.expiry import new_copy_pays
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.cluster.ids import tid_at
 from neo.migrate.migration import Interrupted
 
@@ -14,7 +14,7 @@ from .test_folder import DAY, copies_after_expiry, later, three_files
 
 
 def pays(site: Site, days: int) -> bool:
-    with Folder(str(site.folder)).writing() as folder:
+    with Directory(str(site.folder)).writing() as folder:
         return new_copy_pays(folder, later(site, days), 90 * DAY)
 
 
@@ -47,7 +47,7 @@ def test_nothing_is_reported_as_removed_while_somebody_reads(site: Site) -> None
     site.back_up()
     site.back_up('--full')
     site.said.clear()
-    with Folder(str(site.folder)).reading():
+    with Directory(str(site.folder)).reading():
         assert copies_after_expiry(site, 91) == {1, 2} and not site.said
     assert copies_after_expiry(site, 91) == {2}
     assert site.said[0].startswith('removed 1 old files')

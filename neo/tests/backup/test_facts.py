@@ -11,7 +11,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64, z64
 
 from neo.backup.facts import facts_at
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.backup.restore import BackupSide, ClusterSide, Restore
 from neo.backup.source import Source
 from neo.client.undo import tid_of
@@ -49,8 +49,8 @@ def delete_and_pack(site: Site, backs_up: bool = True) -> tuple[int, int]:
 
 def as_of_2_1(site: Site, **changes: Any) -> None:
     """Rewrite all files without their facts."""
-    with Folder(str(site.folder)).writing() as folder:
-        for file in list(folder.whole.values()):
+    with Directory(str(site.folder)).writing() as folder:
+        for file in list(folder.intact.values()):
             with folder.new_file() as writer:
                 for frame in folder.frames(file.name):
                     writer.add_frame(frame)
@@ -95,7 +95,7 @@ def test_a_point_in_time_before_the_pack_is_not_packed(site: Site) -> None:
     restore = '--restore', site.folder, *address(site.cluster), '--branch', 1
     succeeds(*restore, '--at', hex(later))
     assert deleted in undoable(site.cluster.client()) and not facts_of(site.cluster).packed
-    with Folder(str(site.folder)).reading() as folder:
+    with Directory(str(site.folder)).reading() as folder:
         collection = folder.branches[0].files[1].first
     succeeds(*restore, '--at', hex(collection))
     assert deleted < facts_of(site.cluster).packed < later
@@ -115,7 +115,7 @@ def test_a_refused_restore_changes_no_setting(site: Site) -> None:
 
 def test_a_backup_of_2_1_has_the_pack_and_is_continued(site: Site) -> None:
     def packed() -> int:
-        with Folder(str(site.folder)).reading() as folder:
+        with Directory(str(site.folder)).reading() as folder:
             return facts_at(folder, folder.branches[0], folder.branches[0].last).packed
     deleted, later = delete_and_pack(site)
     site.back_up()
@@ -181,7 +181,7 @@ def interrupt_restore(site: Site, cluster: Cluster, after: int) -> None:
     def unavailable(error: Exception) -> None:
         raise error
     spool, calls = str(site.directory), count()
-    with Folder(str(site.folder)).reading() as folder, closing(ClusterSide(
+    with Directory(str(site.folder)).reading() as folder, closing(ClusterSide(
             Source('test', cluster.client()), spool, unavailable)) as destination:
         branch, = folder.branches
         with pytest.raises(Interrupted):

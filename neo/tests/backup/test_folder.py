@@ -14,7 +14,7 @@ from neo.backup.copying import Copying
 from neo.backup.errors import Damaged
 from neo.backup.expiry import new_copy_pays, remove_expired
 from neo.backup.files import Name, read_entries
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.backup.source import Source, State
 from neo.cluster.ids import tid_at, time_of
 from neo.migrate.migration import Interrupted
@@ -78,7 +78,7 @@ def test_who_stays_notices_a_file_that_is_cut_off_or_put_back(site: Site) -> Non
     three_files(site)
     middle = site.files()[1]
     whole = middle.read_bytes()
-    with Folder(str(site.folder)).writing() as folder:
+    with Directory(str(site.folder)).writing() as folder:
         os.truncate(middle, 200)
         folder.refresh()
         assert folder.branches[0].problem
@@ -176,9 +176,10 @@ def test_an_unfinished_full_backup_stays_if_the_old_one_cannot_continue(site: Si
     calls = iter([False])
     with pytest.raises(Interrupted):
         site.back_up_with(lambda: next(calls, True))
-    with Folder(str(site.folder)).reading() as folder:
+    with Directory(str(site.folder)).reading() as folder:
         copying = Copying(folder, Source('test', site.storage), print, lambda: False)
-        assert copying.unfinished(copying.look()) and not copying.spare_copies(copying.look())
+        assert copying.unfinished(copying.read_state())
+        assert not copying.spare_copies(copying.read_state())
 
 
 def test_a_large_transaction_takes_little_memory(site: Site) -> None:
@@ -203,7 +204,7 @@ def test_a_large_transaction_takes_little_memory(site: Site) -> None:
 
 def test_small_files_are_merged_and_removed_later(site: Site) -> None:
     source, states = Source('test', site.cluster.client()), {}
-    with Folder(str(site.folder)).writing() as folder:
+    with Directory(str(site.folder)).writing() as folder:
         copying = Copying(folder, source, print, lambda: False)
         for number in range(merging.MANY + 1):
             tid = site.commit({0: b'%d' % number})
@@ -222,7 +223,7 @@ def test_small_files_are_merged_and_removed_later(site: Site) -> None:
     flip(merged, 90)
     for path in site.files():
         os.utime(path, (0, time.time() - merging.GRACE))
-    with Folder(str(site.folder)).reading():
+    with Directory(str(site.folder)).reading():
         site.back_up()
     assert len(site.files()) == merging.MANY + 2
     site.back_up()
@@ -233,13 +234,13 @@ def test_small_files_are_merged_and_removed_later(site: Site) -> None:
 
 def later(site: Site, days: int, tid_days: int | None = None) -> State:
     """Return the state so many days later by the local clock, and by the tids."""
-    state = Source('test', site.storage).look()
+    state = Source('test', site.storage).read_state()
     return state._replace(time=state.time + days * DAY, last=tid_at(
         time_of(state.last) + (days if tid_days is None else tid_days) * DAY))
 
 
 def copies_after_expiry(site: Site, days: int, tid_days: int | None = None) -> set[int]:
-    with Folder(str(site.folder)).writing() as folder:
+    with Directory(str(site.folder)).writing() as folder:
         list(remove_expired(folder, later(site, days, tid_days), 90 * DAY, site.said.append))
         return {branch.copy for branch in folder.branches}
 
@@ -333,7 +334,7 @@ def test_a_new_copy_pays_after_a_pack(site: Site) -> None:
     three_files(site)
 
     def pays(days: int, tid_days: int | None = None) -> bool:
-        with Folder(str(site.folder)).reading() as folder:
+        with Directory(str(site.folder)).reading() as folder:
             return new_copy_pays(folder, later(site, days, tid_days), 90 * DAY)
     assert not pays(1000)
     site.pack()

@@ -16,7 +16,7 @@ from ZODB.utils import u64
 from neo.backup.entries import RECORD, REMOVED, TRANSACTION
 from neo.backup.errors import BackupError
 from neo.backup.files import Hole
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.backup.holes import Holes
 from neo.backup.restore import BackupSide
 from neo.backup.source import State
@@ -78,8 +78,8 @@ def test_no_clock_says_what_followed_the_last_transaction(site: Site) -> None:
 def test_the_clock_of_an_older_neobackup_is_not_trusted(site: Site) -> None:
     tid = site.commit({0: b'data'})
     site.back_up()
-    with Folder(str(site.folder)).writing() as folder, folder.new_file() as writer:
-        first, = folder.whole.values()
+    with Directory(str(site.folder)).writing() as folder, folder.new_file() as writer:
+        first, = folder.intact.values()
         folder.add(writer, first._replace(name=first.name._replace(after=tid), upto=tid + 1000))
     site.refused('--at', hex(tid + 1))
 
@@ -87,8 +87,8 @@ def test_the_clock_of_an_older_neobackup_is_not_trusted(site: Site) -> None:
 def test_a_hole_within_a_hole_counts_as_packed(site: Site) -> None:
     tid = site.commit({0: b'data'})
     site.back_up()
-    with Folder(str(site.folder)).writing() as folder, folder.new_file() as writer:
-        first, = folder.whole.values()
+    with Directory(str(site.folder)).writing() as folder, folder.new_file() as writer:
+        first, = folder.intact.values()
         for number in range(1, 8):
             writer.add((TRANSACTION, tid + number, ' ', b'', b'', b'', ()))
         writer.add((RECORD, 0, b'undone', tid + 5))
@@ -137,8 +137,8 @@ def test_a_run_goes_on_if_a_pack_overtakes_it(site: Site) -> None:
 def test_an_undo_points_to_what_another_copy_has_packed(site: Site) -> None:
     site.commit({0: b'data'})
     site.back_up()
-    with Folder(str(site.folder)).writing() as folder, folder.new_file() as writer:
-        first, = folder.whole.values()
+    with Directory(str(site.folder)).writing() as folder, folder.new_file() as writer:
+        first, = folder.intact.values()
         tid = first.name.last
         for entry in [(TRANSACTION, tid + 1, ' ', b'', b'', b'', (1,)), (REMOVED, 1),
                       (TRANSACTION, tid + 2, ' ', b'', b'', b'', (1,)),
@@ -256,7 +256,7 @@ def test_a_restore_into_the_same_cluster(site: Site) -> None:
     assert 'is not empty' in fails(*restore)
     site.truncate(0)
     assert 'is empty' in site.back_up()
-    with Folder(str(site.folder)).writing():
+    with Directory(str(site.folder)).writing():
         assert 'another neobackup' in fails(*restore)
     succeeds(*restore, '--at', hex(early))
     assert site.contents() == then

@@ -12,7 +12,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from neo.backup.errors import LostObjects
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.client.exception import BrokenData
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import CHUNKS
@@ -235,7 +235,7 @@ def test_a_mirror_that_keeps_a_removed_full_backup_restores_the_latest_state(sin
     site.back_up()
     site.back_up('--full')
     shutil.copytree(site.folder, mirror)
-    with Folder(str(site.folder)).writing() as folder:
+    with Directory(str(site.folder)).writing() as folder:
         assert folder.remove(folder.branches[-1].names)
     kept = site.commit({1: b'two'})
     site.commit({1: b'truncated'})

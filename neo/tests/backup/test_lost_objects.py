@@ -4,7 +4,7 @@ import pytest
 from neo.backup.entries import BLOB, CHUNK, RECORD, REMOVED, Entry
 from neo.backup.errors import LostObjects
 from neo.backup.files import Hole
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.backup.losses import NAMED, check_no_loss
 from neo.backup.source import State
 from neo.protocol.types import Cut
@@ -16,12 +16,12 @@ DATA, DELETION, GONE = (RECORD, 7, b'data', None), (RECORD, 7, None, None), (REM
 A_BLOB = [(BLOB, 7, b'data', None), (CHUNK, b'bytes')]
 
 
-def write(folder: Folder, old: list[Entry], new: list[Entry]) -> None:
+def write(folder: Directory, old: list[Entry], new: list[Entry]) -> None:
     add(folder, summary(0, 9), old)
     add(folder, summary(0, 9, 2, 2, holes=(Hole(1, 5, True),)), new)
 
 
-def complaint(folder: Folder, state: State = STATE) -> str:
+def complaint(folder: Directory, state: State = STATE) -> str:
     old, new = folder.branches
     try:
         list(check_no_loss(folder, old, new, state))
@@ -43,27 +43,27 @@ def complaint(folder: Folder, state: State = STATE) -> str:
     ([DATA, begun(2), DELETION], [GONE, begun(2), GONE], False),
     ([DATA], [GONE, begun(2), GONE], False),            # the old backup ends before the deletion
     ([begun(3), DATA], [begun(2), GONE], False)])
-def test_the_last_revision_decides(folder: Folder, old: list[Entry], new: list[Entry],
+def test_the_last_revision_decides(folder: Directory, old: list[Entry], new: list[Entry],
                                    is_lost: bool) -> None:
     write(folder, [begun(1), *old], [begun(1), *new])
     said = complaint(folder)
     assert 'lost object 0x7, which' in said if is_lost else not said
 
 
-def test_garbage_whose_deletion_was_truncated_is_not_lost(folder: Folder) -> None:
+def test_garbage_whose_deletion_was_truncated_is_not_lost(folder: Directory) -> None:
     write(folder, [begun(1), DATA], [begun(1), GONE])
     cut = Cut(former=b'history', history=b'later', tid=4, last=9, kept=())
     assert not complaint(folder, STATE._replace(history=b'later', cuts=(cut,)))
 
 
-def test_an_unreadable_old_backup_proves_nothing(folder: Folder) -> None:
+def test_an_unreadable_old_backup_proves_nothing(folder: Directory) -> None:
     write(folder, [begun(1), DATA], [begun(1), GONE])
     path_of(folder, folder.branches[0].names[0]).write_bytes(b'')
     folder.refresh()
     assert not complaint(folder)
 
 
-def test_only_the_first_oids_are_named(folder: Folder) -> None:
+def test_only_the_first_oids_are_named(folder: Directory) -> None:
     oids = range(NAMED + 2)
     write(folder, [begun(1), *[(RECORD, oid, b'data', None) for oid in oids]],
           [begun(1), *[(REMOVED, oid) for oid in oids]])

@@ -7,14 +7,14 @@ import pytest
 from neo.backup.entries import CHUNK
 from neo.backup.errors import Damaged
 from neo.backup.files import Extent, Name
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.backup.merging import (GRACE, MANY, SMALL, SOME, merge, read_merged, remove_merged,
                                 remove_old_extents)
 
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
 
 
-def append(folder: Folder, count: int, large: bool = False, level: int = 0) -> None:
+def append(folder: Directory, count: int, large: bool = False, level: int = 0) -> None:
     last = folder.branches[0].last if folder.branches else 0
     for tid in range(last + 1, last + count + 1):
         name = add(folder, summary(tid - 1, tid, level=level),
@@ -22,17 +22,17 @@ def append(folder: Folder, count: int, large: bool = False, level: int = 0) -> N
         assert (folder.size([name]) >= SMALL) == large
 
 
-def merged(folder: Folder) -> list[tuple[int, int, int]]:
+def merged(folder: Directory) -> list[tuple[int, int, int]]:
     """Merge, and return `(after, last, level)` of the new files.  The entries stay the same."""
     def entries() -> list[object]:
         return list(folder.entries(folder.branches[0].chain, 1000))
     before, names = entries(), on_disk(folder)
     list(merge(folder))
     assert entries() == before and names <= on_disk(folder)
-    return [(*name[2:], folder.whole[name].level) for name in sorted(on_disk(folder) - names)]
+    return [(*name[2:], folder.intact[name].level) for name in sorted(on_disk(folder) - names)]
 
 
-def test_many_small_files_of_one_level_are_merged(folder: Folder) -> None:
+def test_many_small_files_of_one_level_are_merged(folder: Directory) -> None:
     append(folder, 1, level=1)
     append(folder, MANY - 1)
     assert merged(folder) == []
@@ -40,14 +40,14 @@ def test_many_small_files_of_one_level_are_merged(folder: Folder) -> None:
     assert merged(folder) == [(1, MANY + 1, 1)]
 
 
-def test_fewer_are_merged_before_a_large_file(folder: Folder) -> None:
+def test_fewer_are_merged_before_a_large_file(folder: Directory) -> None:
     for count in SOME - 1, SOME:
         append(folder, count)
         append(folder, 1, large=True)
     assert merged(folder) == [(SOME, 2 * SOME, 1)]
 
 
-def test_large_files_are_not_merged(folder: Folder) -> None:
+def test_large_files_are_not_merged(folder: Directory) -> None:
     for tid in range(MANY):
         with folder.new_file() as writer:
             writer._file.seek(SMALL)            # a sparse file, whose frames are never read
@@ -56,12 +56,12 @@ def test_large_files_are_not_merged(folder: Folder) -> None:
     assert list(merge(folder)) == [] and len(on_disk(folder)) == MANY
 
 
-def doubled(folder: Folder) -> tuple[Name, set[Name]]:
+def doubled(folder: Directory) -> tuple[Name, set[Name]]:
     """Write a merged file, and the two that it has replaced."""
     return add(folder, summary(0, 2, level=1)), {add(folder, summary(it, it + 1)) for it in (0, 1)}
 
 
-def test_only_what_a_merged_file_contains_is_removed(folder: Folder) -> None:
+def test_only_what_a_merged_file_contains_is_removed(folder: Directory) -> None:
     _, small = doubled(folder)
     for after, last in (1, 3), (2, 3), (2, 4):  # one overlaps, and one is shorter than another
         add(folder, summary(after, last))
@@ -73,18 +73,18 @@ def test_only_what_a_merged_file_contains_is_removed(folder: Folder) -> None:
     assert list(remove_merged(folder, time.time() + GRACE + 1)) == []       # nothing is read again
 
 
-def test_small_files_stay_if_the_merged_one_is_corrupt(folder: Folder) -> None:
+def test_small_files_stay_if_the_merged_one_is_corrupt(folder: Directory) -> None:
     name, small = doubled(folder)
     corrupt(folder, name)
     with pytest.raises(Damaged):
         list(remove_merged(folder, time.time() + GRACE + 1))
     assert on_disk(folder) == {name, *small}
-    with Folder(folder.path).reading() as reader:
+    with Directory(folder.path).reading() as reader:
         read_merged(reader)
         assert {file.name for file in reader.branches[0].files} == small
 
 
-def test_the_last_extent_of_each_branch_stays(folder: Folder) -> None:
+def test_the_last_extent_of_each_branch_stays(folder: Directory) -> None:
     add(folder, summary(0, 2, 2, 2))
     add(folder, summary(0, 2, 3, 3))
     orphan, replaced, last = Extent(1, 1, 2), Extent(2, 2, 1), {Extent(2, 2, 2), Extent(3, 3, 2)}

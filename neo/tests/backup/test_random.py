@@ -10,7 +10,7 @@ import pytest
 from ZODB.POSException import UndoError
 from ZODB.utils import u64
 
-from neo.backup.folder import Folder
+from neo.backup.directory import Directory
 from neo.cluster.ids import time_of
 from neo.migrate.migration import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
@@ -94,7 +94,7 @@ def test_all_that_is_offered_is_what_was(site: Site, seed: int) -> None:
     site.back_up()
     succeeds('--check', site.folder)
     assert site.restored() == site.contents()
-    with Folder(str(site.folder)).reading() as folder:
+    with Directory(str(site.folder)).reading() as folder:
         branches = folder.branches
     compared = 0
     for branch in branches:

@@ -117,7 +117,7 @@ def test_a_blob_that_differs(tmp_path, destination):
     source, blob_dirs = str(tmp_path / 'blobs.fs'), [str(tmp_path / name) for name in 'ab']
     databases.with_blobs(source, blob_dirs[0])
     shutil.copy(source, destination)
-    shutil.copytree(*blob_dirs)
+    shutil.copytree(blob_dirs[0], blob_dirs[1])
     path = max((path for path in Path(blob_dirs[1]).rglob('*.blob')), key=os.path.getsize)
     path.chmod(0o600)
     path.write_bytes(path.read_bytes()[:-1] + b'!')

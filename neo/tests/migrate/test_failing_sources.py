@@ -2,6 +2,8 @@
 import time
 from functools import partial
 
+from typing import Any, cast
+
 import pytest
 from transaction.interfaces import TransientError
 from ZODB.FileStorage import FileStorage
@@ -60,7 +62,7 @@ class Cluster:
 def test_a_source_that_fails_is_no_success(destination, last):
     """… whatever kind of error it is: after it, the iterator of the source is at its end."""
     failing = StorageSide('source', filled(Failing(1, last)))
-    to = NEOSide('cluster', Cluster(destination), pytest.fail)
+    to = NEOSide('cluster', cast(Any, Cluster(destination)), lambda error: pytest.fail(str(error)))
     job = Migration(failing, to, silence(), batch=2)
     with pytest.raises(MigrationError, match="source cannot be read: the server is away"):
         job.run()

@@ -277,7 +277,7 @@ def test_a_pack_is_repeated_when_its_transactions_are_here(
     tids, short.refusals = short.tids, refusals
     here = packed(short.follows(tids[1] if is_hiding else None), tids[own[0]], tids[own[1]])
     there = packed(short.there, tids[theirs[0]], tids[theirs[1]])
-    assert short.follower._take_pack(here, there) == (expected == 'copy')
+    assert short.follower._apply_pack(here, there) == (expected == 'copy')
     assert [(order.upstream.whole, order.pack) for order in short.orders] == {
         'copy': [], 'hide': [(here.last, NO_PACK)], 'pack': [(None, there.pack)]}[expected]
 

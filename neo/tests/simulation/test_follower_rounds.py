@@ -13,7 +13,7 @@ from neo.protocol.packets import Follow, SetPackGc
 from neo.protocol.types import Encoding, Lag, Record, StoredMetadata
 from neo.simulation.two_sites import START, STOP, TwoSites
 from neo.standby.batch import Batch, _begin, _store
-from neo.standby.follower import AGAIN, COUNTING, GLANCE, PASSING, ROUND, SKIPPING
+from neo.standby.follower import AGAIN, COUNTING, POLL, TRANSIENT, ROUND, SKIPPING
 
 from .by_hand import ByHand, commit, small_sites
 
@@ -66,9 +66,9 @@ def test_only_a_standby_of_this_cluster_is_refused_for_that(sites: TwoSites, hos
 
 def test_trouble_is_logged_once_and_passing_failures_not_at_once(host: ByHand) -> None:
     told = reports(host)
-    for _ in range(PASSING + 2):
+    for _ in range(TRANSIENT + 2):
         host.follower._failed(TransactionFailed('lost'))
-    assert host.slept == [GLANCE] * PASSING + [AGAIN] * 2 and len(host.said) == 1
+    assert host.slept == [POLL] * TRANSIENT + [AGAIN] * 2 and len(host.said) == 1
     host.restart()
     host.follower._failed(RequestRefused('refused'))
     assert [lag.trouble for lag in told] == ['lost', 'lost', 'refused']
@@ -128,7 +128,7 @@ def test_the_wait_ends_when_upstream_commits(sites: TwoSites, host: ByHand) -> N
     assert sum(host.slept) == pytest.approx(ROUND)
     host.slept.clear()
     host.follower._wait_for_more(0)
-    assert host.slept == [GLANCE]
+    assert host.slept == [POLL]
 
 
 def test_oids_are_skipped_now_and_then(sites: TwoSites, host: ByHand) -> None:

@@ -83,8 +83,8 @@ def test_it_shows_and_serves_its_last_whole_state() -> None:
 class Careless(Follower):
     """A planted bug: it shows at once what it copies."""
 
-    def _take_pack(self, here: Any, there: Any) -> bool:
-        return here.last < there.whole_from or super()._take_pack(here, there)
+    def _apply_pack(self, here: Any, there: Any) -> bool:
+        return here.last < there.whole_from or super()._apply_pack(here, there)
 
 
 def test_the_oracle_finds_a_state_that_is_not_whole() -> None:

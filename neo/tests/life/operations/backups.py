@@ -8,7 +8,7 @@ from pathlib import Path
 from ZODB.utils import p64, u64
 
 from ....backup.errors import BackupError
-from ....backup.folder import Folder
+from ....backup.directory import Directory
 from ....local.process import poll
 from ..clocks import DAY
 from ..life import Life, operation
@@ -30,7 +30,7 @@ class Backup:
 
     def spans(self) -> list[tuple[int, int, int]]:
         """List what it offers, as `--list` does: branch, first tid, last tid."""
-        with Folder(str(self.path)).reading() as folder:
+        with Directory(str(self.path)).reading() as folder:
             return [(branch.number, *span) for branch in folder.branches for span in branch.spans()]
 
     def points(self) -> list[tuple[int, Version]]:
@@ -126,7 +126,7 @@ def stop_continuous_backup(life: Life) -> None:
         return
 
     def has_all() -> bool:
-        with suppress(BackupError, FileNotFoundError), Folder(str(path)).reading() as folder:
+        with suppress(BackupError, FileNotFoundError), Directory(str(path)).reading() as folder:
             return bool(folder.current and folder.current.last == site.head.tid)
         return False
     if not poll(lambda: has_all() or not process.runs, DEADLINE, .05):

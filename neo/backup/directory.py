@@ -1,4 +1,4 @@
-"""The folder of a backup: its files, and who may read, add and remove them."""
+"""A backup directory: its files, and the locks for reading, adding and removing them."""
 import fcntl
 import os
 from collections.abc import Iterable, Iterator
@@ -14,22 +14,22 @@ from .files import (DISCARDED, UNFINISHED, Extent, Name, Summary, Writer, read_e
 LOCK = 'lock'                   # a file
 
 
-class Folder:
-    """`whole` has the summaries of its files, and `damaged` says what is wrong with the others, as
-    far as they were read.  To be used within `reading` or `writing`."""
+class Directory:
+    """`intact` maps files to their summaries, and `damaged` maps the others to their errors, as far
+    as they were read.  Use it within `reading` or `writing`."""
 
     def __init__(self, path: str, key: bytes | None = None) -> None:
         self.path, self.key = path, key
-        self.whole: dict[Name, Summary] = {}
+        self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
         self.extents: set[Extent] = set()
-        self._stamps: dict[Name, tuple[int, int] | None] = {}   # of when each was loaded
+        self._stamps: dict[Name, tuple[int, int] | None] = {}   # mtime and size at load
         self._branches: list[Branch] | None = None
 
-    # -- who uses it --------------------------------------------------------------------------
+    # -- locks --------------------------------------------------------------------------------
     @contextmanager
-    def reading(self) -> Iterator['Folder']:
-        """Files may be added meanwhile, and none is removed."""
+    def reading(self) -> Iterator['Directory']:
+        """Lock the directory for reading: files may be added meanwhile, but not removed."""
         with _locked(self.path, os.O_RDONLY | os.O_DIRECTORY, fcntl.LOCK_SH):
             self.refresh()
             if not self.branches:
@@ -37,20 +37,20 @@ class Folder:
             yield self
 
     @contextmanager
-    def writing(self) -> Iterator['Folder']:
+    def writing(self) -> Iterator['Directory']:
         """Create the directory if necessary, and lock it for writing."""
         make_directories(self.path)
         with self.alone():
             for name in os.listdir(self.path):
                 if name.startswith(UNFINISHED):
                     os.remove(os.path.join(self.path, name))
-            fsync_path(self.path)      # who was killed may have left a name that is not durable
+            fsync_path(self.path)      # a killed writer may have left a name that is not durable
             self.refresh()
             yield self
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """Nobody else adds files meanwhile."""
+        """Prevent other processes from adding files."""
         with ExitStack() as stack:
             try:
                 stack.enter_context(_locked(os.path.join(self.path, LOCK), os.O_RDWR | os.O_CREAT,
@@ -60,21 +60,21 @@ class Folder:
                                   % self.path)
             yield
 
-    # -- what it has --------------------------------------------------------------------------
+    # -- contents -----------------------------------------------------------------------------
     def refresh(self) -> None:
-        """Notice files that have come, gone or changed."""
+        """Detect files that were added, removed or changed."""
         # First, because a writer adds an extent after the files that it counts.
         extents = set(filter(None, map(Extent.parse, os.listdir(self.path))))
         if extents != self.extents:
             self.extents, self._branches = extents, None
         names = set(filter(None, map(Name.parse, os.listdir(self.path))))
-        known = {*self.whole, *self.damaged}
+        known = {*self.intact, *self.damaged}
         for name in known - names:
             self._forget(name)
         for name in sorted(names):
             if name not in known or self._stamps.get(name) != self._stamp(name):
                 self._load(name)
-        if len({file.cluster_id for file in self.whole.values()}) > 1:
+        if len({file.cluster_id for file in self.intact.values()}) > 1:
             raise BackupError('%s holds files of several clusters: use one directory for each'
                               % self.path)
 
@@ -82,7 +82,7 @@ class Folder:
         self._forget(name)
         self._stamps[name] = self._stamp(name)
         try:
-            self.whole[name] = read_summary(self.path, name, self.key)
+            self.intact[name] = read_summary(self.path, name, self.key)
         except Damaged as error:
             self.damaged[name] = str(error)
 
@@ -95,15 +95,15 @@ class Folder:
 
     def _forget(self, name: Name) -> None:
         self._stamps.pop(name, None)
-        self.whole.pop(name, None)
+        self.intact.pop(name, None)
         self.damaged.pop(name, None)
         self._branches = None
 
     @property
     def branches(self) -> list[Branch]:
-        """The newest one last."""
+        """All branches, oldest first."""
         if self._branches is None:
-            self._branches = branches_of([*self.whole, *self.damaged], self.extents, self.whole)
+            self._branches = branches_of([*self.intact, *self.damaged], self.extents, self.intact)
         return self._branches
 
     @property
@@ -113,8 +113,8 @@ class Folder:
 
     @property
     def any_file(self) -> Summary | None:
-        """It tells of which cluster all are."""
-        return next(iter(self.whole.values()), None)
+        """The summary of any file, which identifies the cluster."""
+        return next(iter(self.intact.values()), None)
 
     def stat(self, name: Name | Extent) -> os.stat_result:
         return os.stat(os.path.join(self.path, str(name)))
@@ -123,20 +123,20 @@ class Folder:
         return sum(self.stat(name).st_size for name in names)
 
     def frames(self, name: Name) -> Iterator[bytes]:
-        """Damaged; the file is not used any more then."""
+        """Yield the frames of a file.  On Damaged, stop using that file."""
         try:
             yield from read_frames(self.path, name, self.key)
         except Damaged as error:
-            self.whole.pop(name, None)
+            self.intact.pop(name, None)
             self.damaged[name], self._branches = str(error), None
             raise
 
-    def entries(self, chain: Iterable[tuple[Summary, int]], moment: int) -> Iterator[Entry]:
-        """Those of the files of a Branch, up to that moment; Damaged."""
+    def entries(self, chain: Iterable[tuple[Summary, int]], point: int) -> Iterator[Entry]:
+        """Yield the entries of a branch's chain up to a point in time.  Raises Damaged."""
         for file, last in chain:
-            if file.name.after >= moment:
+            if file.name.after >= point:
                 return
-            last = min(last, moment)
+            last = min(last, point)
             for entry in read_entries(self.path, file.name, self.key):
                 if entry[0] == TRANSACTION and entry[1] > last:
                     break
@@ -178,8 +178,8 @@ class Folder:
             self._branches = None
 
     def remove(self, names: Iterable[Name]) -> bool:
-        """False: not now, as somebody reads.  The last ones go first, so that a crash leaves the
-        beginning of a branch."""
+        """Remove files, or return False if a reader is active.  The newest go first, so that a
+        crash leaves the beginning of a branch."""
         names = set(names)
         gone = {branch.number for branch in self.branches
                 if branch.names and names.issuperset(branch.names)}
