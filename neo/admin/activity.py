@@ -1,4 +1,4 @@
-"""How busy the cluster is, and was: what the primary has told, from one moment to the next."""
+"""Current and past throughput and latency, derived from the primary's counters."""
 from __future__ import annotations
 
 from collections import deque
@@ -12,17 +12,17 @@ from ..protocol.limits import SLOW_OF_ALL
 from ..protocol.packets import DescribeActivity
 from ..protocol.types import Durations, SlowOperation, StorageActivity, Vitals
 
-KEPT = 1800.0                   # seconds that are remembered
-RATES_OVER = 60.0               # … that are looked at for what is done per second …
-QUANTILES_OVER = 300.0          # … and for how long it takes
-GAP = 4 * INTERVAL              # nothing is said of a longer time without an answer
-LOAD_OVER = 6                   # so many of the last Vitals of a node: about 10 s
+KEPT = 1800.0                   # seconds of history that are kept
+RATES_OVER = 60.0               # … that rates cover …
+QUANTILES_OVER = 300.0          # … and that latencies cover
+GAP = 4 * INTERVAL              # a longer interval between two answers gives no sample
+LOAD_OVER = 6                   # number of Vitals that a node's load covers: about 10 s
 PERCENTILES = {'p50': .5, 'p99': .99}
 Data = dict[str, Any]
 
 
 class Sample(NamedTuple):
-    """What was done in `seconds`, up to `time`."""
+    """The activity of `seconds`, up to `time`."""
     time: float
     seconds: float
     commits: Durations
@@ -41,15 +41,15 @@ class Sample(NamedTuple):
 class Activity:
 
     def __init__(self) -> None:
-        self.latest: DescribeActivity.Answer | None = None      # of the present primary …
-        self._heard = 0.0                                       # … and when
-        self._slow: tuple[SlowOperation, ...] = ()              # of the last one that knew any
+        self.latest: DescribeActivity.Answer | None = None      # from the current primary …
+        self._answered = 0.0                                       # … and when
+        self._slow: tuple[SlowOperation, ...] = ()              # from the last primary that had any
         self._samples: deque[Sample] = deque(maxlen=int(KEPT / INTERVAL))
-        self._figures: deque[Data] = deque(maxlen=self._samples.maxlen)     # of each
+        self._figures: deque[Data] = deque(maxlen=self._samples.maxlen)     # one per sample
         self._vitals: dict[str | None, list[Vitals]] = {}       # by id, of one process, in order
-        self._unsampled: list[SlowOperation] = []               # that are in no sample yet
+        self._unsampled: list[SlowOperation] = []               # not in a sample yet
         self._down_since: float | None = None                   # None: the cluster serves
-        self._downtime = 0.0                                    # that is in no sample yet
+        self._downtime = 0.0                                    # not in a sample yet
 
     def set_serving(self, since: float, serves: bool) -> None:
         if not serves and self._down_since is None and self._samples:
@@ -61,9 +61,9 @@ class Activity:
     def record_outage(self, now: float) -> None:
         """Add an empty sample while there is no primary to ask, so that the charts drop to zero."""
         if self._samples:
-            self._add(Sample(now, INTERVAL, NONE, NONE, 0, 0, (), self._take_downtime(now)))
+            self._add(Sample(now, INTERVAL, NONE, NONE, 0, 0, (), self._pop_downtime(now)))
 
-    def _take_downtime(self, now: float) -> float:
+    def _pop_downtime(self, now: float) -> float:
         seconds, self._downtime = self._downtime, 0.0
         if self._down_since is not None:
             seconds, self._down_since = seconds + now - self._down_since, now
@@ -74,51 +74,52 @@ class Activity:
         self._figures.append(sample.figures())
 
     def primary_lost(self) -> None:
-        """The next one begins anew."""
+        """Forget the counters: those of the next primary start from zero."""
         self.latest = None
         self._vitals = {}
 
-    def heard_vitals(self, nodes: Iterable[Vitals]) -> None:
+    def record_vitals(self, nodes: Iterable[Vitals]) -> None:
         self._vitals = {new.node: [
             *[it for it in self._vitals.get(new.node, ())
               if it.uptime < new.uptime and it.processor <= new.processor], new][-LOAD_OVER:]
             for new in nodes}
 
     def process(self, id: str) -> Data:
-        """What this daemon has said of itself; None what it has not."""
-        told = self._vitals.get(id)
-        if not told:
+        """Return the vitals of this daemon, with None for unknown values."""
+        vitals = self._vitals.get(id)
+        if not vitals:
             return dict.fromkeys(('version', 'uptime', 'load', 'memory', 'disk_free', 'disk_size'))
-        first, last = told[0], told[-1]
+        first, last = vitals[0], vitals[-1]
         load = None if first is last else round(
             (last.processor - first.processor) / (last.uptime - first.uptime), 3)
         return {'version': last.release, 'uptime': last.uptime // 10 ** 6, 'load': load,
                 'memory': last.memory, 'disk_free': last.disk_free, 'disk_size': last.disk_size}
 
-    def heard(self, now: float, answer: DescribeActivity.Answer) -> None:
+    def record(self, now: float, answer: DescribeActivity.Answer) -> None:
         before, self.latest = self.latest, answer
-        seconds, self._heard = now - self._heard, now
+        seconds, self._answered = now - self._answered, now
         if self._samples:
-            # A client that nobody has asked for long reports old ones, too.
+            # A client that was not polled for a long time also reports old operations.
             self._unsampled += [it for it in answer.slow if it not in self._slow
                                 and it.time > self._samples[-1].time - RATES_OVER]
             del self._unsampled[:-SLOW_OF_ALL]
         self._slow = answer.slow or self._slow
         if before is not None and 0 < seconds <= GAP:
-            former = {it.storage: it for it in before.storages}
+            previous = {it.storage: it for it in before.storages}
             self._add(Sample(
                 now, seconds, all_since(before.commits, answer.commits),
                 all_since(before.reads, answer.reads), since(before.conflicts, answer.conflicts),
                 since(before.written, answer.written),
-                tuple([_storage_since(former[it.storage], it) for it in answer.storages
-                       if it.storage in former]), self._take_downtime(now), tuple(self._unsampled)))
+                tuple([_storage_since(previous[it.storage], it) for it in answer.storages
+                       if it.storage in previous]), self._pop_downtime(now),
+                tuple(self._unsampled)))
             self._unsampled = []
 
     def _last(self, seconds: float) -> list[Sample]:
-        return [sample for sample in self._samples if sample.time > self._heard - seconds]
+        return [sample for sample in self._samples if sample.time > self._answered - seconds]
 
     def now(self) -> Data | None:
-        """None: it is not known, or not yet."""
+        """Return the current figures, or None if they are unknown."""
         if self.latest is None or not self._last(RATES_OVER):
             return None
         lately, longer = self._last(RATES_OVER), self._last(QUANTILES_OVER)
@@ -128,14 +129,14 @@ class Activity:
             for it in self.latest.storages]}
 
     def slow(self) -> list[Data]:
-        """The last one comes first."""
+        """Return the slow operations, newest first."""
         return [{'time': utc(it.time), 'client': it.client, 'seconds': short(it.microseconds / 1e6),
                  'oid': None if it.oid is None else '0x%016x' % it.oid, 'class': it.class_name,
                  'user': it.user, 'description': it.description, 'where': it.where}
                 for it in sorted(self._slow, key=lambda it: it.time, reverse=True)]
 
     def history(self) -> Data:
-        """A list for each figure, the last one last."""
+        """Return a list for each figure, oldest first."""
         return {name: [figures[name] for figures in self._figures]
                 for name in next(iter(self._figures), ())}
 
@@ -147,7 +148,7 @@ def _storage_since(before: StorageActivity, now: StorageActivity) -> StorageActi
 
 # -- figures ----------------------------------------------------------------------------------
 def rates(samples: list[Sample]) -> Data:
-    """Per second."""
+    """Return the rates per second."""
     seconds = sum([sample.seconds for sample in samples])
     given = [it for sample in samples for it in sample.storages]
     return {name: short(count / seconds) for name, count in {
@@ -159,7 +160,7 @@ def rates(samples: list[Sample]) -> Data:
 
 
 def times(samples: list[Sample]) -> Data:
-    """Seconds within which half of all was done, 99 %, and all; None: there was nothing."""
+    """Return the median, 99th percentile and maximum in seconds; None without operations."""
     parts = {**PERCENTILES, 'max': 1.0}         # a stall delays too few to move a percentile
     found = {**_quantiles('commit', [sample.commits for sample in samples], parts),
              **_quantiles('read', [sample.reads for sample in samples], parts)}
@@ -187,5 +188,5 @@ def _quantiles(name: str, durations: Iterable[Durations],
 
 
 def short(value: float) -> float:
-    """Three digits say enough."""
+    """Round to three significant digits."""
     return float('%.3g' % value)

@@ -36,7 +36,7 @@ class ActivityLook(Context):
 
     def answered(self, node, peer, answer):
         if peer is node.primary:
-            node.activity.heard(node.now, answer)
+            node.activity.record(node.now, answer)
 
     def refused(self, node, peer, error):
         pass
@@ -49,7 +49,7 @@ class VitalsLook(Context):
 
     def answered(self, node, peer, answer):
         if peer is node.primary:
-            node.activity.heard_vitals(answer.nodes)
+            node.activity.record_vitals(answer.nodes)
 
     def refused(self, node, peer, error):
         pass

@@ -1,4 +1,4 @@
-"""What Prometheus is told, in its text format."""
+"""Cluster metrics in the Prometheus text format."""
 from collections.abc import Iterator
 from itertools import accumulate
 
@@ -49,7 +49,7 @@ def labelled(labels: dict[str, str]) -> str:
 
 
 def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samples]]:
-    """`(name, help, samples)`: what is so now."""
+    """Yield `(name, help, samples)` of each gauge."""
     found = summary.summary(description)
     level, _ = health.check(description)
     lose = found['may_lose'] or {'storages': -1, 'machines': -1}

@@ -1,4 +1,4 @@
-"""What an admin node tells browsers and monitoring, as `(text, content type, HTTP status)`."""
+"""The HTTP responses of an admin node, as `(text, content type, HTTP status)`."""
 import json
 from collections.abc import Callable
 
@@ -9,16 +9,16 @@ from .activity import Activity
 
 OK, NOT_FOUND, UNAVAILABLE = 200, 404, 503
 METRICS = 'text/plain; version=0.0.4'   # the format of Prometheus
-STATUS = '/* status */'                 # in the page: where /status is put
+STATUS = '/* status */'                 # placeholder in the page for the content of /status
 Answer = tuple[str, str, int]
 
 
 def answer(latest: Callable[[], DescribeCluster.Answer], activity: Activity, page: str, path: str,
            query: dict[str, str]) -> Answer:
-    """`latest()` is what is known now.  `page` is what `/` shows; it asks for /status and /activity
-    again and again."""
+    """Answer a request.  `latest()` describes the cluster; `page` is served at `/`, and polls
+    /status and /activity."""
     if path == '/':
-        # No name or message can end the script that it stands in.
+        # Escape `<` so that no name or message can close the enclosing script element.
         known = status(latest(), activity, query)[0].replace('<', '\\u003c')
         return page.replace(STATUS, known), 'text/html', OK
     if path not in ROUTES:
@@ -35,12 +35,12 @@ def plain(problem: str | None, well: str = 'ok') -> Answer:
 
 
 def live(description: DescribeCluster.Answer, activity: Activity, query: dict[str, str]) -> Answer:
-    """This process answers."""
+    """Report that this process responds."""
     return plain(None)
 
 
 def ready(description: DescribeCluster.Answer, activity: Activity, query: dict[str, str]) -> Answer:
-    """The cluster serves."""
+    """Report whether the cluster is serving."""
     status, reason = health.check(description)
     return plain(reason if status == health.CRITICAL else None)
 
@@ -59,7 +59,7 @@ def may_stop(description: DescribeCluster.Answer, activity: Activity,
 
 def status(description: DescribeCluster.Answer, activity: Activity,
            query: dict[str, str]) -> Answer:
-    """All that there is to say, as `neoctl --json` does."""
+    """Return the full status, with the fields of `neoctl --json`."""
     level, reason = health.check(description)
     return as_json({
         'status': health.NAMES[level], 'why': reason, 'advice': health.advice(description),
@@ -71,7 +71,7 @@ def status(description: DescribeCluster.Answer, activity: Activity,
 
 def history(description: DescribeCluster.Answer, activity: Activity,
             query: dict[str, str]) -> Answer:
-    """What the charts of the page show."""
+    """Return the data for the page's charts."""
     return as_json(activity.history())
 
 

@@ -1,16 +1,16 @@
-"""How often something is done, and how long it takes: counted where it is done, in next to no time,
-added up by the primary, and compared with a moment before by who shows it."""
+"""Counters and latency histograms.  Nodes update them cheaply, the primary adds them up, and admin
+nodes derive rates from consecutive readings."""
 from bisect import bisect_left
 from itertools import accumulate, zip_longest
 
 from ..protocol.types import BOUNDS, MAX_ID, Durations
 
-INTERVAL = 5.0                  # seconds between two questions for what was done
+INTERVAL = 5.0                  # seconds between two readings
 NONE = Durations((0,) * (len(BOUNDS) + 1), 0)
 
 
 class Histogram:
-    """Counts what took how long."""
+    """Counts operations by duration."""
 
     __slots__ = 'counts', 'seconds'
 
@@ -26,7 +26,7 @@ class Histogram:
 
 
 def added(total: int, more: int) -> int:
-    """Whatever others say, a sum can be told: it begins anew when it is too high for that."""
+    """Add to a counter, which wraps around so that it fits a packet whatever peers report."""
     return (total + more) & MAX_ID
 
 
@@ -36,7 +36,7 @@ def all_added(total: Durations, more: Durations) -> Durations:
 
 
 def since(before: int, now: int) -> int:
-    """What has been added to a sum, which may have begun anew."""
+    """Return the increase of a counter that may have been reset."""
     return now - before if now >= before else now
 
 
@@ -46,8 +46,7 @@ def all_since(before: Durations, now: Durations) -> Durations:
 
 
 def quantile(durations: Durations, part: float) -> float | None:
-    """The seconds within which this part of all was done, as near as the bounds tell: three digits
-    say enough."""
+    """Estimate a quantile in seconds from the buckets, to three significant digits."""
     wanted = part * sum(durations.counts)
     for i, reached in enumerate(accumulate(durations.counts)):
         if reached and reached >= wanted:

@@ -1,19 +1,18 @@
-"""What others make a node say in its log, such as why it closes their connections: they may come
-again and again."""
+"""Rate limit for log messages that peers can trigger repeatedly, such as closed connections."""
 from typing import Any
 
 from ..protocol.limits import MAX_COMPLAINTS, REMIND_MAX
 
 
 class Complaints:
-    """Each is due once in REMIND_MAX, and no more than `most` of all are."""
+    """Allows each message once per REMIND_MAX, and at most `most` different messages."""
 
     def __init__(self, most: int = MAX_COMPLAINTS) -> None:
         self._most = most
         self._made: dict[Any, float] = {}
 
     def is_due(self, now: float, address: Any, outgoing: bool, reason: str) -> bool:
-        # Peers try again every few seconds, from another port each time.
+        # Peers retry every few seconds, from a different port each time.
         complaint = address if outgoing else address and address[0], reason
         if now < self._made.get(complaint, 0):
             return False

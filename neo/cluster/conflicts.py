@@ -10,8 +10,8 @@ RANK = attrgetter('met', 'failed', 'microseconds')
 
 
 class ConflictTable:
-    """Keeps at least the `size` objects and the `size` classes that conflict most.  One that was
-    dropped for others begins at 0 again."""
+    """Keeps at least the `size` objects and the `size` classes that conflict most.  An evicted
+    entry restarts from 0."""
 
     def __init__(self, size: int) -> None:
         self._size = size
@@ -19,7 +19,7 @@ class ConflictTable:
         self._classes: dict[object, Conflicts] = {}     # by name
 
     def add(self, more: Iterable[Conflicts]) -> None:
-        """Those without an oid are of a class; those with one count for that object only."""
+        """Add counts: those without an oid to their class, the others only to their object."""
         for new in more:
             table = self._classes if new.oid is None else self._objects
             key = new.class_name if new.oid is None else new.oid
@@ -32,6 +32,6 @@ class ConflictTable:
                     del table[dropped]
 
     def most(self) -> tuple[Conflicts, ...]:
-        """`size` objects, then `size` classes, at most; the highest count first."""
+        """Return at most `size` objects, then at most `size` classes, highest count first."""
         return (*nlargest(self._size, self._objects.values(), RANK),
                 *nlargest(self._size, self._classes.values(), RANK))

@@ -40,9 +40,8 @@ def obstacles_in(*tables: Table | None) -> dict[str, int]:
             for text, since in newer_features(table).items()}
 
 
-def going_back_text(what: str, obstacles: Mapping[str, int]) -> str:
-    """Say for the log whether a downgrade by one release is possible; `what` is the kind of file.
-    """
+def downgrade_text(what: str, obstacles: Mapping[str, int]) -> str:
+    """Return a log line on whether a downgrade by one release can open this `what` (a file)."""
     reasons = sorted(text for text, since in obstacles.items() if since == PRESENT)
     if reasons:
         return "the former release can't open this %s: %s" % (what, '; '.join(reasons))

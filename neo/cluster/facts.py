@@ -1,8 +1,9 @@
-"""What every copy of a history must know besides its transactions (docs/design/history.md)."""
-from typing import Any, NamedTuple
+"""What every copy of a database must know besides its transactions (docs/design/history.md)."""
+from typing import NamedTuple
 
 from ..protocol.limits import OID_MARGIN
-from ..protocol.types import MAX_OID, Pack
+from ..protocol.types import MAX_OID, Pack, Table
+from .partition_table import PartitionTable
 
 
 class Facts(NamedTuple):
@@ -13,7 +14,7 @@ class Facts(NamedTuple):
     collects: bool = True       # the setting `pack-gc`
 
     @classmethod
-    def of_table(cls, table: Any, next_oid: int = 0) -> 'Facts':
+    def of_table(cls, table: Table | PartitionTable, next_oid: int = 0) -> 'Facts':
         """Return the facts in a partition table.  Only the primary knows `next_oid`."""
         return cls(table.packed, table.last_pack.collected, next_oid, table.collects)
 
@@ -28,8 +29,7 @@ class Facts(NamedTuple):
 
 
 def packed_so_far(pack: Pack) -> int:
-    """Return up to which tid revisions may be gone by this pack, here or in the source of a copy.
-    """
+    """Return the tid up to which this pack may have removed revisions, here or upstream."""
     return pack.tid or pack.last
 
 

@@ -1,5 +1,4 @@
-"""Is a cluster as it was configured, and may a node be stopped without harm?  For monitoring, and
-for whoever takes a machine out for maintenance."""
+"""Health checks for monitoring, and whether a node can safely be stopped for maintenance."""
 from ..protocol.limits import FOLLOWER_LAG
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach
@@ -9,15 +8,15 @@ from .partition_table import PartitionTable
 from .quorum import agree, half, majority
 from .summary import Data, Security, drained, has_room, may_lose, security, summary
 
-OK, WARNING, CRITICAL = range(3)        # exit statuses, as monitoring plug-ins have them
+OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'
-SERVES = 'cluster'                      # a problem that is about all
+SERVES = 'cluster'                      # subject of a problem of the whole cluster
 DOWN = '%s is down'
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
 
 
 def check(description: DescribeCluster.Answer) -> tuple[int, str]:
-    """`(status, why)`: OK, WARNING if something needs attention, CRITICAL if applications cannot
+    """Return `(status, why)`: WARNING if something needs attention, CRITICAL if applications cannot
     commit."""
     wrong = problems(description)
     if not wrong:
@@ -28,17 +27,17 @@ def check(description: DescribeCluster.Answer) -> tuple[int, str]:
 
 
 def unreachable(description: DescribeCluster.Answer) -> dict[str, str]:
-    """Return {node id: who cannot reach it, and what to do}."""
+    """Return {node id: which peers cannot reach it, and what to do}."""
     return {node.id: node.condition.partition('; ')[0] for node in description.nodes if node.reach}
 
 
 def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
-    """`(what it is about, what is wrong)`: the id of a node, or a word.  While the cluster does not
-    serve, nothing else is known for certain."""
+    """Return `(subject, text)` of each problem; the subject is a node id or a keyword.  While the
+    cluster is not serving, nothing else is known for certain."""
     if not _serves(description):
         return [(SERVES, _why_not(description))]
     found = summary(description)
-    wrong = [(node.id, DOWN % node.id) for node in _missed(description)]
+    wrong = [(node.id, DOWN % node.id) for node in _down(description)]
     wrong += [(id, '%s: %s' % (id, text)) for id, text in found['trouble'].items()]
     wrong += [('filling', '%s is catching up' % it['id']) for it in found['filling']
               if it['state'] == 'RUNNING' and it['id'] not in unreachable(description)]
@@ -74,22 +73,22 @@ def _is_behind(found: Data) -> bool:
     return bool(following and (following['trouble'] or (following['seconds'] or 0) > FOLLOWER_LAG))
 
 
-def _missed(description: DescribeCluster.Answer) -> list[NodeInfo]:
-    """Masters and storages that are down, but for storages that were drained: these may be."""
+def _down(description: DescribeCluster.Answer) -> list[NodeInfo]:
+    """Return the masters and storages that are down, except fully drained storages."""
     free = [it['id'] for it in drained(description) if not it['rows']]
     return [node for node in description.nodes if node.kind in (MASTER, STORAGE)
             and node.state == NodeState.DOWN and node.id not in free]
 
 
 def advice(description: DescribeCluster.Answer) -> list[str]:
-    """What to do next, each in a sentence."""
+    """Return the recommended actions, one sentence each."""
     if description.primary is None:
         return ['Start the masters, or find out why they are unreachable.']
     if not _serves(description):
         return ['Start the missing nodes. Only if they are permanently lost, run `neoctl start'
                 ' --force`.']
     found = summary(description)
-    down = _missed(description)
+    down = _down(description)
     result = ['Start %s%s again.' % (node.name or node.id, node.name and ' (%s)' % node.id)
               for node in down]
     if any(node.kind == STORAGE for node in down):
@@ -121,7 +120,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
 
 
 def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
-    """What would be interrupted if this node were stopped now; None: nothing."""
+    """Return what stopping this node now would interrupt, or None."""
     nodes = {info.id: info for info in description.nodes}
     if id not in nodes and description.primary is None:
         return _why_not(description)
@@ -134,8 +133,9 @@ def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
     table = PartitionTable.unpack(description.table)
     running = {other for other, info in nodes.items() if info.state == NodeState.RUNNING}
     left = running - {id}
-    alone = [row for row, cells in enumerate(table.readable)
-             if id in cells and not any(_is_whole(nodes, other, row) for other in left & {*cells})]
+    alone = [partition for partition, cells in enumerate(table.readable)
+             if id in cells and not any(_is_intact(nodes, other,
+                                                   partition) for other in left & {*cells})]
     if alone:
         return '%s has the only readable copy of %s' % (id, rows_text(alone))
     if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
@@ -160,5 +160,5 @@ def _why_not(description: DescribeCluster.Answer) -> str:
                                     description.reason and ': ' + description.reason)
 
 
-def _is_whole(nodes: dict[str, NodeInfo], id: str, row: int) -> bool:
-    return row not in nodes[id].broken
+def _is_intact(nodes: dict[str, NodeInfo], id: str, partition: int) -> bool:
+    return partition not in nodes[id].broken

@@ -1,14 +1,19 @@
-"""Who is there: peers that say nothing are asked for a sign of life, told, and given up."""
+"""Heartbeats: a silent peer is pinged, then logged, then disconnected."""
+from __future__ import annotations
+
 import logging
-from typing import Any
+from typing import TYPE_CHECKING
 
 from ..protocol import limits
 from ..protocol.packets import Ping
 
+if TYPE_CHECKING:
+    from .node import Node, Peer
 
-def watch(node: Any) -> None:
+
+def watch(node: Node) -> None:
     now = node.now
-    # What this process did not hear while it stood still itself, nobody is blamed for.
+    # Peers are not blamed for the time during which this process itself was stalled.
     late = now - node.watched - limits.WATCH_INTERVAL
     node.watched = now
     node.set_timer('peers', now + limits.WATCH_INTERVAL)
@@ -22,15 +27,15 @@ def watch(node: Any) -> None:
             _watch_peer(node, peer)
 
 
-def _is_mute(node: Any, peer: Any) -> bool:
-    """It is time that it said something, and it has not.  To let us wait for an acceptance
-    is right, and so is to wait for ours."""
+def _is_mute(node: Node, peer: Peer) -> bool:
+    """Return whether the handshake has timed out.  Waiting for acceptance, by either side, is fine.
+    """
     if node.now - peer.since <= min(limits.IDENTIFY_TIMEOUT, node.patience(peer)):
         return False
     return peer.heard <= peer.since if peer.outgoing else not node.waits(peer)
 
 
-def _watch_peer(node: Any, peer: Any) -> None:
+def _watch_peer(node: Node, peer: Peer) -> None:
     silence = node.now - peer.heard
     if silence < limits.PING_INTERVAL:
         return
@@ -46,8 +51,8 @@ def _watch_peer(node: Any, peer: Any) -> None:
         node.silent(peer)
 
 
-def heard(node: Any, peer: Any) -> None:
-    """There is a sign of life."""
+def heard(node: Node, peer: Peer) -> None:
+    """Record a sign of life."""
     peer.heard, peer.pinged = node.now, False
     if peer.silent:
         peer.silent = False

@@ -1,4 +1,4 @@
-"""What a new partition table changes, in words for logs and operators."""
+"""Describes the changes between two partition tables, for logs and operators."""
 from collections.abc import Collection
 
 from ..protocol.types import CellState
@@ -7,7 +7,7 @@ from .partition_table import READABLE, PartitionTable
 
 
 def moves_text(before: PartitionTable, after: PartitionTable) -> str:
-    """Of all storages: `S3: 6 rows to copy from S1 and S2; S2: 6 rows to hand over to S3`."""
+    """Describe the changes for all storages, as in `S3: 6 partitions to replicate from S1; …`."""
     ids = sorted({*before.storages(), *after.storages()}, key=node_order)
     moves = {id: changes_text(id, before, after) for id in ids}
     return '; '.join(['%s: %s' % (id, text) for id, text in moves.items() if text])
@@ -15,7 +15,7 @@ def moves_text(before: PartitionTable, after: PartitionTable) -> str:
 
 def changes_text(id: str, before: PartitionTable, after: PartitionTable,
                  removed: bool = True) -> str:
-    """Of one storage; empty if there is nothing new that it has to copy, hand over or remove."""
+    """Describe what one storage newly has to replicate, hand over or remove; may be empty."""
     if before.rows == after.rows:
         return ''
     copied = given = kept = wrong = gone = 0
@@ -32,7 +32,7 @@ def changes_text(id: str, before: PartitionTable, after: PartitionTable,
             others = {other for other, its in new.items() if its == CellState.OUT_OF_DATE}
             takers |= others
             given += bool(others)
-            gone += removed and not others      # once the copies that stay were read
+            gone += removed and not others      # after the remaining copies are verified
         elif state == CellState.CORRUPTED:
             wrong += 1
         elif state is None:
@@ -40,14 +40,14 @@ def changes_text(id: str, before: PartitionTable, after: PartitionTable,
         elif old.get(id) == CellState.FEEDING:
             kept += 1
     return ', '.join([text for count, text in (
-        (copied, '%s to replicate from %s' % (_rows(copied), _names(sources))),
-        (given, '%s to hand over to %s' % (_rows(given), _names(takers))),
-        (kept, '%s to keep after all' % _rows(kept)),
-        (wrong, '%s to replicate again because the copy is corrupt' % _rows(wrong)),
-        (gone, '%s to remove' % _rows(gone))) if count])
+        (copied, '%s to replicate from %s' % (_partitions(copied), _names(sources))),
+        (given, '%s to hand over to %s' % (_partitions(given), _names(takers))),
+        (kept, '%s to keep after all' % _partitions(kept)),
+        (wrong, '%s to replicate again because the copy is corrupt' % _partitions(wrong)),
+        (gone, '%s to remove' % _partitions(gone))) if count])
 
 
-def _rows(count: int) -> str:
+def _partitions(count: int) -> str:
     return '%d partition%s' % (count, 's' * (count != 1))
 
 

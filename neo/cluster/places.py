@@ -1,12 +1,17 @@
-"""All places are taken: a host that has very many gives one to another host."""
+"""Fairness at the connection limit: a host with many connections yields one to another host."""
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .node import Node, Peer
 
 
-def make_room(node: Any, peers: Iterable[Any], newcomer: Any) -> bool:
-    """Close the last one of the host that has most of these Peers.  False: the newcomer would take
-    as much from that host as it leaves there."""
+def make_room(node: Node, peers: Iterable[Peer], newcomer: Peer) -> bool:
+    """Close the newest connection of the host that has the most `peers`.  Return False instead if
+    the newcomer's host would then have more than that host."""
     there = list(peers)
     counts = Counter([peer.host for peer in there])
     host, count = counts.most_common(1)[0]

@@ -1,4 +1,4 @@
-"""Values as people write them in configurations: with a comment behind, or in quotes."""
+"""Configuration values that have a trailing comment or are quoted."""
 import re
 from collections.abc import Callable
 from typing import TypeVar
@@ -6,21 +6,21 @@ from typing import TypeVar
 T = TypeVar('T')
 
 _QUOTED = re.compile(r'''("[^"]*"|'[^']*'|“[^“”]*”|„[^„“]*“|‘[^‘’]*’|«[^«»]*»)\s*([#;].*)?''', re.S)
-# "rack #3" has none.
+# "rack #3" contains no comment.
 _COMMENT = re.compile(r'(^|\s+)(;|#(?!\d)).*', re.S)
-_PATH = '/', './', '../', 'file:'       # beginnings of a path, whatever follows
-# What other programs replace in a path.
+_PATH = '/', './', '../', 'file:'       # prefixes that always mark a path
+# Variables that other programs expand in a path.
 _VARIABLE = re.compile(r'^~\w*(?=/|$)|%\(\w+\)s|\$\w+|\$\{\w+\}|%\w+%')
 
 
 def plain(text: str) -> str:
-    """What is left without a comment behind it and quotes around it."""
+    """Strip a trailing comment and surrounding quotes."""
     quoted = _QUOTED.fullmatch(text.strip())
     return quoted[1][1:-1] if quoted else _COMMENT.sub('', text).strip()
 
 
 def understood(convert: Callable[[str], T], text: str) -> T:
-    """`convert(text)`, or `convert(plain(text))` where the first is a ValueError."""
+    """Return `convert(text)`, or `convert(plain(text))` if that raises ValueError."""
     try:
         return convert(text)
     except ValueError:
@@ -30,10 +30,10 @@ def understood(convert: Callable[[str], T], text: str) -> T:
 
 
 def question(text: str, is_path: bool) -> str | None:
-    """What to ask about a text that makes sense as it stands, before anything is called so; None if
-    it has one meaning only."""
+    """Return a warning for a valid but ambiguous value, before anything is named after it; or None.
+    """
     meant = plain(text)
-    if '@' in text and not text.startswith(_PATH):      # a password may have everything
+    if '@' in text and not text.startswith(_PATH):      # a password may contain any character
         if '@' in text[len(meant):]:
             return None
     elif is_path:

@@ -1,7 +1,7 @@
-"""To which objects a record refers, and of which class it is, found without unpickling it.
+"""Finds a record's references and class without unpickling it.
 
-ZODB writes a reference as a tuple that begins with the oid, a string of 8 bytes.  What only looks
-like one costs a look into the database, and no more: no object is there, or one that nobody needs.
+ZODB writes a reference as a tuple that begins with the oid, a string of 8 bytes.  A false match
+costs only a database lookup, which finds no object or an unneeded one.
 """
 import re
 import zlib
@@ -10,18 +10,18 @@ from ..protocol.limits import AROUND_LOOKED, MAX_NAME
 from ..protocol.types import Encoding
 from . import zstd
 
-# Of Python 3 (C) or Python 2 (U), and below 2^48: others are rather numbers or texts.  It begins
-# with bytes that are always the same, as these are found ten times as fast.
+# Python 3 (C) or Python 2 (U) oids below 2^48; higher values are more likely numbers or text.  The
+# pattern begins with constant bytes, which makes the search ten times as fast.
 REFERENCE = re.compile(rb'\x08\0\0(?<=[CU]\x08\0\0)(.{6})', re.DOTALL)
 # A record begins with its class, maybe in a tuple with arguments.
 CLASS = re.compile(rb'(?:\x80.)?\(*c([\w.]+)\n([\w.]+)\n')
 CLASS_LOOKED = 4 * MAX_NAME     # bytes
 BLOB = 'ZODB.blob.Blob'         # it can have no subclasses
-ZLIBSTORAGE = b'.z'             # before what zc.zlibstorage has compressed
+ZLIBSTORAGE = b'.z'             # prefix of records compressed by zc.zlibstorage
 
 
 def references(encoding: int, data: bytes) -> list[int]:
-    """The oids, in the order in which they stand in the record; of a long one, in its beginning."""
+    """Return the referenced oids in order.  Only the beginning of a long record is searched."""
     if encoding != Encoding.PLAIN:
         data = _beginning(encoding, data, AROUND_LOOKED)
     found = REFERENCE.findall(data, 0, AROUND_LOOKED)
@@ -29,7 +29,7 @@ def references(encoding: int, data: bytes) -> list[int]:
 
 
 def class_name(encoding: int, data: bytes) -> str:
-    """With its module, and of MAX_NAME characters at most; empty if that can't be told."""
+    """Return the dotted class name, cut to MAX_NAME characters; empty if it is unknown."""
     if encoding:                        # not PLAIN
         if encoding == Encoding.BLOB:
             return BLOB
@@ -47,5 +47,5 @@ def _beginning(encoding: int, data: bytes, size: int) -> bytes:
         if encoding == Encoding.ZSTD and zstd.IS_THERE:
             return zstd.beginning(data, size)
     except Exception:
-        pass                            # whoever reads it will hear of that
+        pass                            # the client that loads the record gets the error
     return b''

@@ -1,7 +1,7 @@
-"""What the holder of a certificate may be, and may do (docs/security.md).  Without TLS, everything.
+"""Authorization by certificate (docs/security.md).  Without TLS, everything is allowed.
 
-The organizational unit of a certificate names its role.  It has to fit to what kind of node the
-holder is connected to as, or says it is, and to what it sends.
+A certificate's organizational unit names its role.  The role must match the kind of node that the
+holder is expected or claims to be, and the packets that it sends.
 """
 from collections.abc import Iterable
 from typing import Any
@@ -31,7 +31,7 @@ def with_article(role: str) -> str:
 
 
 def why_not_be(role: str | None, kind: int) -> str | None:
-    """Why the holder can't be such a node; None: it can, or has no certificate."""
+    """Return why this role cannot act as that kind of node; None if it can, or without a role."""
     if role is None or kind in MAY_BE.get(role, ()):
         return None
     if role not in MAY_BE:
@@ -44,10 +44,10 @@ def why_not_be(role: str | None, kind: int) -> str | None:
         who, with_article(needs), with_article(role))
 
 
-def gives_orders(role: str | None) -> bool:
+def may_send_commands(role: str | None) -> bool:
     return role not in (CLIENT, READER)
 
 
 def may_send(role: str, packet: Any) -> bool:
-    """`packet` is one that the kind of the holder may send."""
+    """Return whether the role may send a packet that its kind of node may send."""
     return role != READER or not packet.writes

@@ -1,4 +1,4 @@
-"""What there is to say of a cluster, as data: for `neoctl --json`, and for who watches it."""
+"""The state of a cluster as plain data, for `neoctl --json` and monitoring."""
 import re
 from collections.abc import Collection
 from enum import Enum
@@ -19,7 +19,7 @@ ID = '[MSAC][0-9]{1,11}'        # of a node
 
 
 class Nothing(Exception):
-    """What was asked for is not there; the message says why."""
+    """The requested item does not exist; the message says why."""
 
 
 class Security(Enum):
@@ -31,7 +31,7 @@ class Security(Enum):
 
 
 def state_of(description: DescribeCluster.Answer) -> str:
-    """A cluster that follows another one runs as any other does."""
+    """Return the name of the state.  Internally, a standby is RUNNING like any other cluster."""
     follows = description.state == ClusterState.RUNNING and following(description)
     return ClusterState(ClusterState.BACKINGUP if follows else description.state).name
 
@@ -41,7 +41,8 @@ def cluster(description: DescribeCluster.Answer) -> Data:
 
 
 def primary(description: DescribeCluster.Answer) -> str | None:
-    """None while none of several masters is it: who tells is only the one that was found."""
+    """Return the primary's id, or None during an election: the description then names only the
+    master that the admin node has reached."""
     masters = [info for info in description.nodes if info.kind == NodeKind.MASTER]
     if description.state == ClusterState.RECOVERING and len(masters) > 1:
         return None
@@ -59,11 +60,11 @@ def nodes(description: DescribeCluster.Answer, kind: int | None = None) -> list[
 
 def id_of(text: str, description: DescribeCluster.Answer,
           kinds: Collection[int] = tuple(NodeKind)) -> str:
-    """The id of the node of these kinds with that id, or else with that name; Nothing."""
+    """Resolve a node id, or else a name, among the nodes of these kinds; raise Nothing."""
     nodes = [info for info in description.nodes if info.kind in kinds]
     ids = [info.id for info in nodes if info.name == text]
     if any(info.id == text for info in nodes) or not ids and re.fullmatch(ID, text):
-        return text                     # who is asked says more about one that is not there
+        return text                     # the primary explains an unknown id better
     if len(ids) == 1:
         return ids[0]
     if description.primary is None:
@@ -73,7 +74,7 @@ def id_of(text: str, description: DescribeCluster.Answer,
 
 
 def condition_of_master(description: DescribeCluster.Answer, info: NodeInfo) -> str:
-    """Where others have state files, one was forgotten, or lost."""
+    """Warn of a master without a state file, forgotten or lost, where other masters have one."""
     voters = description.table.masters if description.table is not None else ()
     forgotten = (info.kind == NodeKind.MASTER and info.state == NodeState.RUNNING and voters
                  and info.id not in voters)
@@ -89,7 +90,7 @@ def table_of(description: DescribeCluster.Answer) -> Table:
 
 def pt(description: DescribeCluster.Answer, first: int = 0, last: int | None = None,
        node: str | None = None) -> Data:
-    """Rows `first` to `last`, both included; of one storage only with `node`."""
+    """Return partitions `first` to `last` inclusive, of all storages or only of `node`."""
     table = PartitionTable.unpack(table_of(description))
     last = table.partitions - 1 if last is None else last
     if not first <= last < table.partitions:
@@ -118,25 +119,27 @@ def ids(description: DescribeCluster.Answer) -> Data:
 
 
 def last(description: DescribeCluster.Answer, id: int) -> str | None:
-    """None if it is not known: a primary knows it while it serves, and it is 0 in a new cluster."""
+    """Format an id, or return None if it is unknown.  A serving primary knows it; in a new cluster
+    it is 0."""
     serves = description.state == ClusterState.RUNNING and not description.reason
     return '0x%016x' % id if id or serves else None
 
 
 def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
-    """How many storages and machines may still be lost; None: there is nothing to be lost."""
+    """Return how many storages and machines can still fail, or None if the cluster is not serving.
+    """
     if description.table is None or description.state != ClusterState.RUNNING:
         return None
     homes = {info.id: info.topology for info in description.nodes
              if info.kind == NodeKind.STORAGE and info.state == NodeState.RUNNING}
-    broken = {(row, info.id) for info in description.nodes for row in info.broken}
+    broken = {(partition, info.id) for info in description.nodes for partition in info.broken}
     table = PartitionTable.unpack(description.table)
     storages, machines = balance.may_lose(table, homes, broken)
     return {'storages': storages, 'machines': machines} if storages >= 0 else None
 
 
 def filling(description: DescribeCluster.Answer) -> list[Data]:
-    """Of each storage with out-of-date rows how many, and how far it has come."""
+    """Return the number of out-of-date partitions and the progress of each storage that has any."""
     if description.table is None:
         return []
     table = PartitionTable.unpack(description.table)
@@ -150,7 +153,7 @@ def filling(description: DescribeCluster.Answer) -> list[Data]:
 
 
 def leaving(description: DescribeCluster.Answer) -> list[Data]:
-    """The storages that are dropped once others have copies of what they have."""
+    """Return the storages that will be dropped once their partitions are replicated elsewhere."""
     if description.table is None:
         return []
     table = PartitionTable.unpack(description.table)
@@ -159,7 +162,7 @@ def leaving(description: DescribeCluster.Answer) -> list[Data]:
 
 
 def drained(description: DescribeCluster.Answer) -> list[Data]:
-    """The storages that are to have no rows, and those that they still have."""
+    """Return the drained storages, with the partitions that they still hold."""
     if description.table is None:
         return []
     table = PartitionTable.unpack(description.table)
@@ -167,28 +170,28 @@ def drained(description: DescribeCluster.Answer) -> list[Data]:
 
 
 def kept(description: DescribeCluster.Answer) -> list[Data]:
-    """Storages with cells that nobody needs any more but for records that are broken elsewhere."""
+    """Return the storages with cells that are kept only because records are corrupt elsewhere."""
     if description.table is None:
         return []
     table = PartitionTable.unpack(description.table)
     found: dict[str, tuple[list[int], set[str]]] = {}
     broken = {info.id: set(info.broken) for info in description.nodes if info.broken}
-    for row, cells in enumerate(table.rows) if broken else ():
-        harmed = [id for id in table.readable[row] if row in broken.get(id, ())]
+    for partition, cells in enumerate(table.rows) if broken else ():
+        corrupt = [id for id in table.readable[partition] if partition in broken.get(id, ())]
         if sum(state == CellState.UP_TO_DATE for state in cells.values()) > table.replicas:
             for id, state in cells.items():
-                others = set(harmed) - {id}
+                others = set(corrupt) - {id}
                 if state == CellState.FEEDING and others:
                     rows, ids = found.setdefault(id, ([], set()))
-                    rows.append(row)
+                    rows.append(partition)
                     ids |= others
     return [{'id': id, 'rows': rows, 'broken': sorted(ids, key=node_order)}
             for id, (rows, ids) in sorted(found.items(), key=lambda item: node_order(item[0]))]
 
 
 def pack(description: DescribeCluster.Answer) -> Data | None:
-    """The last one; None if there was none.  `state` is 'ordered', as long as what had begun before
-    has not ended, then 'running', then 'done'."""
+    """Return the last pack, or None.  `state` is 'ordered' while it waits for earlier work to
+    finish, then 'running', then 'done'."""
     table = table_of(description)
     if not table.packed:
         return None
@@ -203,7 +206,7 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
 
 
 def backup(description: DescribeCluster.Answer) -> Data | None:
-    """The last one; None if none is known, and none is expected."""
+    """Return the last backup, or None if none is known or expected."""
     if description.backup is None:
         return None
     found, age, most = description.backup
@@ -217,7 +220,7 @@ def backup(description: DescribeCluster.Answer) -> Data | None:
 
 
 def following(description: DescribeCluster.Answer) -> Data | None:
-    """Whom it follows, and how far behind; None if it does not."""
+    """Return a standby's upstream cluster and replication lag, or None for other clusters."""
     upstream = description.table and description.table.upstream
     if not upstream or upstream.ended is not None:
         return None
@@ -265,7 +268,7 @@ def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]
 
 
 def has_room(found: Data) -> bool:
-    """Are there storages enough for the copies that are wanted?  `found` is a summary."""
+    """Return whether the summary `found` has enough storages for the configured copies."""
     return bool(found['storages_running'] > found['replicas'])
 
 

@@ -1,13 +1,11 @@
-"""What a daemon says of its process: its release, since when it runs, and what it uses."""
-from typing import Any
-
+"""What a daemon reports about its process: release, uptime and resource usage."""
 from ..protocol.packets import TellVitals
 from ..protocol.types import NodeKind, Vitals
 from .node import Node, Peer, handles
 
 
 def vitals_of(node: Node) -> Vitals | None:
-    """None: nobody measures it."""
+    """Return the node's vitals, or None if it has no meter."""
     meter = node.meter
     if meter is None:
         return None
@@ -16,5 +14,5 @@ def vitals_of(node: Node) -> Vitals | None:
 
 
 @handles(TellVitals, sender=NodeKind.MASTER)
-def tell_vitals(node: Any, peer: Peer, packet: TellVitals, request_id: int) -> None:
+def report_vitals(node: Node, peer: Peer, packet: TellVitals, request_id: int) -> None:
     node.answer(peer, request_id, TellVitals.Answer(vitals_of(node)))

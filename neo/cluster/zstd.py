@@ -1,4 +1,4 @@
-"""zstd, which Python has from version 3.14 on, and a package before.  It is optional."""
+"""Optional zstd support: built into Python 3.14 and later, a separate package before that."""
 from importlib import import_module
 from typing import Any
 
@@ -34,7 +34,7 @@ def decompress(data: bytes) -> bytes:
 
 
 def beginning(data: bytes, size: int) -> bytes:
-    """So many bytes of what was compressed, at most."""
+    """Decompress at most `size` bytes."""
     if _new:
         return _new.ZstdDecompressor().decompress(data, size)
     return _old.ZstdDecompressor().stream_reader(data).read(size)

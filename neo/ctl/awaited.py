@@ -1,5 +1,4 @@
-"""What neoctl waits for once an order is accepted: how far that is, as a description of the cluster
-tells it."""
+"""What neoctl waits for after a command is accepted, judged from descriptions of the cluster."""
 from typing import Any
 
 from ..cluster import health, summary
@@ -9,26 +8,26 @@ from ..protocol.types import ClusterState, NodeState
 from . import show
 
 
-class Stays(Exception):
-    """It will not happen; the message says why."""
+class Abandoned(Exception):
+    """The awaited state will never be reached; the message says why."""
 
 
 class Awaited:
-    """`done` and `goes_on` are for people: at the end, and if they do not wait for it.  What
-    `is_quick` has failed if it takes longer than an answer."""
+    """`done` is printed at the end, `pending` if the operator stops waiting.  With `is_quick`, the
+    wait has the timeout of a single request."""
 
-    done = goes_on = ''
+    done = pending = ''
     is_quick = False
 
     def __init__(self, id: str) -> None:
         self.id = id
 
     def is_due(self, answer: Any) -> bool:
-        """Is there something to wait for after this answer to the order?"""
+        """Return whether there is anything to wait for after this answer to the command."""
         return True
 
     def state(self, description: DescribeCluster.Answer) -> str | None:
-        """How far it is, in words; None: it is done.  Raises Stays."""
+        """Describe the progress, or return None when done.  Raise Abandoned."""
         if description.state != ClusterState.RUNNING or description.table is None:
             return 'the cluster is %s: %s' % (summary.state_of(description), description.reason)
         return self._state(description, PartitionTable.unpack(description.table))
@@ -43,7 +42,7 @@ class Dropped(Awaited):
     def __init__(self, id: str) -> None:
         super().__init__(id)
         self.done = '%s is no longer part of the cluster' % id
-        self.goes_on = ('%s is still being dropped, in the background. Check the progress with'
+        self.pending = ('%s is still being dropped, in the background. Check the progress with'
                         ' `neoctl print summary`. To keep it, run `neoctl drop --cancel %s`' % (
                             id, id))
 
@@ -55,18 +54,18 @@ class Dropped(Awaited):
         if states.get(self.id, NodeState.PENDING) == NodeState.PENDING:
             return None                 # a supervisor may have started it again
         if self.id not in table.leaving or self.id in table.drained:
-            raise Stays('%s stays in the cluster: the drop was cancelled' % self.id)
+            raise Abandoned('%s stays in the cluster: the drop was cancelled' % self.id)
         return 'dropping ' + copied(self.id, table, description)
 
 
 class Drained(Awaited):
-    """A storage that gives away its rows, and stays."""
+    """A storage that gives up its partitions and stays in the cluster."""
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
         self.done = ('%s holds no partitions, and can be stopped. To remove it: neoctl drop %s. To'
                      ' use it again: neoctl drain --cancel %s' % (id, id, id))
-        self.goes_on = ('%s is still being drained, in the background. Check the progress with'
+        self.pending = ('%s is still being drained, in the background. Check the progress with'
                         ' `neoctl print summary`. To keep its partitions, run `neoctl drain'
                         ' --cancel %s`'
                         % (id, id))
@@ -76,18 +75,18 @@ class Drained(Awaited):
 
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         if self.id not in table.drained:
-            raise Stays('%s is not drained: the drain was cancelled, or the storage was'
+            raise Abandoned('%s is not drained: the drain was cancelled, or the storage was'
                         ' dropped' % self.id)
         return 'draining ' + copied(self.id, table, description) if table.rows_of(self.id) else None
 
 
 class FreeToStop(Awaited):
-    """A master that the others can do without."""
+    """A master that is to become safe to stop."""
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
         self.done = '%s can be stopped' % id
-        self.goes_on = '%s cannot be stopped yet: see `neoctl may-stop %s`' % (id, id)
+        self.pending = '%s cannot be stopped yet: see `neoctl may-stop %s`' % (id, id)
 
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         if description.primary == self.id:
@@ -96,14 +95,14 @@ class FreeToStop(Awaited):
 
 
 class Primary(Awaited):
-    """A master that is to lead."""
+    """A master that is to become the primary."""
 
     is_quick = True
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
         self.done = '%s is the primary' % id
-        self.goes_on = 'check the result with `neoctl print primary`'
+        self.pending = 'check the result with `neoctl print primary`'
 
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         return None if description.primary == self.id else 'waiting for %s to take over' % self.id

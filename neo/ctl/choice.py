@@ -1,4 +1,4 @@
-"""Of several admin nodes, neoctl takes the first that answers and knows a primary."""
+"""Among several admin nodes, neoctl uses the first that responds and knows a primary."""
 from typing import Any
 
 from ..cluster import summary
@@ -8,12 +8,12 @@ from ..protocol.packets import DescribeCluster
 from .node import Ctl
 
 Place = tuple[str, int]
-PATIENCE = 2.0          # seconds for all others, once one has answered that knows none
+GRACE = 2.0          # seconds to wait for the others after one that knows no primary
 
 
 class Choice(Ctl):
-    """All are asked at once, so that one that hangs costs no time.  `chosen` is the address of one,
-    or `failure` says why there is none."""
+    """Asks all admin nodes at once, so that one that hangs costs no time.  `chosen` is the address
+    of one, or `failure` says why there is none."""
 
     def __init__(self, rnd: Any, addresses: list[Place], timeout: float) -> None:
         super().__init__(rnd, None, DescribeCluster(), timeout)
@@ -25,14 +25,14 @@ class Choice(Ctl):
         for address in self._reasons:
             self.connect(address)
 
-    def answered(self, peer: Peer, answer: Any) -> None:
+    def answered(self, peer: Peer, answer: DescribeCluster.Answer) -> None:
         if summary.primary(answer) is not None:
             self.chosen = peer.address
             self.exit(0)
             return
         if self.chosen is None:
             self.chosen = peer.address
-            self.set_timer('timeout', self.now + PATIENCE)
+            self.set_timer('timeout', self.now + GRACE)
         self.connect_failed(peer.address, 'it knows no primary')
 
     def connect_failed(self, address: Place, reason: str) -> None:

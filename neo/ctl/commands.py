@@ -318,7 +318,7 @@ def add_commands(parser, parent):
     _add_changes(commands, add)
     _add_pack(commands, add)
     _add_cert(group('cert', 'create, revoke and list TLS certificates. Needs no cluster'))
-    _add_unavailable(commands, add)
+    add(commands, 'flush_log', _later('flush_log'))     # known, so that the refusal says why
     add(commands, 'stop', _stop, 'finish running commits, then stop all nodes')
     sub = add(commands, 'may-stop', _may_stop, 'exit with 0 if this node can safely be stopped now,'
               ' otherwise with 1 and the reason')
@@ -445,7 +445,7 @@ def _add_cert(what):
         sub = what.add_parser(name, help=help, description=help, allow_abbrev=False)
         sub.add_argument('--json', action='store_true', default=argparse.SUPPRESS,
                          help='print JSON')
-        sub.add_argument('--dir', dest='folder', metavar='DIR', default=CERTIFICATES,
+        sub.add_argument('--dir', dest='directory', metavar='DIR', default=CERTIFICATES,
                          help='certificate directory (default: ./%s)' % CERTIFICATES)
         return sub
 
@@ -476,15 +476,6 @@ def _add_cert(what):
     sub = add('revoke', 'revoke a certificate whose key was lost or stolen')
     sub.add_argument('name', metavar='NAME')
     add('list', 'one line per certificate: name | kind | last day | days left | hosts | problems')
-
-
-def _add_unavailable(commands, add):
-    """What comes later is known, so that it is refused for what it is."""
-    _add_later(commands, add, 'flush_log')
-
-
-def _add_later(to, add, name, whole=None):
-    return add(to, name, _later(whole or name))
 
 
 def _check_argument(text):

@@ -1,5 +1,4 @@
-"""Scripts by which shells complete what is typed after neoctl: made of its grammar, so that they
-know all commands and options."""
+"""Shell completion scripts, generated from neoctl's parser so that they know all commands."""
 import argparse
 from collections.abc import Iterator
 
@@ -8,7 +7,7 @@ from .commands import kinds_named
 
 NODE = 'NODE'                   # the argument for which ids are proposed
 
-# It is given HOST:PORT and --OPTION=VALUE as three words.
+# Bash splits HOST:PORT and --OPTION=VALUE into three words each.
 BASH = r'''_neoctl() {
     local current=${COMP_WORDS[COMP_CWORD]} command= words= nodes= i
     local -a general=(neoctl)
@@ -34,7 +33,7 @@ ZSH = '''autoload -U +X compinit bashcompinit
 (( $+functions[compdef] )) || compinit
 bashcompinit
 '''
-# It asks bash each time.
+# Fish delegates each completion to bash.
 FISH = r'''function __neoctl
     set -l words (commandline -opc) (commandline -ct)
     bash -c 'source <(neoctl --completion bash); COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _neoctl
@@ -47,7 +46,7 @@ SHELLS = 'bash', 'zsh', 'fish'
 
 
 def script(shell: str, parser: argparse.ArgumentParser) -> str:
-    """What `neoctl --completion SHELL` prints."""
+    """Return the output of `neoctl --completion SHELL`."""
     if shell == 'fish':
         return FISH
     found = list(commands(parser))
@@ -60,8 +59,8 @@ def script(shell: str, parser: argparse.ArgumentParser) -> str:
 
 def commands(parser: argparse.ArgumentParser, typed: str = '') -> Iterator[
         tuple[str, list[str], str]]:
-    """`(what is typed, what may follow, with what the ids of nodes begin that may)` of each
-    command, with a space before each word."""
+    """Yield `(command, words that may follow, first letters of node ids that may follow)` for each
+    command.  Each word of `command` is preceded by a space."""
     words: list[str] = []
     inner: list[tuple[str, argparse.ArgumentParser]] = []
     letters = ''

@@ -1,7 +1,7 @@
-"""What may be typed where a TID is wanted: a tid, or a moment as people write it.
+"""Parses TID arguments: a tid, or a point in time in a common notation.
 
-A moment is in UTC, as everything that neoctl prints, unless its offset is given.  Times are printed
-in whole seconds: what was committed within that second belongs to it.
+A time is in UTC, like all output of neoctl, unless it has an offset.  Times are printed in whole
+seconds, so a time includes everything that was committed within its second.
 """
 import re
 from argparse import ArgumentTypeError
@@ -14,7 +14,7 @@ from ..protocol.types import MAX_ID
 
 FIRST_TIME = 631152000          # 1990: no transaction is older
 ZONE = r'Z|UTC|GMT|[+-]\d\d(?::?\d\d)?'
-# The parts of a moment, in any order; spaces and commas are between them, or a T before the time.
+# The parts of a time, in any order, separated by spaces, commas, or a T before the time of day.
 PARTS = [re.compile(part, re.IGNORECASE) for part in (
     r'(?P<year>\d{4})([-/])(?P<month>\d\d?)\2(?P<day>\d\d?)',
     r'(?P<day>\d\d?)\.(?P<month>\d\d?)\.(?P<year>\d{4})',
@@ -25,13 +25,13 @@ PARTS = [re.compile(part, re.IGNORECASE) for part in (
 
 
 def tid(text: str) -> int:
-    """`tid:0x…`, `0x…` as ids are shown, `tid:N`, seconds since 1970, or a date."""
+    """Parse `tid:0x…`, `0x…`, `tid:N`, a UNIX timestamp or a date."""
     return _span(text)[0]
 
 
 def tid_to_keep(text: str) -> int:
-    """As `tid`, or the last one of a second; a time before all transactions, which would remove
-    everything, is a slip."""
+    """Parse like `tid`, but return the last tid of a second.  Refuse a time before all transactions
+    as a likely mistake, since it would remove everything."""
     first, last = _span(text)
     if not _is_id(text) and last < tid_at(FIRST_TIME):
         raise ArgumentTypeError(
@@ -45,7 +45,7 @@ def _is_id(text: str) -> bool:
 
 
 def _span(text: str) -> tuple[int, int]:
-    """The first and the last tid that this names."""
+    """Return the first and the last tid that the text denotes."""
     try:
         if _is_id(text):
             value = text[text.find(':') + 1:]
@@ -68,7 +68,7 @@ def _span(text: str) -> tuple[int, int]:
 
 
 def seconds_of(text: str) -> datetime:
-    """The `datetime` of a UNIX timestamp or a date; ValueError, OverflowError, OSError."""
+    """Parse a UNIX timestamp or a date; raise ValueError, OverflowError or OSError."""
     try:
         return datetime.fromtimestamp(float(text), timezone.utc)
     except ValueError:
@@ -76,7 +76,7 @@ def seconds_of(text: str) -> datetime:
 
 
 def moment(text: str) -> datetime:
-    """The `datetime` of a date as people write it; ValueError."""
+    """Parse a date in a common notation; raise ValueError."""
     found: dict[str, Any] = {}
     for word in re.sub(r'(?<=\d)T(?=\d)', ' ', text).replace(', ', ' ').split():
         parts = next(filter(None, (part.fullmatch(word) for part in PARTS)), None)
@@ -97,7 +97,7 @@ def moment(text: str) -> datetime:
 
 
 def _named(name: str) -> dict[str, Any]:
-    """A month, or the day of a week, which says nothing."""
+    """Parse the name of a month or a time zone; a weekday is ignored."""
     if name.upper() in ('UTC', 'GMT'):
         return {'zone': 'UTC'}
     for month in range(1, 13):

@@ -1,4 +1,4 @@
-"""What `neoctl top` prints for people, from what it prints as JSON."""
+"""Renders the JSON data of `neoctl top` as tables."""
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from operator import itemgetter
@@ -10,7 +10,7 @@ from ..protocol.packets import DescribeConflicts
 from .show import count
 
 Data = dict[str, Any]
-# Its heading, and what it shows of a row.  Those that begin with `<` are texts, aligned left.
+# A heading, and the function that renders a cell.  A heading with `<` marks left-aligned text.
 Column = tuple[str, Callable[[Data], str]]
 size = partial(size_text, decimal=True)
 USER, DESCRIPTION = 24, 80      # characters that are shown
@@ -23,7 +23,7 @@ WAITED = ('`failed` conflicts could not be resolved. `waited` is how long commit
 
 
 def conflicts(answer: DescribeConflicts.Answer) -> Data:
-    """For programs."""
+    """Return the conflicts as JSON data."""
     rows = [(it.oid, {'class': it.class_name or None, 'conflicts': it.met, 'failed': it.failed,
                       'seconds': it.microseconds / 1e6}) for it in answer.conflicts]
     return {'since': utc(answer.since),
@@ -32,7 +32,7 @@ def conflicts(answer: DescribeConflicts.Answer) -> Data:
 
 
 def lines(found: Data, limit: int) -> list[str]:
-    """`limit` rows of each table."""
+    """Render the report, with at most `limit` lines in each table."""
     parts: list[list[str]] = []
     if 'classes' in found:
         parts += _classes(found, limit)

@@ -102,7 +102,7 @@ def truncates(options, tid, answers, tls):
         return True
     description = answers(DescribeCluster())
     if not options.dry_run:
-        if not truncation.is_meant(description, tid, options.timeout, tls):
+        if not truncation.is_confirmed(description, tid, options.timeout, tls):
             raise Nothing('nothing was removed')
         return True
     found = truncation.Survey(description, tid, options.timeout, tls)

@@ -1,6 +1,6 @@
 """What a storage does for clients: who may come, and their transactions."""
 from ..cluster.node import Refused, check_announced, handles
-from ..cluster.roles import gives_orders
+from ..cluster.roles import may_send_commands
 from ..protocol import limits
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, MayBeAhead, Store,
@@ -156,7 +156,7 @@ def keep(node, peer, packet, txn, precedence):
 
 @handles(MayBeAhead, sender=CLIENT)
 def imports_may_be_ahead(node, peer, packet, request_id):
-    peer.data.may_be_ahead = gives_orders(peer.role)
+    peer.data.may_be_ahead = may_send_commands(peer.role)
 
 
 @handles(Store, sender=CLIENT, phase=RUNNING)

@@ -2,7 +2,7 @@
 recovery")."""
 from typing import Any
 
-from ..cluster.downgrade import going_back_text, obstacles_in, of_stored, oldest_reader, stored
+from ..cluster.downgrade import downgrade_text, obstacles_in, of_stored, oldest_reader, stored
 from ..cluster.partition_table import of_first_version
 from ..protocol.types import NO_PACK, Member, TableKey
 from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
@@ -142,7 +142,7 @@ class State:
     @property
     def going_back(self):
         """Whether that is possible, in words."""
-        return going_back_text('database', self.obstacles)
+        return downgrade_text('database', self.obstacles)
 
     @property
     def is_member(self):

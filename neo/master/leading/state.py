@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from ...cluster.downgrade import going_back_text, obstacles_in, of_stored, oldest_reader, stored
+from ...cluster.downgrade import downgrade_text, obstacles_in, of_stored, oldest_reader, stored
 from ...cluster.partition_table import of_first_version
 from ...protocol.packets import WriteTable
 from ...protocol.types import Member, TableKey
@@ -126,7 +126,7 @@ class State:
     @property
     def going_back(self) -> str:
         """Describe whether a downgrade is possible."""
-        return going_back_text('state file', self.obstacles)
+        return downgrade_text('state file', self.obstacles)
 
     def takes(self, packet: WriteTable) -> bool:
         """Return whether this table is from the known cluster, and not older than the stored

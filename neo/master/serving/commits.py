@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from ...cluster.ids import highest_oid, tid_text, without_chunks
 from ...cluster.node import Node, Peer, Refused, handles
-from ...cluster.roles import gives_orders
+from ...cluster.roles import may_send_commands
 from ...cluster.timelines import binding
 from ...protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
 from ...protocol.packets import (ClientIsSilent, Error, Finish, Invalidate, Lock, MayBeAhead, Sync,
@@ -164,7 +164,7 @@ def check_imposed(node: Node, tables: Tables, transactions: Transactions, clock:
 
 @handles(MayBeAhead, sender=CLIENT)
 def import_may_be_ahead(master: 'Master', peer: Peer, packet: MayBeAhead, request_id: int) -> None:
-    peer.data.may_be_ahead = gives_orders(peer.role)
+    peer.data.may_be_ahead = may_send_commands(peer.role)
 
 
 def votes(members: Members, storages: Storages, tables: Tables, packet: Finish,

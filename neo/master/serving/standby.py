@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from ...cluster.ids import node_order, tid_text, time_of
 from ...cluster.node import Node, Peer, Refused, handles, refused
 from ...cluster.partition_table import read_only_text
-from ...cluster.roles import gives_orders
+from ...cluster.roles import may_send_commands
 from ...protocol.limits import FOLLOWER_WAIT
 from ...protocol.packets import Follow, PlanFollowing, SetClusterState, SetUpstream
 from ...protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, NodeKind, Pack, as_reason
@@ -240,7 +240,7 @@ class Standby:
 
 @handles(Follow, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def follow(master: 'Master', peer: Peer, packet: Follow, request_id: int) -> None:
-    if not gives_orders(peer.role):
+    if not may_send_commands(peer.role):
         raise refused('replicating from another cluster requires an admin node certificate')
     serving = master.serving
     master.answer(peer, request_id, Follow.Answer(

@@ -1,4 +1,4 @@
-"""How neoctl reaches the cluster: the addresses of admin nodes, and files for the connection."""
+"""How neoctl reaches the cluster: admin node addresses and credentials."""
 import os
 import time
 from argparse import Namespace
@@ -31,9 +31,9 @@ def _parse_all(text: str) -> list[tuple[str, int]]:
 
 
 class Admins:
-    """Called with a request, it gives the answer, or raises NoAnswer.  Of several addresses it
-    takes one that answers; after a failure, the next request may go to another one.  `timeout` are
-    the seconds for all requests together; None: each has TIMEOUT."""
+    """A callable that sends a request and returns the answer, or raises NoAnswer.  It uses an
+    address that responds, and chooses again after a failure.  `timeout` limits all requests
+    together; if it is None, each has TIMEOUT."""
 
     def __init__(self, addresses: list[tuple[str, int]], timeout: float | None,
                  certificates: Any) -> None:
@@ -43,23 +43,23 @@ class Admins:
 
     def __call__(self, request: Any) -> Any:
         if self._chosen is None and len(self._addresses) > 1:
-            self._chosen = choose(self._addresses, self._patience(), self._certificates)
+            self._chosen = choose(self._addresses, self._timeout(), self._certificates)
         try:
-            return ask(self._chosen or self._addresses[0], request, self._patience(),
+            return ask(self._chosen or self._addresses[0], request, self._timeout(),
                        self._certificates)
         except NoAnswer:
             self._chosen = None
             raise
 
-    def _patience(self) -> float:
+    def _timeout(self) -> float:
         if self.until is None:
             return TIMEOUT
         return max(.1, round(self.until - time.monotonic(), 1))
 
 
 def tls_files(options: Namespace) -> dict[str, Any]:
-    """{name of FILES: path} as given, or those of the section of the admin node, or, for a COMMAND
-    of neosimple, of the environment."""
+    """Return {name in FILES: path} from the command line, or else from the admin section, or from
+    the environment that neosimple sets for its COMMAND."""
     found = {name: getattr(options, name) for name in FILES}
     if options.file is not None and not any(found.values()):
         keys, *_ = read_section(options.file, options.section, 'admin', KEYS)

@@ -1,8 +1,8 @@
-"""`neoctl cert`: an authority and certificates, for who has none of their own.
+"""`neoctl cert`: a certificate authority (CA) and certificates, for sites without their own.
 
-All of them are files of one folder: the authority is ca.crt and ca.key, a node or client NAME.crt
-and NAME.key.  Those that were renewed while they were valid are in former.pem, to be revoked with
-their names.  Whoever has ca.key can make certificates.
+All files are in one directory: ca.crt and ca.key for the CA, NAME.crt and NAME.key for a node or
+client.  Certificates that were renewed while still valid are kept in former.pem, so that revoking
+their name covers them.  Anyone who has ca.key can issue certificates.
 """
 import os
 import re
@@ -36,41 +36,41 @@ if not hasattr(x509.Certificate, 'not_valid_after_utc'):
 
 AUTHORITY = 'authority'
 CA = 'ca'
-FORMER = 'former.pem'
+REPLACED = 'former.pem'
 HERE = 'localhost', '127.0.0.1', '::1'
 NARROWER = {NODE: (MASTER, STORAGE, ADMIN), CLIENT: (READER,)}      # roles with fewer rights
-EARLIER = timedelta(hours=1)            # it is valid since then: clocks differ
+EARLIER = timedelta(hours=1)            # validity is backdated, because clocks differ
 MAX_NAME = 64                           # characters of a common name in X.509
-# Names in Docker have underscores.  What ends with a number is a wrong address.
+# Docker names contain underscores.  A name that ends with a number is a mistyped address.
 LABEL = '[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?'
 HOST = re.compile(r'(%s\.)*(?![0-9]+$)%s' % (LABEL, LABEL))
 PRIVATE, PUBLIC = 0o600, 0o644          # modes of files
 
 
-# -- what is typed ----------------------------------------------------------------------------
+# -- arguments --------------------------------------------------------------------------------
 def run(options: Any) -> tuple[list[str], Any]:
-    """Do what was typed: `(lines for people, data for programs)`; UsageError."""
-    folder, now = Path(options.folder), datetime.now(timezone.utc)
+    """Run the command and return `(lines, JSON data)`; raise UsageError."""
+    directory, now = Path(options.directory), datetime.now(timezone.utc)
     try:
         if options.what == 'list':
-            found = listed(folder, now)
+            found = listed(directory, now)
             return lines(found), [entry._asdict() for entry in found]
         if options.what == 'revoke':
-            message = revoke(folder, options.name, now)
+            message = revoke(directory, options.name, now)
         elif options.what == 'init':
-            message = init(folder, options.days, options.renew, now)
+            message = init(directory, options.days, options.renew, now)
         else:
             role = (READER if getattr(options, 'read_only', False) else
                     getattr(options, 'role', None) or options.what)
-            message = issue(folder, options.name, role, getattr(options, 'hosts', ()),
+            message = issue(directory, options.name, role, getattr(options, 'hosts', ()),
                             options.days, options.renew, now)
     except OSError as error:
-        raise UsageError('%s: %s' % (error.filename or folder, error.strerror))
+        raise UsageError('%s: %s' % (error.filename or directory, error.strerror))
     return [message], {'message': message}
 
 
 def checked(name: str) -> str:
-    """It is the name of files, and a common name."""
+    """Return the name if it is valid as both a file name and a common name."""
     if name.lower() == CA:
         raise UsageError('%s is reserved for the CA: choose another name' % name)
     if (not 0 < len(name) <= MAX_NAME or not name.isprintable() or '/' in name
@@ -82,7 +82,7 @@ def checked(name: str) -> str:
 
 
 def host(text: str) -> x509.GeneralName:
-    """As others name it when they connect."""
+    """Parse a host name or address by which peers connect."""
     try:
         address = ip_address(text)
     except ValueError:
@@ -101,9 +101,9 @@ def host(text: str) -> x509.GeneralName:
     raise UsageError('%r is not a host name or an IP address' % text)
 
 
-def command(what: str, folder: Path) -> str:
-    """What to type next."""
-    elsewhere = [] if folder == Path(CERTIFICATES) else ['--dir', str(folder)]
+def command(what: str, directory: Path) -> str:
+    """Return a `neoctl cert` command to suggest."""
+    elsewhere = [] if directory == Path(CERTIFICATES) else ['--dir', str(directory)]
     return '`%s`' % join(['neoctl', 'cert', *what.split(), *elsewhere])
 
 
@@ -113,17 +113,17 @@ class Authority(NamedTuple):
     key: ec.EllipticCurvePrivateKey
 
 
-def init(folder: Path, days: int, renew: bool, now: datetime) -> str:
-    """Make the authority, or prolong it: it keeps its key, so that certificates remain valid."""
-    certificate, private = files(folder, CA)
+def init(directory: Path, days: int, renew: bool, now: datetime) -> str:
+    """Create the CA, or renew it with the same key, so that its certificates remain valid."""
+    certificate, private = files(directory, CA)
     if renew:
-        former = authority(folder)
-        key, subject = former.key, former.certificate.subject
+        previous = authority(directory)
+        key, subject = previous.key, previous.certificate.subject
     else:
         refuse_to_replace(certificate, private)
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         key = new_key()
-        # Two authorities with one name would be taken for each other.
+        # Two CAs with the same name would be confused with each other.
         subject = x509.Name([x509.NameAttribute(
             NameOID.COMMON_NAME, 'NEO authority ' + secrets.token_hex(4))])
     made = signed(subject, key, subject, key, now, now + timedelta(days), [
@@ -137,22 +137,22 @@ def init(folder: Path, days: int, renew: bool, now: datetime) -> str:
 
 
 def with_list(signer: Authority, serials: Iterable[int], now: datetime) -> tuple[bytes, int]:
-    """The contents of ca.crt.  There is always a list: while a new authority replaces another one,
-    nodes know both, and OpenSSL wants a list of each."""
+    """Return the contents of ca.crt.  It always has a revocation list: while one CA replaces
+    another, nodes trust both, and OpenSSL requires a list for each."""
     data, mode = pem(signer.certificate)
     return data + signed_list(signer.certificate, signer.key, serials, now), mode
 
 
-def revoke(folder: Path, name: str, now: datetime) -> str:
-    """Nodes and clients that have the new ca.crt take no certificate of this name any more."""
-    signer, (path, _) = authority(folder, now), files(folder, CA)
+def revoke(directory: Path, name: str, now: datetime) -> str:
+    """Revoke all certificates of this name, for nodes and clients that have the new ca.crt."""
+    signer, (path, _) = authority(directory, now), files(directory, CA)
     try:
-        certificate = read_certificate(files(folder, checked(name))[0])
+        certificate = read_certificate(files(directory, checked(name))[0])
     except FileNotFoundError as error:
         raise UsageError('there is no %s' % error.filename)
     if not is_signed_by(certificate, signer.certificate):
         raise UsageError('%s was signed by another CA' % name)
-    serials = {it.serial_number for it in (certificate, *former(folder, now))
+    serials = {it.serial_number for it in (certificate, *replaced_certificates(directory, now))
                if common_name(it) == common_name(certificate)}
     save({path: with_list(signer, revoked(path) | serials, now)}, True)
     return '%s revoked. Copy %s to all nodes and clients' % (
@@ -160,25 +160,25 @@ def revoke(folder: Path, name: str, now: datetime) -> str:
         '%d certificates of %s are' % (len(serials), name), path)
 
 
-def former(folder: Path, now: datetime) -> list[x509.Certificate]:
-    """Those that were renewed, and would still be valid."""
+def replaced_certificates(directory: Path, now: datetime) -> list[x509.Certificate]:
+    """Return the replaced certificates that have not expired."""
     try:
-        found = x509.load_pem_x509_certificates((folder / FORMER).read_bytes())
+        found = x509.load_pem_x509_certificates((directory / REPLACED).read_bytes())
     except FileNotFoundError:
         return []
     except ValueError:
         raise UsageError('%s is corrupt: remove it, provided that none of the replaced certificates'
-                         ' was lost' % (folder / FORMER))
+                         ' was lost' % (directory / REPLACED))
     return [certificate for certificate in found if certificate.not_valid_after_utc > now]
 
 
-def authority(folder: Path, now: datetime | None = None) -> Authority:
-    """The one of this folder; by default it may have expired."""
-    path, private = files(folder, CA)
+def authority(directory: Path, now: datetime | None = None) -> Authority:
+    """Load the CA of this directory.  It may have expired, unless `now` is given."""
+    path, private = files(directory, CA)
     try:
         certificate = read_certificate(path)
     except (FileNotFoundError, NotADirectoryError):
-        raise UsageError('there is no CA in %s: run %s' % (folder, command('init', folder)))
+        raise UsageError('there is no CA in %s: run %s' % (directory, command('init', directory)))
     if not is_authority(certificate):
         raise UsageError('%s is not a CA certificate' % path)
     try:
@@ -193,7 +193,7 @@ def authority(folder: Path, now: datetime | None = None) -> Authority:
         raise UsageError('%s does not match the certificate %s' % (private, path))
     if now is not None and certificate.not_valid_after_utc <= now:
         raise UsageError('the CA expired on %s: run %s' % (
-            date(certificate), command('init --renew', folder)))
+            date(certificate), command('init --renew', directory)))
     return Authority(certificate, key)
 
 
@@ -206,14 +206,13 @@ def is_authority(certificate: x509.Certificate) -> bool:
 
 
 # -- nodes and clients ------------------------------------------------------------------------
-def issue(folder: Path, name: str, role: str, hosts: Iterable[str], days: int, renew: bool,
+def issue(directory: Path, name: str, role: str, hosts: Iterable[str], days: int, renew: bool,
           now: datetime) -> str:
-    """Make the certificate and the key of a node or client.  A new one for the same name is for
-    the same hosts, unless others are given, and allows no more than the former one.
-    """
-    certificate, private = files(folder, checked(name))
+    """Create a certificate and key for a node or client.  A renewal keeps the hosts unless others
+    are given, and never grants more rights than the previous certificate."""
+    certificate, private = files(directory, checked(name))
     names = list(dict.fromkeys(map(host, hosts)))
-    signer, replaced = authority(folder, now), {}
+    signer, replaced = authority(directory, now), {}
     if not renew:
         refuse_to_replace(certificate, private)
     elif os.path.lexists(certificate):
@@ -224,8 +223,8 @@ def issue(folder: Path, name: str, role: str, hosts: Iterable[str], days: int, r
             raise UsageError('%s is not the certificate of %s: choose another name' % (
                 certificate, with_article(role)))
         names = names or hosts_of(present)
-        replaced[folder / FORMER] = b''.join(
-            [pem(it)[0] for it in (*former(folder, now), present)]), PUBLIC
+        replaced[directory / REPLACED] = b''.join(
+            [pem(it)[0] for it in (*replaced_certificates(directory, now), present)]), PUBLIC
     elif not os.path.lexists(private):
         raise UsageError('there is no %s to renew' % certificate)
     more = ''
@@ -245,7 +244,7 @@ def issue(folder: Path, name: str, role: str, hosts: Iterable[str], days: int, r
 
 
 def extensions(role: str, names: list[x509.GeneralName]) -> list[tuple[x509.ExtensionType, bool]]:
-    """Nodes connect to each other: they are both sides."""
+    """Return the extensions for a role.  Nodes are both TLS servers and TLS clients."""
     sides = [ExtendedKeyUsageOID.CLIENT_AUTH]
     result: list[tuple[x509.ExtensionType, bool]] = [
         (x509.BasicConstraints(ca=False, path_length=None), True),
@@ -257,7 +256,7 @@ def extensions(role: str, names: list[x509.GeneralName]) -> list[tuple[x509.Exte
 
 
 def role_of(certificate: x509.Certificate) -> str:
-    """'' if it was not made here."""
+    """Return the certificate's role, or '' if `neoctl cert` did not create it."""
     if is_authority(certificate):
         return AUTHORITY
     units = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
@@ -280,7 +279,7 @@ def text_of(name: x509.GeneralName) -> str:
     return str(name.value)
 
 
-# -- what is there ----------------------------------------------------------------------------
+# -- listing ----------------------------------------------------------------------------------
 class Entry(NamedTuple):
     """A certificate; `days` are left, 0 or less if it has expired."""
     name: str
@@ -291,26 +290,26 @@ class Entry(NamedTuple):
     trouble: str
 
 
-def listed(folder: Path, now: datetime) -> list[Entry]:
-    """The authority first."""
+def listed(directory: Path, now: datetime) -> list[Entry]:
+    """List the certificates, the CA first."""
     try:
-        names = [name.removesuffix('.crt') for name in os.listdir(folder) if name.endswith('.crt')]
+        names = [name[:-4] for name in os.listdir(directory) if name.endswith('.crt')]
     except FileNotFoundError:
         names = []
     if not names:
         raise UsageError('there are no certificates in %s: run %s' % (
-            folder, command('init', folder)))
+            directory, command('init', directory)))
     try:
-        signer, gone = read_certificate(files(folder, CA)[0]), revoked(files(folder, CA)[0])
+        signer, gone = read_certificate(files(directory, CA)[0]), revoked(files(directory, CA)[0])
     except (FileNotFoundError, UsageError):
         signer, gone = None, set()
-    return [entry(folder, name, signer, gone, now)
+    return [entry(directory, name, signer, gone, now)
             for name in sorted(names, key=lambda name: (name != CA, name))]
 
 
-def entry(folder: Path, name: str, signer: x509.Certificate | None, gone: set[int],
+def entry(directory: Path, name: str, signer: x509.Certificate | None, gone: set[int],
           now: datetime) -> Entry:
-    path, private = files(folder, name)
+    path, private = files(directory, name)
     try:
         certificate = read_certificate(path)
     except UsageError:
@@ -334,7 +333,8 @@ def is_signed_by(certificate: x509.Certificate, signer: x509.Certificate) -> boo
 
 
 def is_of_another(private: Path, certificate: x509.Certificate) -> bool:
-    """Is this key the wrong one?  It may also be elsewhere, or not be readable."""
+    """Return whether the key belongs to another certificate; False if it is absent or unreadable.
+    """
     try:
         key = load_pem_private_key(private.read_bytes(), None)
     except (OSError, TypeError, ValueError):
@@ -351,8 +351,8 @@ def lines(found: list[Entry]) -> list[str]:
 
 # -- X.509 ------------------------------------------------------------------------------------
 def new_key() -> ec.EllipticCurvePrivateKey:
-    """P-256 is taken by each build of OpenSSL.  Ed25519 is not, where only what FIPS 140 allows is
-    there, and it would not be faster."""
+    """Generate a P-256 key, which every OpenSSL build accepts.  Builds restricted to FIPS 140
+    refuse Ed25519, which would be no faster."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
@@ -366,8 +366,8 @@ def usage(**allowed: bool) -> x509.KeyUsage:
 def signed(issuer: x509.Name, signer: ec.EllipticCurvePrivateKey, subject: x509.Name,
            key: ec.EllipticCurvePrivateKey, now: datetime, end: datetime,
            extensions: list[tuple[x509.ExtensionType, bool]]) -> x509.Certificate:
-    """`extensions` are [(extension, is it critical)]; identifiers of keys are added, without which
-    Python 3.13 takes no certificate."""
+    """Sign a certificate with `extensions`, a list of (extension, is critical).  Key identifiers
+    are added because Python 3.13 requires them."""
     builder = x509.CertificateBuilder(
         issuer_name=issuer, subject_name=subject, public_key=key.public_key(),
         serial_number=x509.random_serial_number())
@@ -380,14 +380,14 @@ def signed(issuer: x509.Name, signer: ec.EllipticCurvePrivateKey, subject: x509.
 
 
 def date(certificate: x509.Certificate) -> str:
-    """The last day, in UTC."""
+    """Return the last day of validity, in UTC."""
     return certificate.not_valid_after_utc.strftime('%Y-%m-%d')
 
 
 # -- files ------------------------------------------------------------------------------------
-def files(folder: Path, name: str) -> tuple[Path, Path]:
-    """Of the certificate, and of its key."""
-    return folder / (name + '.crt'), folder / (name + '.key')
+def files(directory: Path, name: str) -> tuple[Path, Path]:
+    """Return the paths of the certificate and its key."""
+    return directory / (name + '.crt'), directory / (name + '.key')
 
 
 def pem(certificate: x509.Certificate) -> tuple[bytes, int]:
@@ -412,8 +412,8 @@ def refuse_to_replace(*paths: Path) -> None:
 
 
 def save(contents: Mapping[Path, tuple[bytes, int]], renew: bool) -> None:
-    """Write all of these `{path: (data, mode)}`, or none.  What is there is replaced once all is on
-    the disk, and only by `renew`."""
+    """Write all of `{path: (data, mode)}`, or nothing.  Existing files are replaced only with
+    `renew`, and only once everything is on disk."""
     places = {path: path.with_name('.%s.%s' % (path.name, secrets.token_hex(4))) if renew else path
               for path in contents}
     made: list[Path] = []
@@ -439,9 +439,10 @@ def save(contents: Mapping[Path, tuple[bytes, int]], renew: bool) -> None:
 
 
 def like(path: Path, descriptor: int, mode: int) -> None:
-    """The daemon that reads this file, maybe as another user, can read the new one as well."""
-    former = path.stat()
-    if (former.st_uid, former.st_gid) != (os.geteuid(), os.getegid()):
-        os.fchown(descriptor, former.st_uid, former.st_gid)
-    # A group may read a private key, if the operator has it so; others never.
-    os.fchmod(descriptor, S_IMODE(former.st_mode) & (0o640 if mode == PRIVATE else 0o666))
+    """Copy the owner and mode of `path`, so that a daemon under another user can read the new file.
+    """
+    previous = path.stat()
+    if (previous.st_uid, previous.st_gid) != (os.geteuid(), os.getegid()):
+        os.fchown(descriptor, previous.st_uid, previous.st_gid)
+    # The group may read a private key if the operator allowed that; other users never.
+    os.fchmod(descriptor, S_IMODE(previous.st_mode) & (0o640 if mode == PRIVATE else 0o666))

@@ -1,9 +1,9 @@
-"""A question before something that can't be undone."""
+"""Confirmation before an irreversible action."""
 import sys
 
 
 def is_terminal() -> bool:
-    """Does somebody sit there who can be asked?"""
+    """Return whether an operator can be asked interactively."""
     return all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
 
 

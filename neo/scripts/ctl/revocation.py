@@ -1,6 +1,5 @@
-"""Certificates that are not valid any more: a list, which the authority has signed, behind its own
-certificate in ca.crt.  So nodes get it with a file that they read anyway.
-"""
+"""The certificate revocation list (CRL).  It follows the CA certificate in ca.crt, so that nodes
+get it with a file that they read anyway."""
 import re
 from collections.abc import Iterable
 from datetime import datetime, timezone
@@ -15,14 +14,14 @@ LIST = re.compile(rb'-----BEGIN X509 CRL-----.*?-----END X509 CRL-----\n?', re.S
 
 
 def revoked(path: Path) -> set[int]:
-    """Serial numbers of those that this ca.crt names."""
+    """Return the serial numbers that this ca.crt revokes."""
     return {entry.serial_number for text in LIST.findall(path.read_bytes())
             for entry in x509.load_pem_x509_crl(text)}
 
 
 def signed_list(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey,
                 serials: Iterable[int], now: datetime) -> bytes:
-    """To be put behind the certificate of the authority; valid as long as that."""
+    """Return a CRL to append to the CA certificate, valid for as long as that certificate."""
     numbers = sorted(serials)
     builder = x509.CertificateRevocationListBuilder(
         issuer_name=certificate.subject, last_update=certificate.not_valid_before_utc,

@@ -1,4 +1,4 @@
-"""`neoctl top`: what fills the database, and what conflicts."""
+"""`neoctl top`: what uses space in the database, and what conflicts."""
 import logging
 import sys
 import time
@@ -28,8 +28,8 @@ PACKING = ('A pack ran during the scan, so the figures may be too low. Run this 
 
 
 def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, str | None]) -> Data:
-    """What --json prints; says on stderr how far it is.  Raises Nothing and NoAnswer.  `tls` are
-    further arguments for a Storage."""
+    """Return the data for --json, and show progress on stderr.  Raise Nothing or NoAnswer.  `tls`
+    holds further arguments for Storage."""
     since = options.since if options.days is None else tid_at(time.time() - options.days * DAY)
     found: Data = {'since': None if since is None else utc(time_of(since)), 'notes': []}
     description = answers(DescribeCluster())
@@ -59,7 +59,7 @@ def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, str
 
 @contextmanager
 def _progress_line() -> Iterator[Line]:
-    """It makes room for warnings of the client, and for what is printed afterwards."""
+    """Yield a progress line that is cleared for the client's warnings, and at the end."""
     line = Line(sys.stderr)
 
     def make_room(record: logging.LogRecord) -> bool:
@@ -118,7 +118,7 @@ def _classes(usage: Usage, has_growth: bool, has_former: bool) -> Data:
 
 
 class Steps:
-    """Shows how far each of `number` scans is."""
+    """Shows the progress of each of `number` scans."""
 
     def __init__(self, line: Line, number: int) -> None:
         self._line, self._number = line, number
@@ -128,7 +128,7 @@ class Steps:
         return self._next(name, lambda read, record: (read / max(total, 1), ''))
 
     def history(self, last_tid: int) -> Watcher:
-        """Nobody knows how many revisions there are: the part is that of the time."""
+        """Measure progress by commit time, since the number of revisions is unknown."""
         first = None
 
         def place(read: int, record: StoredRecord) -> tuple[float, str]:

@@ -1,4 +1,4 @@
-"""`neoctl truncate`: what would go, and the question whether that is meant."""
+"""`neoctl truncate`: the preview of what would be removed, and the confirmation."""
 from contextlib import closing
 from itertools import islice
 from shlex import join
@@ -17,25 +17,25 @@ from ...protocol.types import ClusterState, NodeKind
 from ...runtime.ask import NoAnswer
 from .confirmation import confirmed
 
-COUNTED = 100_000               # before a question: people wait for it
+COUNTED = 100_000               # limit before a confirmation: the operator is waiting
 
 
 def masters(description: DescribeCluster.Answer) -> str:
-    """Their addresses, as clients want them; Nothing."""
+    """Return the addresses of the masters as a client expects them; raise Nothing."""
     found = [info.address for info in description.nodes
              if info.kind == NodeKind.MASTER and info.address]
     if description.primary is None or not found:
         raise Nothing(description.reason or 'there is no primary master')
     if description.table is None and description.state == ClusterState.RECOVERING:
-        # It may wait for ever.
+        # A client might wait forever.
         raise Nothing('the cluster is not running: %s' % description.reason)
     return ' '.join(map(readable, found))
 
 
 class Survey:
-    """What a truncation to `tid` removes from the cluster of this answer to DescribeCluster:
-    `number` transactions, from `first` to `last`; `most` of them are counted.  Raises Nothing if it
-    would be refused, and NoAnswer.  `tls` are further arguments for a Storage."""
+    """What a truncation to `tid` removes: `number` transactions (counted up to `most`), from
+    `first` to `last`.  Raises Nothing if the truncation would be refused, and NoAnswer.  `tls`
+    holds further arguments for Storage."""
 
     def __init__(self, description: DescribeCluster.Answer, tid: int, timeout: float,
                  tls: dict[str, str | None], most: int | None = None) -> None:
@@ -47,11 +47,11 @@ class Survey:
         try:
             with closing(Storage(masters(description), description.cluster, read_only=True,
                                  wait_timeout=timeout, **tls)) as storage:
-                self._look(storage)
+                self._count(storage)
         except StorageError as error:
             raise NoAnswer(error) from error
 
-    def _look(self, storage: Storage) -> None:
+    def _count(self, storage: Storage) -> None:
         oldest = next(storage.iterator(), None)
         if oldest is not None and 0 < self.tid < u64(oldest.tid):
             raise Nothing('%s is before the first transaction, %s: everything would be removed.'
@@ -81,14 +81,14 @@ class Survey:
 
 
 def as_options(tls: dict[str, str | None]) -> list[str]:
-    """As they are typed."""
+    """Return the credentials as command-line options."""
     return [part for name, file in tls.items() if file
             for part in ('--' + name.replace('_', '-'), file)]
 
 
-def is_meant(description: DescribeCluster.Answer, tid: int, timeout: float,
+def is_confirmed(description: DescribeCluster.Answer, tid: int, timeout: float,
              tls: dict[str, str | None]) -> bool:
-    """Show what goes, and ask."""
+    """Show what will be removed, and ask for confirmation."""
     cluster = description.cluster
     try:
         found = Survey(description, tid, timeout, tls, COUNTED)

@@ -1,20 +1,20 @@
-"""Orders of neoctl that take a while: it waits for them, and shows how far they are."""
+"""Waits for long-running neoctl commands, and shows their progress."""
 import sys
 import time
 from collections.abc import Callable
 from typing import TextIO
 
-from ...ctl.awaited import Awaited, Stays
+from ...ctl.awaited import Awaited, Abandoned
 from ...migrate.progress import fitting
 from ...protocol.packets import DescribeCluster
 from ...runtime.ask import TIMEOUT, NoAnswer
 
-FIRST, LAST = .05, 2.0          # seconds between two questions: more and more
-IN_LOG = 10.0                   # seconds between two lines where they are kept
+FIRST, LAST = .05, 2.0          # seconds between two polls, increasing
+IN_LOG = 10.0                   # seconds between two lines in a file or pipe
 
 
 class Line:
-    """On a terminal one line that changes, else a line from time to time."""
+    """A progress line: rewritten in place on a terminal, otherwise printed periodically."""
 
     def __init__(self, stream: TextIO, clock: Callable[[], float] = time.monotonic) -> None:
         self._stream, self._clock = stream, clock
@@ -31,7 +31,7 @@ class Line:
         self._stream.flush()
 
     def end(self) -> None:
-        """Something else is printed below it."""
+        """Finish the line, so that other output starts below it."""
         if self._width:
             self._stream.write('\n')
             self._width = 0
@@ -39,35 +39,35 @@ class Line:
 
 def wait(ask: Callable[[DescribeCluster], DescribeCluster.Answer], awaited: Awaited,
          until: float | None = None) -> None:
-    """Wait until that is done, or until this moment of the monotonic clock.  Raises NoAnswer if it
-    is not done then or ever, and if there is no answer for too long."""
-    line, pause, heard = Line(sys.stderr), FIRST, time.monotonic()
+    """Wait for `awaited`, at most `until` this time of the monotonic clock.  Raise NoAnswer on
+    timeout, if it is abandoned, or if no admin node responds for too long."""
+    line, pause, answered = Line(sys.stderr), FIRST, time.monotonic()
     if until is None and awaited.is_quick:
-        until = heard + TIMEOUT
+        until = answered + TIMEOUT
     try:
         while True:
             text: str | None
             try:
                 text = awaited.state(ask(DescribeCluster()))
             except NoAnswer as error:
-                if time.monotonic() - heard > TIMEOUT:
-                    raise NoAnswer('%s. %s' % (error, awaited.goes_on)) from error
+                if time.monotonic() - answered > TIMEOUT:
+                    raise NoAnswer('%s. %s' % (error, awaited.pending)) from error
                 text = str(error)       # the admin node may be back soon
-            except Stays as error:
+            except Abandoned as error:
                 raise NoAnswer(error) from error
             else:
-                heard = time.monotonic()
+                answered = time.monotonic()
             if text is None:
                 return
             left = LAST if until is None else until - time.monotonic()
             if left <= 0:
-                raise NoAnswer('timed out: %s. %s' % (text, awaited.goes_on))
+                raise NoAnswer('timed out: %s. %s' % (text, awaited.pending))
             line.show(text)
             time.sleep(min(pause, left))
             pause = min(LAST, 1.5 * pause)
     except KeyboardInterrupt:
         line.end()
-        print('neoctl: ' + awaited.goes_on, file=sys.stderr)
+        print('neoctl: ' + awaited.pending, file=sys.stderr)
         raise
     finally:
         line.end()

@@ -1,4 +1,4 @@
-"""`neoctl watch`: the cluster as it is now, again and again."""
+"""`neoctl watch`: a live view of the cluster."""
 import os
 import signal
 import sys
@@ -14,15 +14,15 @@ from ...protocol.packets import DescribeCluster
 from ...protocol.types import NodeKind
 from ...runtime.ask import NoAnswer
 
-INTERVAL = 2.0                  # seconds between two looks
-CHANGING = 'last_tid', 'last_time'      # lines that alone are no news
-# What all terminals understand.
-ENTER, LEAVE = '\x1b[?1049h\x1b[?25l', '\x1b[?25h\x1b[?1049l'    # another page, without a cursor
-HOME, LINE_END, REST = '\x1b[H', '\x1b[K', '\x1b[J'             # go there; clear what is behind
+INTERVAL = 2.0                  # seconds between two refreshes
+CHANGING = 'last_tid', 'last_time'      # lines that do not count as a change
+# Escape sequences that all terminals support.
+ENTER, LEAVE = '\x1b[?1049h\x1b[?25l', '\x1b[?25h\x1b[?1049l'    # alternate screen, no cursor
+HOME, LINE_END, REST = '\x1b[H', '\x1b[K', '\x1b[J'             # move; clear to the end
 
 
 def lines_of(description: DescribeCluster.Answer) -> list[str]:
-    """What `print summary` says, and `print node` of all nodes but clients."""
+    """Return the output of `print summary`, and of `print node` without clients."""
     nodes = tuple([info for info in description.nodes if info.kind != NodeKind.CLIENT])
     found = show.summary_lines(description)
     if nodes:
@@ -32,16 +32,16 @@ def lines_of(description: DescribeCluster.Answer) -> list[str]:
 
 
 def fitted(lines: list[str], columns: int, rows: int) -> list[str]:
-    """As much of them as a terminal shows, and how much is left out."""
+    """Cut the lines to the terminal's size, and say how many are omitted."""
     if len(lines) > rows:
         lines = [*lines[:rows - 1], '… %d more lines' % (len(lines) - rows + 1)]
-    # In the last column, terminals differ.
+    # Terminals differ in how they treat the last column.
     return [line if len(line) < columns else line[:columns - 2] + '…' for line in lines]
 
 
 class Screen:
-    """Each picture is written over the one before, in one piece, and only what is left of that is
-    cleared: nothing flickers.  The last one stays when it is left, by a signal too."""
+    """Writes each frame over the previous one in a single write, and clears only the remainder, to
+    avoid flicker.  The last frame stays visible after exit, also by a signal."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
@@ -54,7 +54,7 @@ class Screen:
         return self
 
     def _pause(self, *_: object) -> None:
-        """Ctrl-Z: the terminal is that of the shell, until `fg`."""
+        """Handle Ctrl-Z: return the terminal to the shell until `fg`."""
         self.__exit__()
         os.kill(os.getpid(), signal.SIGTSTP)
         self.__enter__().show(self._last)
@@ -76,7 +76,7 @@ class Screen:
 
 
 class Log:
-    """Where it is no terminal: a picture each time that something has changed."""
+    """Output to a file or pipe: writes a frame whenever something has changed."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
@@ -97,19 +97,19 @@ class Log:
 
 
 def watch(ask: Callable[[DescribeCluster], DescribeCluster.Answer], until: float | None) -> None:
-    """… until Ctrl-C, or until this moment of the monotonic clock.  Raises NoAnswer if there is
-    none at first: later, it may come back."""
-    lines, trouble = lines_of(ask(DescribeCluster())), ''
+    """Run until Ctrl-C, or `until` this time of the monotonic clock.  Raise NoAnswer only if the
+    first request fails: later, the admin node may come back."""
+    lines, problem = lines_of(ask(DescribeCluster())), ''
     terminal = sys.stdout.isatty() and os.environ.get('TERM') != 'dumb'
     with suppress(KeyboardInterrupt), Screen(sys.stdout) if terminal else Log(
-            sys.stdout) as picture:
+            sys.stdout) as view:
         while True:
-            picture.show([utc(time.time()), trouble, *map(printable, lines)])
+            view.show([utc(time.time()), problem, *map(printable, lines)])
             left = INTERVAL if until is None else until - time.monotonic()
             if left <= 0:
                 break
             time.sleep(min(left, INTERVAL))
             try:
-                lines, trouble = lines_of(ask(DescribeCluster())), ''
+                lines, problem = lines_of(ask(DescribeCluster())), ''
             except NoAnswer as error:
-                trouble = 'neoctl: %s' % printable(str(error))
+                problem = 'neoctl: %s' % printable(str(error))

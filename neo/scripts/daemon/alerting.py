@@ -175,7 +175,7 @@ def begin(options: Namespace, node: Any, log: Log) -> None:
 
     def look(node: Any) -> None:
         node.set_timer(NAME, node.now + INTERVAL, look)
-        text = alerts.look(node.now, node.latest())
+        text = alerts.check(node.now, node.latest())
         if text is not None:
             node.log('alert: %s', text.partition('\n')[0], level=WARNING)
             for queue in queues:

@@ -19,7 +19,7 @@ class Clock:
         texts = []
         for _ in range(int(seconds / STEP)):
             self.now += STEP
-            text = self.alerts.look(self.now, described(**options))
+            text = self.alerts.check(self.now, described(**options))
             texts += [text.partition('\n')[0]] if text else []
         return texts
 
@@ -118,8 +118,8 @@ def test_what_comes_and_goes_is_told_ever_more_rarely() -> None:
 
 def test_it_says_what_to_do() -> None:
     alerts = Alerts()
-    alerts.look(0, described(down='M2'))
-    text = alerts.look(LASTS, described(down='M2'))
+    alerts.check(0, described(down='M2'))
+    text = alerts.check(LASTS, described(down='M2'))
     assert text is not None and 'Start M2 again.' in text
 
 
@@ -127,7 +127,7 @@ def test_a_backup_that_is_too_old() -> None:
     alerts, well, told = Alerts(), described(), []
     for now in range(0, 3 * 3600, STEP):
         age = now % 7200                # the next one is made after two hours
-        text = alerts.look(now, type(well)(*well.values()[:-2],
+        text = alerts.check(now, type(well)(*well.values()[:-2],
                                            BackupAge(Backup(1, 0.0), age, 3600)))
         told += [text.partition('\n')[0]] if text else []
     assert told == ['test: WARNING: the last backup is 1 h 0 min old, more than 1 h 0 min',

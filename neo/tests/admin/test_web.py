@@ -68,7 +68,7 @@ def busy(rounds: int = 20, per_round: int = 50) -> Activity:
     activity = Activity()
     for i in range(rounds + 1):
         count = 1000 + per_round * i
-        activity.heard(1e9 + INTERVAL * i, DescribeActivity.Answer(
+        activity.record(1e9 + INTERVAL * i, DescribeActivity.Answer(
             lasted(count, 10), NONE, i, count * 100, tuple([
                 StorageActivity(id, 2 * count, 20 * count, lasted(count, 9))
                 for id in ('S1', 'S2')]), ()))
@@ -98,7 +98,7 @@ def test_another_primary_counts_anew() -> None:
     activity.primary_lost()
     assert asked('/status', activity=activity)[0]['activity'] is None
     for seconds, count in (100, 5), (105, 55), (200, 1000), (205, 1010):    # once it is silent
-        activity.heard(1e9 + 100 + seconds, DescribeActivity.Answer(
+        activity.record(1e9 + 100 + seconds, DescribeActivity.Answer(
             lasted(count, 10), NONE, 0, 0, (), slow if count == 55 else ()))
     assert activity.history()['commits'][-3:] == [10, 10, 2]
     found = asked('/status', activity=activity)[0]['slow']
@@ -109,7 +109,8 @@ def test_what_nodes_say_of_their_processes() -> None:
     activity = Activity()
 
     def heard(uptime: int, processor: int) -> Any:
-        activity.heard_vitals([Vitals('S1', '2.1', uptime * 10 ** 6, processor * 10 ** 6, 5, 6, 7)])
+        activity.record_vitals([Vitals('S1', '2.1', uptime * 10 ** 6, processor * 10 ** 6, 5, 6,
+                                       7)])
         nodes = {it['id']: it for it in asked('/status', activity=activity)[0]['nodes']}
         assert nodes['S2']['version'] is None
         return [nodes['S1'][name] for name in ('version', 'uptime', 'load', 'disk_free')]

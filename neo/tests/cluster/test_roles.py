@@ -2,7 +2,7 @@
 import pytest
 
 from neo.cluster.roles import (ADMIN, CLIENT, MASTER, MAY_BE, NODE, OPERATOR, READER, STORAGE,
-                               gives_orders, may_send, role_among, why_not_be)
+                               may_send_commands, may_send, role_among, why_not_be)
 from neo.protocol.declare import BY_CODE
 from neo.protocol.types import NodeKind
 
@@ -52,7 +52,7 @@ def test_a_certificate_that_cannot_be_a_client_is_told_which_one_can() -> None:
 
 
 def test_applications_give_no_orders() -> None:
-    assert {role for role in (None, *MAY_BE) if not gives_orders(role)} == {CLIENT, READER}
+    assert {role for role in (None, *MAY_BE) if not may_send_commands(role)} == {CLIENT, READER}
 
 
 def test_the_role_is_the_first_organizational_unit_that_names_one() -> None:

@@ -145,7 +145,7 @@ def test_the_page_works_below_the_path_of_a_proxy(pages: Pages, browser: Browser
                 wait_for(lambda path=path: browser.value(
                     'location.pathname == %r && document.readyState == "complete"' % path), path)
                 browser.shows('Cluster test', 'Commit latency')       # from /activity
-                assert browser.value('look().then(() => $("state").className)')     # from /status
+                assert browser.value('refresh().then(() => $("state").className)')  # from /status
         finally:
             proxy.shutdown()
             browser.open(pages.url)

@@ -49,8 +49,8 @@ def test_people_hear_of_masters_and_admins_too(tmp_path: Path, name: str) -> Non
 
     def told(first: float, seconds: float) -> str:
         found = neoctl.ask(DescribeCluster())
-        assert alerts.look(first, found) is None
-        return str(alerts.look(first + seconds, found))
+        assert alerts.check(first, found) is None
+        return str(alerts.check(first + seconds, found))
     sim.run_for(3)
     assert told(0, LASTS).startswith('%s: WARNING: %s: %s expires on ' % (
         sim.primary().cluster.name, name, files[1]))

@@ -1,4 +1,6 @@
 """What neoctl prints of what a cluster says."""
+from typing import Any
+
 import pytest
 
 from neo.protocol.packets import DescribeCluster, Error, Identify, KillNode
@@ -13,7 +15,7 @@ class Admin(Toy):
     """Its cluster has names and messages that would clear a screen."""
 
     def received(self, connection, packet, request_id):
-        answer = Error(ErrorCode.REFUSED, 'no\x1b[2J')
+        answer: Any = Error(ErrorCode.REFUSED, 'no\x1b[2J')
         if type(packet) is Identify:
             answer = Identify.Answer('A1', 'A0', None, None, 0, 0, 0, 0)
         elif type(packet) is KillNode:

@@ -48,7 +48,7 @@ def test_signals_leave_the_terminal_as_it_was() -> None:
                 os.kill(os.getpid(), signal.SIGTSTP)    # without a shell, it goes on at once
                 os.kill(os.getpid(), signal.SIGTERM)
         except SystemExit as end:
-            os._exit(end.code)
+            os._exit(int(str(end.code)))
         finally:
             os._exit(1)
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 128 + signal.SIGTERM

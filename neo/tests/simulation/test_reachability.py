@@ -201,7 +201,7 @@ def test_the_last_copy_stays_and_monitoring_is_critical(replicas: int, targets: 
         cut(sim, CLIENTS, target)
     for _ in range(12):
         assert stays_unchanged(sim, 2)
-        sent.append(alerts.look(sim.world.now, sim.neoctl.ask(DescribeCluster())))
+        sent.append(alerts.check(sim.world.now, sim.neoctl.ask(DescribeCluster())))
     status, text = check(sim)
     assert status == health.CRITICAL and 'Applications cannot commit' in text
     assert 'neoctl kill' not in text
