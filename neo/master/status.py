@@ -23,8 +23,8 @@ class Status:
         self.reason = ''                    # why the cluster does not run
         self._awaits_start = False          # a new cluster waits for `neoctl start`
         self.since = 0.0                    # when this phase began
-        self._what: str | None = None       # what it waits for, without a time …
-        self._waits_since = 0.0             # … and since when
+        self._what: str | None = None       # what it waits for, without a time
+        self._waits_since = 0.0             # when that wait began
         self._reminding = 0.0               # how long until that is logged again
 
     def change(self, phase: ClusterState, reason: str = '', level: int = logging.INFO,

@@ -4,7 +4,6 @@ its knowledge, and this master would then miss the latest commits.
 If half of the voters state, after the request arrived, that they have promised no higher term, no
 other master had a majority before it.
 """
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ...cluster.context import Context
@@ -13,12 +12,10 @@ from ...cluster.quorum import agree, half
 from ...protocol.packets import ConfirmTerm, Error
 from ...protocol.types import NodeKind
 from ..members import Members
-from ..tables import Tables
+from ..tables import Tables, Then
 
 if TYPE_CHECKING:
     from ..node import Master
-
-Then = Callable[[], None]
 
 
 class ConfirmationRound(Context):

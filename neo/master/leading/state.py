@@ -40,8 +40,8 @@ class State:
         'cluster_id': None,     # random, from the creation of the cluster
         'history': None,        # likewise, before all cuts of the table
         'identity': None,       # of this master, random, for life
-        'term': 0,              # the highest promised …
-        'candidate': None,      # … to this master
+        'term': 0,              # the highest promised
+        'candidate': None,      # the master that it was promised to
         'table': None,          # the newest sent, packed
         'members': (),          # the owners of the ids in it
         'in_force': None,       # the newest known to be committed, packed

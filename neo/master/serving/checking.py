@@ -6,7 +6,7 @@
     condemn    a cell that has too many of these, or not what the reference or most others have, is
                CORRUPTED, as is whatever may have copied from it (condemned_cells.py): it is no
                longer read or written
-    mend       once its storage knows that, it is OUT_OF_DATE, and replicated from the beginning
+    repair     once its storage knows that, it is OUT_OF_DATE, and replicated from the beginning
     again      a cell that could not be read then is compared once it can
 
 Where the correct copy is undecidable, the operator is notified and nothing changes.

@@ -20,7 +20,7 @@ class KeptCells:
                  last_copies: LastCopies, blocking: BlockingClients) -> None:
         self._members, self._tables, self._checking = members, tables, checking
         self._last_copies, self._blocking = last_copies, blocking
-        self._latest = tables.in_force.key  # of the table that was looked at last
+        self._latest = tables.in_force.key  # of the table that was seen last
         # For transactions that are routed by this table, or an older one; None: there are none.
         self._routed: TableKey | None = BEFORE_ALL
         self._others = True                 # some stay for another reason
@@ -49,7 +49,7 @@ class KeptCells:
 
     def waits_for(self) -> TableKey:
         """Return the table that clients must have taken before moved partitions are removed."""
-        # A change that was only looked at, or refused, keeps nothing there.
+        # A change that was only a dry run, or was refused, keeps nothing there.
         if self._routed is None or not any(
                 CellState.FEEDING in cells.values() for cells in self._tables.in_force.rows):
             return BEFORE_ALL

@@ -1,6 +1,6 @@
 """Cells that may have what no other one has any more: they stay (docs/design/copies.md).
 
-    broken      a storage with a readable cell reports corrupt records, and has not learned yet
+    corrupt     a storage with a readable cell reports corrupt records, and has not learned yet
                 that this cell lacks them too
     compared    the operator has named this cell as the one that is right
 """

@@ -37,9 +37,6 @@ class Oids:
         # The mark above them is an oid too.
         return self.next + count <= MAX_OID
 
-    def reserved(self, mark: int) -> None:
-        self.mark = max(self.mark, mark)
-
     def take(self, count: int) -> int | None:
         """Return the first of `count` consecutive oids, or None until a mark is durable."""
         if self.next + count > self.mark:
@@ -92,7 +89,8 @@ class Oids:
 
     def _write(self, mark: int, then: Callable[[], None] = lambda: None) -> None:
         def written(answers: object) -> None:
-            self._is_reserved(mark)
+            self.mark = max(self.mark, mark)
+            self._give()
             then()
         needed = dict.fromkeys([*self._tables.present(), *self._filled()], ReserveOids(mark))
         Round(self._node, self._tables, needed, written)
@@ -103,10 +101,6 @@ class Oids:
     def send_mark(self, peer: Peer) -> None:
         """Send the mark to a storage that may get partitions soon, so that it can validate oids."""
         self._node.ask(peer, ReserveOids(max(self.mark, self.asked)), Obedience())
-
-    def _is_reserved(self, mark: int) -> None:
-        self.reserved(mark)
-        self._give()
 
     def _give(self) -> None:
         node = self._node

@@ -1,6 +1,6 @@
 """How the primary coordinates a pack (docs/design/history.md).
 
-    order      the table says up to where nothing may be undone any more
+    request    the table says up to where nothing may be undone any more
     wait       for all clients to know that, for their earlier transactions, and for replication
     pack       the next table says what is removed, and storages do that by themselves
     end        all connected storages have reported completion

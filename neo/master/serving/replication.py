@@ -2,10 +2,10 @@
 
     wait       for all clients to write to a cell that is new: a vote may lack this partition.
                Not for long: what a transaction of before commits is missed, and copied after it
-    order      a connected storage replicates what it lacks, up to the last acknowledged tid
+    request    a connected storage replicates what it lacks, up to the last acknowledged tid
     missed     a transaction was committed without the vote of such a cell: it has to be copied as
                well, and not what was written there before and after it
-    filled     a cell has caught up, and missed nothing since: the next table makes it up to date
+    done       a cell has caught up, and missed nothing since: the next table makes it up to date
     spare      cells kept until then are removed once no longer needed (kept_cells.py)
 
 For a cell that existed before, *finish* shows whether the transaction was written to it.
@@ -57,7 +57,7 @@ class Replication:
         self._transactions, self._oids = transactions, oids
         self._checking, self._departures, self._kept_cells = checking, departures, kept_cells
         self._is_barred = is_barred     # of a Peer: it is not known to be reachable
-        self._table = tables.in_force   # that was looked at last
+        self._table = tables.in_force   # the last one seen
         # Cells that not all clients write to yet: the table that added each, and a deadline.
         self._new: dict[tuple[int, str], tuple[TableKey, float]] = {}
         self._cells: dict[Peer, dict[int, Cell]] = {}       # by storage and partition

@@ -1,7 +1,7 @@
 """Storages that leave the cluster, or are only drained, once others have their data
 (docs/design/copies.md).
 
-    order      the table names them (`leaving`), and what they have feeds others
+    command    the table lists them (`leaving`), and their cells feed the new ones
     copy       each committed table is reviewed: storages may be lost meanwhile, or
                come back
     drop       a storage that is no longer needed is asked to exit, unless it is `drained`: then

@@ -110,9 +110,9 @@ class Transactions:
         self.last_told = last_told      # highest acknowledged tid
         self.finishing: deque[Finishing] = deque()      # in tid order
         self.by_ttid: dict[int, Finishing] = {}         # the same
-        # Those that wait for a table, by ttid, with request ids …
+        # Those that wait for a table, by ttid, with request ids
         self.parked: dict[int, tuple[Peer, Finish, int]] = {}
-        self._objects: Counter[Peer] = Counter()        # … and how many objects they have
+        self._objects: Counter[Peer] = Counter()        # their objects, by client
 
     @property
     def last_in_finish(self) -> int:

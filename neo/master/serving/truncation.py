@@ -1,7 +1,7 @@
 """Truncation of the cluster to a tid (docs/design/history.md).
 
-    look       which transaction is the last one that stays?
-    order      a table that starts a new timeline; once it is committed, no node can bypass it
+    find       which transaction is the last one that stays?
+    command    a table that starts a new timeline; once it is committed, no node can bypass it
     recover    in another term: in-doubt transactions are resolved as usual
     remove     each storage of a previous timeline removes what is above, durably, before it serves
                (starting/removal.py)

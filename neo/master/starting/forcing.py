@@ -1,6 +1,6 @@
 """A start that the operator forces, with what is there (docs/design/masters.md).
 
-    order      all connected nodes promise a much higher term, even if they are not a quorum
+    command    all connected nodes promise a much higher term, even if they are not a quorum
     plan       each partition's source, what must be removed, and which nodes are left out
     table      leads to a new timeline; committed once it is durable on all of its voters
     verify     as always: storages on the previous timeline remove what was given up
@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from ...cluster.facts import packed_so_far
 from ...cluster.formatting import rows_text
@@ -28,6 +28,7 @@ from ..leading.state import State
 from ..members import Members
 from ..tables import Tables
 from . import in_doubt
+from .in_doubt import Grant, States
 from .obstacles import waiting_for
 from .start_requests import ForcedStart, StartRequests
 
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
     from ..node import Master
 
 Row = dict[str, CellState]      # id of a storage -> its cell
-States = dict[str, Any]         # id of a storage -> its RequestTerm.Answer
 Copies = dict[str, int]        # id of a storage -> tid up to which it has everything of a partition
 # Nodes that are left out, and clients, may have seen later terms.  A term must never have two
 # primaries, nor a ttid two transactions.
@@ -123,7 +123,7 @@ class Forcing:
         return table, behind
 
 
-def _last(state: Any) -> int:
+def _last(state: Grant) -> int:
     """Return the highest tid that a storage knows of."""
     locked = [it.tid for it in state.unfinished if it.tid is not None]
     return max([state.last_tid, *locked, *[it.tid for it in state.told]])

@@ -3,7 +3,7 @@
     outdate    first commit a table in which cells that are absent, or lack acknowledged
                transactions, are out of date
     find       was a transaction that is only locked there unlocked elsewhere?
-    settle     keep what was acknowledged, or is everywhere; drop the rest, everywhere
+    resolve    keep what was acknowledged, or is everywhere; drop the rest, everywhere
     remove     what was truncated, where it is still there (removal.py)
     serve      unlock what was kept
 
