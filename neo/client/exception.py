@@ -19,8 +19,7 @@ class ClusterUnavailable(NEOStorageError, TransientError):
 
 
 class TransactionFailed(NEOStorageError, TransientError):
-    """The transaction was certainly not committed, and can be retried: a participating node was
-    lost."""
+    """A participating node was lost: the transaction was not committed, and can be retried."""
 
 
 class StoreAgain(TransactionFailed):
@@ -33,8 +32,7 @@ class StoreAgain(TransactionFailed):
 
 
 class PrimaryLost(StoreAgain):
-    """The primary was lost before *finish* was sent; the transaction can continue under the next
-    primary."""
+    """The primary was lost before *finish* was sent; the next one can continue the transaction."""
 
 
 class TimelineChanged(TransactionFailed, ReadConflictError):

@@ -98,6 +98,22 @@ def stream(ask, fetch, coming):
         yield from found
 
 
+def chunks(access, fetch, groups, position):
+    """Yield all chunks of these groups of partitions from `position`; only each group is ordered.
+    Every storage prepares its next chunk while the caller processes the last one."""
+    asked = deque([Asked(access, fetch, group, position) for group in groups])
+    while asked:
+        one = asked.popleft()
+        found = one.answer()
+        if type(found) is Regroup:
+            asked.extend([Asked(access, fetch, group, one.position) for group in found.groups])
+            continue
+        items, position = found
+        if position is not None:
+            asked.append(Asked(access, fetch, one.rows, position))
+        yield items
+
+
 class Transactions:
     """How to fetch metadata from a core; a position is a tid."""
 
@@ -110,34 +126,36 @@ class Transactions:
         return core.list_transactions(rows, position, self.stop)
 
 
-class _Records:
+class Revisions:
     """How to fetch records from a core; a position is (tid, oid or None)."""
 
     order = itemgetter(1, 0)            # tid, oid
 
-    def __init__(self, stop, storage=None):
-        self.stop, self._storage = stop, storage
+    def __init__(self, stop, **options):
+        self.stop, self._options = stop, options
 
     def __call__(self, core, rows, position):
-        if self._storage is None:
-            return core.list_records(rows, *position, self.stop)
-        return core.list_records(rows, *position, self.stop, storage=self._storage)
+        return core.list_records(rows, *position, self.stop, **self._options)
 
 
 def stored_records(ask, groups, start, stop, storage=None):
     """Iterate over the StoredRecords with start <= tid < stop; `storage` as in RowsRead."""
-    return merged(ask, groups, _Records(stop, storage), (start, None))
+    return merged(ask, groups, Revisions(stop, storage=storage), (start, None))
 
 
 class Objects:
-    """How to fetch the current revision of each object; a position is an oid.  Each chunk is as of
-    when it is asked for: of what was current before, a pack may have removed some."""
+    """How to fetch each object as it was `before` a tid; a position is an oid.  By default each
+    chunk is as of when it is asked for: a pack may have removed what was current before."""
 
     stop = MAX_ID
     order = itemgetter(0)               # oid
 
+    def __init__(self, before=None, background=False):
+        self._before, self._background = before, background
+
     def __call__(self, core, rows, position):
-        return core.list_objects(rows, position, core.last_tid + 1)
+        before = core.last_tid + 1 if self._before is None else self._before
+        return core.list_objects(rows, position, before, self._background)
 
 
 class Records:
@@ -193,7 +211,7 @@ class Records:
         return (record for record in self._from(tid, tid + 1) if record.oid < CHUNKS)
 
     def _from(self, tid, stop):
-        return merged(self._ask, self._groups(), _Records(stop), (tid, None))
+        return merged(self._ask, self._groups(), Revisions(stop), (tid, None))
 
     def read(self, record):
         """As ZODB knows it."""

@@ -1,5 +1,4 @@
-"""The metrics of neo.client.prometheus in `@@metrics` of plone.observability.  observability.zcml
-registers this."""
+"""Adds neo.client.prometheus to plone.observability's `@@metrics`, through observability.zcml."""
 from collections.abc import Iterator
 
 from plone.observability.metric import Metric

@@ -13,12 +13,12 @@ from typing import Any, NamedTuple
 from ..cluster.partition_table import PartitionTable
 from ..cluster.references import class_name
 from ..protocol.limits import TOP_CLASSES
-from ..protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord, as_label
+from ..protocol.types import CHUNKS, Encoding, StoredRecord, as_label
 from .access import Access
 from .blobs import record as blob_record
 from .core.client import Client
 from .history import History
-from .iteration import Asked, merged
+from .iteration import Asked, Objects, Revisions, merged
 
 OTHERS = '(others)'             # the name of all classes beyond TOP_CLASSES
 SHOWN_EVERY = 500               # records
@@ -64,8 +64,7 @@ class Usage:
             usage.current += size
 
     def count_former(self, since: int, watch: Watcher) -> None:
-        """Count the objects as they were before tid `since`; meaningless if a pack has passed
-        it."""
+        """Count the objects as they were before tid `since`; meaningless after a later pack."""
         for usage, size in self._objects(min(since, self.last_tid + 1), watch):
             usage.former_objects += 1
             usage.former += size
@@ -73,7 +72,7 @@ class Usage:
     def count_history(self, start: int, since: int, keep: int, watch: Watcher) -> None:
         """Count the revisions from tid `start` on.  Those from `since` on count as growth, and the
         `keep` largest of their transactions are kept."""
-        records = self._scan(_Revisions(self.last_tid + 1), (start, None), watch)
+        records = self._scan(Revisions(self.last_tid + 1, background=True), (start, None), watch)
         for tid, written in groupby(records, attrgetter('tid')):
             objects, sizes = 0, dict[str, int]()
             for record in written:
@@ -104,7 +103,7 @@ class Usage:
         return self._history.table()
 
     def _objects(self, before: int, watch: Watcher) -> Iterator[tuple[ClassUsage, int]]:
-        for record in self._scan(_Objects(before), 0, watch):
+        for record in self._scan(Objects(before, background=True), 0, watch):
             if record.oid >= CHUNKS:        # they come last, and were counted with their blobs
                 return
             if record.data is not None:
@@ -126,29 +125,3 @@ class Usage:
             self.classes.setdefault(name, ClassUsage())
         size = len(data) + (blob_record.parse(data).size if encoding == BLOB else 0)
         return name, self.classes[name], size
-
-
-class _Objects:
-    """Fetches each object as it was before a tid; a position is an oid."""
-
-    stop = MAX_ID
-    order = attrgetter('oid')
-
-    def __init__(self, before: int) -> None:
-        self._before = before
-
-    def __call__(self, core: Client, partitions: tuple[int, ...], position: int) -> Any:
-        return core.list_objects(partitions, position, self._before, background=True)
-
-
-class _Revisions:
-    """Fetches all revisions; a position is (tid, oid or None)."""
-
-    order = attrgetter('tid')
-
-    def __init__(self, stop: int) -> None:
-        self.stop = stop
-
-    def __call__(self, core: Client, partitions: tuple[int, ...], position: Any) -> Any:
-        tid, after_oid = position
-        return core.list_records(partitions, tid, after_oid, self.stop, background=True)

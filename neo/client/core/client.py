@@ -15,11 +15,11 @@ from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
 from . import id_blocks, sync
-from .backup_report import BackupReport
 from .commit.finish import Finishing
 from .commit.import_batch import Import
 from .commit.states import FINISHING, VOTED
 from .commit.transaction_waits import Begin
+from .metrics import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
 from .pack_requests import PackRequest

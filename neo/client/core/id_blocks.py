@@ -71,7 +71,6 @@ class Pool(Context):
         """Request larger blocks from now on, because a caller had to wait."""
         self.amount = min(self.amount * 2, self.maximum)
 
-    # -- as the context of a request ------------------------------------------------------
     def answered(self, client: 'Client', peer: Peer,
                  answer: TakeOids.Answer | TakeTtids.Answer) -> None:
         self.asked = False
@@ -93,19 +92,13 @@ class Pool(Context):
 
 
 def ttids(amount: int) -> Pool:
-    return Pool(TakeTtids, amount, limits.MAX_TTIDS_AHEAD, _of_this_term)
+    return Pool(TakeTtids, amount, limits.MAX_TTIDS_AHEAD,
+                lambda client, first, end: term_of(first) == client.term == term_of(end - 1))
 
 
 def oids(amount: int) -> Pool:
-    return Pool(TakeOids, amount, limits.MAX_OIDS_AHEAD, _above_root)
-
-
-def _of_this_term(client: 'Client', first: int, end: int) -> bool:
-    return term_of(first) == client.term == term_of(end - 1)
-
-
-def _above_root(client: 'Client', first: int, end: int) -> bool:
-    return 0 < first and end <= MAX_OID + 1
+    return Pool(TakeOids, amount, limits.MAX_OIDS_AHEAD,
+                lambda client, first, end: 0 < first and end <= MAX_OID + 1)
 
 
 class Take(Operation):

@@ -1,4 +1,4 @@
-"""What a client measures and reports to the primary: activity, conflicts and slow operations."""
+"""What a client reports to the primary: activity, backups, conflicts and slow operations."""
 from collections import deque
 from collections.abc import Sequence
 from math import inf
@@ -9,9 +9,10 @@ from ...cluster.conflicts import ConflictTable
 from ...cluster.node import Peer, handles
 from ...cluster.references import class_name
 from ...protocol.limits import CONFLICTS_KEPT, CONFLICTS_TOLD, MAX_NAME, SLOW_OF_CLIENT
-from ...protocol.packets import ConflictsMet, TellActivity
+from ...protocol.packets import ConflictsMet, ReportBackup, TellActivity
 from ...protocol.types import MAX_ID, Conflicts, NodeKind, SlowOperation, Spent, as_label
 from .commit.transactions import Transaction
+from .pack_requests import PrimaryRequest
 from .reads.loads import LoadObject
 
 if TYPE_CHECKING:
@@ -54,6 +55,19 @@ class Activity:
 @handles(TellActivity, sender=NodeKind.MASTER)
 def report_activity(client: 'Client', peer: Peer, packet: TellActivity, request_id: int) -> None:
     client.answer(peer, request_id, client.activity.report(client.slow.drain()))
+
+
+class BackupReport(PrimaryRequest):
+    """The backup is complete up to `tid`, which was the last transaction at the time `at`."""
+
+    __slots__ = 'tid', 'at'
+
+    def __init__(self, tid: int, at: float) -> None:
+        super().__init__()
+        self.tid, self.at = tid, at
+
+    def send(self, client: 'Client') -> None:
+        self.ask_if_known(client, ReportBackup(self.tid, max(0, int(client.now - self.at))))
 
 
 class ConflictReports:

@@ -9,8 +9,8 @@ Each part keeps its own state, and receives the client with each call:
     reads/                          loads, scans, failover, read-ahead and the cache
     commit/                         transactions and imports, from begin to finish, and retries
     invalidations.py, sync.py       the order in which ZODB learns of commits; waiting for them
-    pack_requests.py, facts.py, backup_report.py    other requests to the primary
-    metrics.py                      activity, conflicts and slow operations
+    pack_requests.py, facts.py      other requests to the primary
+    metrics.py                      reports of activity, backups, conflicts and slow operations
     inherited_state.py              what a client takes over from the one that it replaces
 
 client.py is what applications call.

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 KEEP = 'keep garbage'           # timer
 AGAIN = 60.0                    # seconds until a refused KeepGarbage is repeated
+REVERTED = 'the pack has stopped: the cluster was reverted to an earlier state. Run it again'
 
 
 class PrimaryRequest(Operation):
@@ -76,8 +77,7 @@ class PackRequest(PrimaryRequest):
         elif self.past == client.past:
             client.ask(client.primary, self.packet, self)
         else:
-            self.fail(client, RequestRefused(
-                'the pack has stopped: the cluster was reverted to an earlier state. Run it again'))
+            self.fail(client, RequestRefused(REVERTED))
 
     def waits_for(self, client: 'Client') -> str:
         return client.missing() or 'storages are packing up to %s (%d %%, %d revisions removed)' % (
@@ -95,9 +95,8 @@ class PackRequest(PrimaryRequest):
 
 
 class KeepGarbage(PrimaryRequest):
-    """Disable garbage collection for all later packs, by any client.  There is no time limit unless
-    it is `urgent`.  A cluster refuses this during an upgrade, so it is repeated; `logged` is the
-    last refusal that was logged."""
+    """Disable garbage collection for all later packs, by any client.  Only an `urgent` request
+    times out.  It is refused during an upgrade, and repeated; `logged` is the last refusal."""
 
     __slots__ = 'urgent', 'logged'
 

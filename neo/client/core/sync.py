@@ -4,35 +4,28 @@ from typing import TYPE_CHECKING
 from ...cluster.node import Peer
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import Error, Sync
-from ...protocol.types import ClusterState
-from .operation import Operation
+from .pack_requests import PrimaryRequest
 
 if TYPE_CHECKING:
     from .client import Client
 
 
-class WhenReady(Operation):
+class WhenReady(PrimaryRequest):
     """Ends when the cluster can be used."""
 
     __slots__ = ()
 
-    def resume(self, client: 'Client') -> None:
-        if client.phase == ClusterState.RUNNING:
-            self.succeed(client)
-        else:
-            client.operations.stall(self)
+    def send(self, client: 'Client') -> None:
+        self.succeed(client)
 
 
-class Synchronization(Operation):
+class Synchronization(PrimaryRequest):
     """Result: the last acknowledged tid; the client has received all invalidations up to it."""
 
     __slots__ = ()
 
-    def resume(self, client: 'Client') -> None:
-        if client.phase == ClusterState.RUNNING:
-            client.ask(client.primary, Sync(), self)
-        else:
-            client.operations.stall(self)
+    def send(self, client: 'Client') -> None:
+        client.ask(client.primary, Sync(), self)
 
     def answered(self, client: 'Client', peer: Peer, answer: Sync.Answer) -> None:
         if answer.last_tid > client.heard:
@@ -48,6 +41,3 @@ class Synchronization(Operation):
     def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
         client.operations.stall(self)
         client.operations.retry_soon(client)
-
-    def lost(self, client: 'Client', peer: Peer) -> None:
-        client.operations.stall(self)

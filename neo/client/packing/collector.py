@@ -18,8 +18,8 @@ from ZODB.utils import p64
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..core.client import Client
 from ..exception import NEOStorageError, NoObject, NoRevision
+from ..iteration import chunks
 from ..reads import stored
-from .chunks import chunks
 from .deletions import Change, check, deletion, return_of
 from .marks import Marks
 

@@ -1,5 +1,4 @@
-"""A pack's deletions and their reversal: ordinary transactions, which can conflict and are
-retried."""
+"""A pack's deletions and their reversal: ordinary transactions, retried after conflicts."""
 from contextlib import suppress
 
 from ...protocol.checksum import NO_DATA, checksum
@@ -8,6 +7,7 @@ from ..access import Access, Session
 from ..core.client import Client
 from ..core.commit.transactions import Transaction
 from ..core.operation import Operation
+from ..core.pack_requests import REVERTED
 from ..exception import NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..history import wait_for
 
@@ -35,8 +35,7 @@ def return_of(oid: int, base: int, encoding: int, data: bytes) -> Record:
 def check(session: Session, past: object) -> None:
     """Raise NEOStorageError if the timeline has changed, which invalidates what the pack found."""
     if session.core.past != past:
-        raise NEOStorageError('the pack has stopped: the cluster was reverted to an earlier state.'
-                              ' Run it again')
+        raise NEOStorageError(REVERTED)
 
 
 class Change:

@@ -8,8 +8,8 @@ from ...runtime.locks import reentrant_lock
 from ..core.client import Client
 from ..core.pack_requests import KeepGarbage
 from ..exception import BrokenData, NEOStorageError, RequestRefused
+from ..iteration import chunks
 from . import references
-from .chunks import chunks
 from .collector import SAID, ChunkCollector, Collector
 from .deletions import is_of_pack
 

@@ -1,5 +1,4 @@
-"""Restored transactions arrive one by one, and are imported in batches
-(docs/design/transactions.md)."""
+"""Importing restored transactions in batches (docs/design/transactions.md)."""
 from typing import TYPE_CHECKING, Any
 
 from ....protocol.limits import RESTORE_BATCH
@@ -84,8 +83,7 @@ class Batching:
             client.imports.begin(client, importing)
 
     def imports_ended(self, client: 'Client', ended: list[Import]) -> None:
-        """Handle imports that have ended together, in order; some may not have been started
-        here."""
+        """Handle imports that have ended together, in order; some may be those of others."""
         error = ended[0].error
         own = [importing for importing in ended if importing in self._under_way]
         gathered = [self._under_way.pop(importing) for importing in own]

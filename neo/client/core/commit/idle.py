@@ -52,8 +52,7 @@ def has_failed(transaction: Transaction) -> bool:
 
 
 def is_from_before_standby(client: 'Client', transaction: Transaction) -> bool:
-    """Return whether it predates the standby, which never commits it: its locks must not block
-    replication."""
+    """Return whether it predates the standby: it cannot commit, and must not block replication."""
     return bool(client.table.follows and not transaction.table.follows)
 
 

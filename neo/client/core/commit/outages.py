@@ -30,12 +30,9 @@ def touched(transaction: 'Transaction') -> Iterator[int]:
         yield imported.tid % count
         for oid in imported.oids:
             yield oid % count
-    for oid in transaction.records:
-        yield oid % count
-    for oid in transaction.chunks:
-        yield oid % count
-    for oid in transaction.checks:
-        yield oid % count
+    for oids in transaction.records, transaction.chunks, transaction.checks:
+        for oid in oids:
+            yield oid % count
 
 
 def needs(transaction: 'Transaction', storage: str, table: PartitionTable) -> bool:
@@ -196,8 +193,7 @@ def suspend(client: 'Client', transaction: 'Transaction', part: 'Part', trouble:
 
 def check_silent(client: 'Client', transaction: 'Transaction') -> None:
     """Give a deadline to silent or unreachable storages that the cluster can do without, rather
-    than wait for their connections to time out.  Called periodically while the transaction
-    waits."""
+    than wait for their connections to time out.  Called periodically during a wait."""
     resume_vote(client, transaction)
     table = client.table
     silent = [part for part in transaction.parts.values() if not part.voted and (

@@ -60,7 +60,7 @@ class Waiting(Operation):
 
     def _check_second_vote(self, client: 'Client') -> None:
         """Limit the duration of a repeated vote.  It waits for a lock only if a storage has lost
-        its reservation, and the lock's new holder may be waiting for this transaction in another
+        its reservation, and the new holder may be waiting for this transaction in another
         database."""
         if self._reached is None or self._missing():
             self._reached = client.now

@@ -265,8 +265,7 @@ class Transaction:
 
     def end_vote(self, client: 'Client') -> None:
         """Complete the vote if no storage is awaited.  An import also waits for its turn: until
-        then it must be able to yield its locks, since the previous import may be waiting for
-        them."""
+        then it must be able to yield its locks, which the previous import may need."""
         if self.state != VOTING or self.error is not None or (
                 self.importing is not None and not client.imports.is_next(self.importing)):
             return

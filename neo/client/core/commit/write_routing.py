@@ -1,5 +1,4 @@
-"""Where transactions write (docs/architecture.md, "Life of a transaction"); for reads, see
-reads/failover.py."""
+"""Where transactions write (docs/architecture.md, "Life of a transaction"; reads: failover.py)."""
 from collections.abc import Callable
 
 from ....cluster.partition_table import PartitionTable

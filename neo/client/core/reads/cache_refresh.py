@@ -1,9 +1,8 @@
 """Revalidating the cache that an earlier process saved (docs/design/client.md, "The cache on
 disk").
 
-The saved cache is valid at the last transaction that its process knew of.  The client does not wait
-for it: while serving, it asks which objects have changed since, then adds the others to its
-cache."""
+The saved cache is valid at the last transaction that its process knew of.  While already serving,
+the client asks which objects have changed since, then adds the others to its cache."""
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -84,7 +83,6 @@ class Revalidation(Missing, Operation):
         if self._begun:
             self.stop(client)
 
-    # -- how long it waits ------------------------------------------------------------------
     def counts(self, client: 'Client') -> bool:
         return self._begun
 

@@ -131,7 +131,6 @@ class Read(Operation):
             return client.missing()
         return client.links.missing(self.candidates(client))
 
-    # -- as the context of its request ----------------------------------------------------
     def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
         if self.done:
             return

@@ -87,8 +87,7 @@ class Ahead:
             self.fetch(client, oids, self._before)
 
     def prefetch(self, client: 'Client', oids: Sequence[int], before: int) -> None:
-        """Start loading the objects that the application has named.  More than fit in the cache
-        would only evict the first ones."""
+        """Start loading these objects, unless they would only evict earlier prefetched ones."""
         if sum([len(some) for some, _ in self.later]) * OVERHEAD < client.cache.max_size:
             self.later.append((oids, before))
             self.send_queued(client)
@@ -174,7 +173,6 @@ class Fetch(Operation):
             load.came(client)
         client.ahead.send_queued(client)
 
-    # -- as the context of its request ----------------------------------------------------
     def answered(self, client: 'Client', peer: Peer, answer: LoadSome.Answer) -> None:
         if self.done:
             return
