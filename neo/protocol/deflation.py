@@ -1,4 +1,4 @@
-"""An answer inside another one, compressed for a slow line."""
+"""A compressed answer nested in another, for slow links."""
 import zlib
 from collections.abc import Sequence
 from typing import Any
@@ -9,14 +9,14 @@ from .limits import MAX_DEFLATED, MAX_FRAME, MAX_OBJECT
 
 
 def deflated(answer: Any) -> list[bytes]:
-    """In parts that a field can hold."""
+    """Compress the answer into parts that fit in a field."""
     frame = codec.encode(answer, 1)[codec.HEADER_SIZE:]
     data = zlib.compress(frame, 1 if len(frame) <= MAX_DEFLATED else 0)
     return [data[start:start + MAX_OBJECT] for start in range(0, len(data), MAX_OBJECT)]
 
 
 def inflated(parts: Sequence[bytes]) -> Any:
-    """The way back, checked as any packet is.  Raises ProtocolError."""
+    """Decompress and validate an answer.  Raise ProtocolError if it is invalid."""
     reader = zlib.decompressobj()
     try:
         frame = reader.decompress(b''.join(parts), MAX_FRAME)

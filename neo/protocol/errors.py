@@ -2,7 +2,7 @@
 
 
 class ProtocolError(Exception):
-    """The peer sent what it may not; its connection is closed and this is the reason."""
+    """The peer violated the protocol; its connection is closed with this reason."""
 
 
 class VersionMismatch(ProtocolError):
@@ -10,4 +10,4 @@ class VersionMismatch(ProtocolError):
 
 
 class TooLarge(ProtocolError):
-    """A packet above the limit of frames, which is therefore not sent."""
+    """A packet exceeds the frame size limit, and is not sent."""

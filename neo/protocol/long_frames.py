@@ -1,29 +1,29 @@
-"""What a long frame would take in memory, found without making anything of it.
+"""Estimates the memory that a long frame needs, without decoding it.
 
-msgpack makes all that a frame says before any type is checked: 40 bytes of a number of one byte, 70
-of an empty map.  So a frame of 256 MiB could take more than a machine has.
+msgpack builds every value before any type is checked: 40 bytes for a one-byte number, 70 for an
+empty map.  A frame of 256 MiB could therefore exhaust a machine's memory.
 """
 import re
 
 from . import limits
 from .errors import ProtocolError
 
-# Most values of long frames are ids, one after the other: so many are passed in one step.
+# Long frames are mostly runs of ids; this many are skipped in one step.
 RUN = 256
 NUMBERS = re.compile(rb'(?:\xce....|\xcd..|\xcf.{8}|\xcc.|[\0-\x7f]){%d}' % RUN, re.DOTALL)
-# By the first byte of a value, how many follow it: of None, bools and numbers …
+# How many bytes follow a value's first byte: for None, booleans and numbers …
 PLAIN = {**dict.fromkeys([*range(0x80), 0xc0, 0xc2, 0xc3], 0),
          0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8, 0xcb: 8}
-# … and those that say how long it is.  No packet has values of other kinds.
+# … and for length prefixes.  No packet has other kinds of values.
 BYTES = {0xc4: 1, 0xc5: 2, 0xc6: 4}
 TEXTS = {**dict.fromkeys(range(0xa0, 0xc0), 0), 0xd9: 1, 0xda: 2, 0xdb: 4}
 ARRAYS = {**dict.fromkeys(range(0x90, 0xa0), 0), 0xdc: 2, 0xdd: 4}
 SIZED = BYTES | TEXTS | ARRAYS
-WIDEST = 4              # bytes of each character of a text in memory, if one of them needs so many
+WIDEST = 4              # bytes per character of a string in memory, in the worst case
 
 
 def check(body: bytes | memoryview) -> None:
-    """Raises ProtocolError if it is too much, or if arrays lack items that they announce."""
+    """Raise ProtocolError if the frame is too large, or an array lacks announced items."""
     place, wanted, room = 0, 1, limits.MAX_VALUES * limits.VALUE_SIZE
     while wanted and room >= 0:
         if place >= len(body):

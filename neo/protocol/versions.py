@@ -1,10 +1,10 @@
-"""Which version of the protocol two nodes speak: the highest one that both know."""
+"""Protocol version negotiation: two nodes use the highest version that both support."""
 from struct import Struct
 
 from .errors import ProtocolError, VersionMismatch
 
 MAGIC = b'NEO\x8a'                              # not text, and not the start of a TLS record
-HELLO = b'NEO\x8b'                              # of who has a secret: neo/runtime/secret.py
+HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/secret.py
 # The protocol version of each release.  Packets and fields say `since` which one they exist.
 NEO_2_0, NEO_2_1, NEO_2_2 = 1, 2, 3
 VERSIONS = OLDEST, PRESENT = NEO_2_0, NEO_2_2   # the lowest and the highest that this code speaks
@@ -16,17 +16,17 @@ PREAMBLE_SIZE = _preamble.size
 
 
 def preamble(versions: tuple[int, int] = VERSIONS) -> bytes:
-    """What a connection begins with, each way."""
+    """Return the bytes that each side sends first."""
     return _preamble.pack(MAGIC, *versions)
 
 
 def is_tls(beginning: bytes) -> bool:
-    """… the first byte of a handshake, or of its refusal?"""
+    """Return whether the data begins like a TLS handshake or alert."""
     return beginning[:1] in (b'\x16', b'\x15')
 
 
 def foreign(beginning: bytes) -> ProtocolError:
-    """Who speaks like that?"""
+    """Describe the peer that sent this foreign preamble."""
     if is_tls(beginning):
         return ProtocolError('the other side uses TLS, but this side does not: set `ca`, `cert` and'
                              ' `key`, and remove `tls = accept`')
@@ -38,7 +38,7 @@ def foreign(beginning: bytes) -> ProtocolError:
 
 
 def agree(data: bytes, versions: tuple[int, int] = VERSIONS) -> int:
-    """The version to speak with a peer whose preamble is `data` (8 bytes)."""
+    """Return the version to use with a peer whose preamble is `data` (8 bytes)."""
     magic, lowest, highest = _preamble.unpack(data)
     if magic != MAGIC:
         raise foreign(magic)

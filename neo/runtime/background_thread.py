@@ -1,14 +1,14 @@
-"""The thread in the background of a client.
+"""The background thread of a client.
 
-When no application thread has read for IDLE seconds, it does: invalidations, pings and timers do
-not wait for the application.  The first thread that reads again sends it away; then it only looks
-from time to time whether it is needed, so that it costs no operation anything.  It rests longer
-each time that it is not: a process that is forked by C code while this thread has Python's lock
-hangs.
+It takes over reading when no application thread has read for IDLE seconds, so that invalidations,
+pings and timers do not depend on the application.  The next application thread that reads displaces
+it.  It then only checks periodically whether it is needed, which costs operations nothing.  It
+backs off each time it is not needed, because a process that C code forks while this thread holds
+the GIL hangs.
 
-It also tells what others have to hear (log lines, invalidations): who listens may wait for locks
-that a thread of the application holds, and that thread may wait for us.  It is not woken for
-invalidations that others have read: where somebody waits for them, that thread tells them itself.
+It also delivers log lines and invalidations, because a listener may wait for locks that an
+application thread holds while it waits for us.  It is not woken for invalidations that other
+threads have read: a thread that waits for them delivers them itself.
 """
 import _thread
 import logging
@@ -22,14 +22,14 @@ from .forks import is_master, only_forks
 from .greenlets import wait
 from .reader_thread import NAP, Reading
 
-IDLE = 0.010                    # its first rest …
+IDLE = 0.010                    # the first pause …
 LONG = 0.100                    # … and the longest one
 LOGGER = logging.getLogger('neo.client')
 
 
 class Background(Reading):
-    """What that thread does.  It calls `log(level, message)`, and `tell()` whenever `news()` is
-    true, without the lock."""
+    """The background thread.  It calls `log(level, message)`, and `tell()` whenever `news()` is
+    true, without holding the lock."""
 
     def __init__(self, *args: Any, log: Callable[[int, str], None] | None,
                  news: Callable[[], Any] | None, tell: Any) -> None:
@@ -37,13 +37,13 @@ class Background(Reading):
         self._log = log
         self._news = news
         self._tell = tell
-        self._served = threading.Lock()         # by that thread, from its beginning on
-        self._standby: Any = None       # a lock, released to end its rest
+        self._served = threading.Lock()         # held by the thread while it runs
+        self._standby: Any = None       # a lock, released to end the thread's pause
 
     def _start_background(self) -> None:
-        """Again, if it has not begun: an exception that another thread sends to this one may end it
-        before, as Python takes a thread that is being made for the one that makes it."""
-        # Not by `threading`, where an interrupt may leave a thread that hangs half-way.
+        """Start the thread, again if necessary.  An asynchronous exception meant for this thread
+        can kill it before it runs, because Python mistakes a new thread for its creator."""
+        # Not with `threading`, where an interrupt can leave a half-started thread hanging.
         if not is_exiting():
             _thread.start_new_thread(self._serve, ())
 
@@ -55,10 +55,10 @@ class Background(Reading):
             standby.release()
 
     def _serve(self) -> None:
-        served = self._served           # a greenlet goes on in a child, where there is another one
+        served = self._served           # a greenlet survives a fork; the child has a new lock
         if not served.acquire(blocking=False):
             return
-        if self._background is None:    # one too many, and all is closed
+        if self._background is None:    # a surplus thread, and the client is closed
             served.release()
             return
         self._background.thread = _thread.get_ident()
@@ -100,7 +100,7 @@ class Background(Reading):
 
     def _serve_once(self) -> None:
         until = min(self._poll_until, self.node.now + NAP)
-        if self._has_news():            # others have read it, just before this thread took over
+        if self._has_news():            # another thread read it just before this one took over
             until = min(until, clock.now() + IDLE)
         wait([self._driver, self._background_waker], max(0, until - clock.now()))
         self._background_waker.drain()
@@ -111,8 +111,8 @@ class Background(Reading):
             self._polls = False
             self._turn(self._driver.poll(0))
             if self._has_news():
-                # Others read while this thread tells, which may take long, or until one of them is
-                # done.  They sleep if it has taken over from a reader that was stuck.
+                # Other threads read during delivery, which may be slow or wait for one of them.
+                # They are asleep if this thread took over from a stuck reader.
                 self._reader = None
                 self._last_read = clock.now()
                 self._hand_over()
@@ -128,7 +128,7 @@ class Background(Reading):
             LOGGER.exception('a listener of the client has failed')
 
     def _has_news(self) -> bool:
-        """Is there something to be told by this thread?"""
+        """Return whether this thread has something to deliver."""
         return bool(self._lines or (self._news is not None and self._news()))
 
     # -- its end ----------------------------------------------------------------------------
@@ -144,7 +144,7 @@ class Background(Reading):
             self._reader = None
 
     def _await_reader(self) -> None:
-        """It leaves its poll, unless it is held up, or was cut off where it should have left."""
+        """Wait for the reader to leave its poll, unless it is blocked or was interrupted."""
         end = clock.now() + 2 * NAP
         while self._reader is not None and clock.now() < end:
             self._standby.acquire(timeout=IDLE)

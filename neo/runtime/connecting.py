@@ -1,4 +1,4 @@
-"""Connecting: a name is looked up, and each of the addresses it stands for is tried."""
+"""Outgoing connections: resolve the host name, then try each of its addresses."""
 import _socket          # not replaced by gevent or eventlet, which would look up addresses again
 import errno
 import os
@@ -13,23 +13,23 @@ from . import clock
 from .connection import tune
 from .host_addresses import Reached
 
-# A connection that is being made goes on being made when a signal comes.
+# A connection attempt continues after a signal.
 UNDER_WAY = 0, errno.EINPROGRESS, errno.EINTR
 
 
 class Attempt:
-    """To connect to one of `candidates`, [(family, socket address)], one after the other."""
+    """An attempt to connect to each of `candidates` in turn."""
 
     def __init__(self, address, candidates, reason):
         self.address = address
         self.socket = None
-        self.sockaddr = None                                # that is being tried
+        self.sockaddr = None                                # the candidate being tried
         self.reason = reason or 'the host name has no address'   # of the last failure
         self.patience = limits.CONNECT_TIMEOUT / max(1, len(candidates))    # with each of them
         self._candidates = deque(candidates)
 
     def next(self):
-        """Begin with the next address; False if there is none left."""
+        """Start connecting to the next address; return False if none is left."""
         self.close()
         while self._candidates:
             family, self.sockaddr = self._candidates.popleft()
@@ -47,7 +47,7 @@ class Attempt:
         return False
 
     def connected(self):
-        """None: not known yet; False: this address has failed."""
+        """Return whether this address has connected, or None if that is not known yet."""
         code = self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
             self.reason = os.strerror(code)
@@ -56,8 +56,8 @@ class Attempt:
             peer = self.socket.getpeername()
         except OSError:
             return None
-        # While nobody listens at a port that the system gives to who connects, one can meet
-        # oneself there, and keep the port from the one who is meant.
+        # If nothing listens on an ephemeral port, a socket can connect to itself there, and keep
+        # the intended node from binding the port.
         if peer == self.socket.getsockname():
             self.reason = 'nothing listens there'
             return False
@@ -71,7 +71,7 @@ class Attempt:
 
 
 class Question:
-    """What `address` stands for."""
+    """A pending name lookup."""
 
     def __init__(self, address):
         self.address = address
@@ -79,11 +79,11 @@ class Question:
 
 
 class Caller:
-    """Makes the connections that a node asks for.
+    """Opens the connections that a node requests.
 
-    `lookup(address, done)` calls `done(candidates, reason)`, maybe later and in another thread.  A
-    name server that does not answer keeps nobody from trying another address.  The last
-    answer for each name is remembered, however late it came, and stands in for a slow lookup.
+    `lookup(address, done)` calls `done(candidates, reason)`, possibly later and in another thread.
+    An unresponsive name server does not delay other addresses.  The last answer for each name is
+    remembered, however late it came, and stands in for a slow lookup.
     """
 
     def __init__(self, driver, lookup):
@@ -96,7 +96,7 @@ class Caller:
         self._known = {}            # address -> the candidates that a lookup gave last
 
     def call(self, address):
-        """The node will be told Connected or ConnectFailed."""
+        """Start connecting; the node will receive Connected or ConnectFailed."""
         question = Question(address)
         question.late = partial(self._slow, question)
         self._questions.add(question)
@@ -112,7 +112,7 @@ class Caller:
         self._connect(question, self._known.get(question.address, []), 'the name lookup timed out')
 
     def begin(self):
-        """Go on with what has been looked up."""
+        """Connect to the addresses whose lookups have finished."""
         while self._looked_up:
             question, candidates, reason = self._looked_up.popleft()
             if candidates:

@@ -1,4 +1,4 @@
-"""The ends of a process, as all nodes of its threads have to hear of them."""
+"""Notifies all threaded nodes of a fork, and of interpreter exit."""
 import atexit
 import os
 import weakref
@@ -11,7 +11,7 @@ _exiting = False
 
 
 def register(node: Any) -> None:
-    """Call its `after_fork()` in a child process, and `at_exit()` when the interpreter ends."""
+    """Call the node's `after_fork()` in a child process, and `at_exit()` at interpreter exit."""
     _nodes[id(node)] = node
 
 
@@ -32,7 +32,7 @@ def _after_fork() -> None:
 def _at_exit() -> None:
     global _exiting
     _exiting = True
-    if here[0]:                         # else all of them are those of the parent
+    if here[0]:                         # otherwise they all belong to the parent
         for node in _all():
             node.at_exit()
 

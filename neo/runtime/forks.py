@@ -1,15 +1,14 @@
-"""A child process begins anew, and notices by itself that it is one.
+"""Fork detection: a child process notices the fork by itself, and resets its state.
 
-Python calls functions after the forks that it makes.  A server that is written in C, such as uWSGI,
-calls none.  So whatever enters the client looks at a page of memory that the kernel empties in a
-child.  That needs no system call, as `os.getpid()` does, and costs a cached load nothing that could
-be measured.
+Python runs hooks after its own forks, but a server written in C, such as uWSGI, runs none.  So
+every entry into the client checks a memory page that the kernel wipes in a child.  Unlike
+`os.getpid()`, this needs no system call, and adds no measurable cost to a cached load.
 
     if not here[0]:
         begin_anew()
 
-Python itself has to be told of such a fork.  A thread of the parent that waited for Python's lock
-just then is waited for in the child else, as soon as that has another thread.
+Python itself must be notified of such a fork.  Otherwise, once the child has a second thread, it
+waits for any parent thread that was waiting for the GIL during the fork.
 """
 import _imp
 import mmap
@@ -25,7 +24,7 @@ _WIPE_ON_FORK = 18              # MADV_WIPEONFORK of Linux, for which Python has
 
 
 class Process:
-    """The same by the id of the process, where the kernel does not know how to empty a page."""
+    """A fallback that compares process ids, for kernels that cannot wipe a page."""
 
     def __init__(self) -> None:
         self._process = 0
@@ -46,24 +45,25 @@ def page() -> mmap.mmap | Process:
         return Process()
 
 
-here = page()                   # [0] is 0 in a child that has not begun anew
+here = page()                   # [0] is 0 in a child until `begin_anew` has run
 here[0] = 1
 
 _functions: list[Callable[[], None]] = []
-_locks: dict[int, threading.RLock] = {}     # by process: none that a thread of the parent has
+_locks: dict[int, threading.RLock] = {}     # by pid, so that no parent thread can hold it
 
 
 def is_master() -> bool:
-    """… of uWSGI?  A worker that it forks while another thread has Python's own lock hangs."""
+    """Return whether this is the uWSGI master.  A worker that it forks while another thread holds
+    the GIL hangs."""
     return getattr(sys.modules.get('uwsgi'), 'masterpid', int)() == os.getpid()
 
 
 def only_forks() -> bool:
-    """Is it one whose workers are there?  Nobody uses the client here any more."""
+    """Return whether this is a uWSGI master with workers; it no longer uses the client."""
     return is_master() and any(worker['pid'] for worker in sys.modules['uwsgi'].workers())
 
 
-_told = os.getpid()             # the process of which Python knows
+_told = os.getpid()             # the process that Python knows about
 
 
 def _python_knows() -> None:
@@ -75,21 +75,20 @@ os.register_at_fork(after_in_child=_python_knows)
 
 
 def _tell_python() -> None:
-    """… unless there are other threads already, greenlets too, whose states it would remove, or
-    other interpreters, as uWSGI has them for several applications: it would hang."""
+    """Notify Python of the fork, unless there are other threads or greenlets, whose states it would
+    remove, or other interpreters (uWSGI with several applications), where it would hang."""
     from ctypes import pythonapi
     _python_knows()
     threads = '/proc/self/task'
     if (not is_shared() and os.path.isdir(threads) and len(os.listdir(threads)) == 1
             and pythonapi.PyInterpreterState_Head() == pythonapi.PyInterpreterState_Main()):
-        _imp.acquire_lock()             # it is released there
+        _imp.acquire_lock()             # the next call releases it
         pythonapi.PyOS_AfterFork_Child()
 
 
 def at_first_use(function: Callable[[], None]) -> None:
-    """Have it called in each child, before anything else of the client is done there, and not at
-    all where nothing is.  It is called again if it is interrupted, or if a finalizer or a signal
-    handler comes in between."""
+    """Call `function` in each child before its first use of the client, if there is one.  It is
+    called again if it is interrupted, or if a finalizer or a signal handler reenters."""
     _functions.append(function)
 
 

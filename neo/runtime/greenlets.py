@@ -1,10 +1,9 @@
-"""To wait for sockets, also where threads are greenlets.
+"""Waiting for sockets, also when threads are greenlets.
 
-gevent and eventlet replace what would hold up the whole process in the standard library.  Their
-locks and threads serve here as others do, as long as they are looked up where they are used
-(`threading.Lock()`, `_thread.get_ident()`).  But `epoll` they only remove.  So that of the
-interpreter says what has come, and what they have in place of `poll` and `select` waits for it,
-while other greenlets run.
+gevent and eventlet replace the blocking parts of the standard library.  Their locks and threads
+work here as long as they are looked up at the point of use (`threading.Lock()`,
+`_thread.get_ident()`).  But they only remove `epoll`.  So the interpreter's `epoll` reports what is
+ready, and their `poll` or `select` waits for it while other greenlets run.
 """
 import os
 import select
@@ -19,7 +18,7 @@ class HasFileno(Protocol):
 
 
 def _untouched() -> ModuleType:
-    """The module `select` as it was before anybody has changed it."""
+    """Return the `select` module as it was before any monkey-patching."""
     spec = select.__spec__
     assert spec is not None and spec.loader is not None
     module = module_from_spec(spec)
@@ -31,12 +30,12 @@ epoll = getattr(select, 'epoll', None) or _untouched().epoll
 
 
 def is_shared() -> bool:
-    """Do other greenlets run in this thread, which have to go on while one of them waits?"""
+    """Return whether this thread runs other greenlets, which must continue while one waits."""
     return type(select.select) is not BuiltinFunctionType
 
 
 def wait(files: list[HasFileno], seconds: float | None) -> None:
-    """… for so long at most (None: for ever), until one of them can be read."""
+    """Wait until a descriptor is readable, or the timeout expires (None: forever)."""
     if hasattr(select, 'poll'):
         poll = select.poll()
         for file in files:

@@ -1,11 +1,10 @@
-"""The lock of a client core, in a process that is not ours.
+"""The lock of a client core, which runs inside the application's process.
 
-Signal handlers, finalizers and exceptions sent by other threads strike anywhere, hence three rules.
-The lock is only ever left as `with` leaves it, which nothing can come in between of.  While a
-thread works on the core, the node is marked as busy; who finds the mark and is not that thread
-knows that the other one was cut off half-way, and the node is *lost*: it ends, and another one has
-to take its place.  And nobody sleeps for long without looking whether that is still right, so that
-a hand-over that was cut off costs a second and not for ever.
+Signal handlers, finalizers and asynchronous exceptions can strike anywhere, hence three rules.  The
+lock is only released the way `with` releases it, which cannot be interrupted.  The node is marked
+busy while a thread works on the core; another thread that finds the mark knows that the first was
+interrupted halfway, and the node is *lost*: it shuts down and must be replaced.  And no thread
+sleeps for long without rechecking, so an interrupted handover costs a second, not a hang.
 """
 import _thread
 import sys
@@ -17,26 +16,27 @@ from typing import Any
 from .forks import begin_anew, here
 from .locks import WITH_HAS_A_GAP
 
-LOCK_TIMEOUT = 5.0      # a thread that works on the core for so long is not waited for
+LOCK_TIMEOUT = 5.0      # a thread that holds the core for this long loses the lock
 
 
 class Guarded:
-    """What threads do to a core, one at a time.  Whoever inherits it has `_lose(reason)`, to give
-    the core up, and `_shut(error, reason)`, to close it.
+    """Serializes access to a core.  A subclass provides `_lose(reason)` to abandon the core, and
+    `_shut(error, reason)` to close it.
 
-    `closed(message)`, `lost(message)` and `reentered(message)` make exceptions."""
+    `closed(message)`, `lost(message)` and `reentered(message)` create exceptions.
+    """
 
     def __init__(self, closed: Callable[[str], Exception], lost: Callable[[str], Exception],
                  reentered: Callable[[str], Exception], lock_timeout: float) -> None:
         self._errors = closed, lost, reentered
         self._lock_timeout = lock_timeout
         self._lock = threading.Lock()
-        # Idents of the thread that has the lock, or may have it; this is for the background thread.
+        # Idents of the thread that holds, or may hold, the lock; `_keeper` is the background one.
         self._owner: int | None = None
         self._keeper: int | None = None
-        self._busy = False              # a thread works on the core, or was cut off in it
+        self._busy = False              # a thread is working on the core, or was interrupted
         self._failure = 'a thread was interrupted inside the client'    # unless more is known
-        self._calls = 0                 # how often the lock was taken for one
+        self._calls = 0                 # how many calls have taken the lock
         # (kind of error, message), once it is closed or lost
         self.end: tuple[Callable[[str], Exception], str] | None = None
         self._close_asked = False       # by a signal handler, in the middle of a call
@@ -49,8 +49,8 @@ class Guarded:
 
     def _do(self, function: Callable[..., Any], args: tuple[Any, ...] = (),
             ended: bool = False) -> Any:
-        """Call it with the lock held.  It must not raise: what comes out of it has cut it off.
-        Unless `ended`, it is not called any more once the node has ended."""
+        """Call `function` with the lock held.  It must not raise: any exception counts as an
+        interruption.  Unless `ended` is set, it is not called once the node has shut down."""
         if not here[0]:
             begin_anew()
         me = _thread.get_ident()
@@ -58,12 +58,12 @@ class Guarded:
             raise self._errors[2]('the client was called by a finalizer or a signal handler during'
                                   ' another call in the same thread')
         if sys.is_finalizing():
-            self._lock = threading.Lock()       # who had it has ended with the interpreter
+            self._lock = threading.Lock()       # its holder ended with the interpreter
         try:
             if WITH_HAS_A_GAP:
                 lock, taken = self._lock, False
                 try:
-                    # Taken and marked in one go: exceptions come after calls, and this is none.
+                    # Acquire and mark atomically: exceptions arrive after calls, not loops.
                     for taken in iter(lock.acquire, None):
                         break
                     self._owner = me
@@ -78,13 +78,13 @@ class Guarded:
             if self._busy and self._owner == me:
                 self._cut_off(error)
             elif isinstance(error, Exception):
-                self._check_end()       # or it was, and all was closed
+                self._check_end()       # the error may be due to a concurrent close
             raise
 
     def _is_reentered(self) -> bool:
-        """Does this call, of a thread that is named as the owner of the lock, come in the middle of
-        another one?  It is still named if it was interrupted as it left the lock, which somebody
-        else may have by now."""
+        """Return whether this call, by the recorded owner of the lock, is nested in another.  A
+        thread interrupted while releasing the lock stays recorded, although another may hold it
+        now."""
         frame: FrameType | None = sys._getframe(2)
         while frame is not None and self._lock.locked():
             if frame.f_code in _CALLS and frame.f_locals.get('self') is self:
@@ -107,7 +107,7 @@ class Guarded:
                 self._check_end()       # the lock was taken away meanwhile
             self._busy = False
         except Exception as error:
-            if self._busy:              # others may come in between before it is given up
+            if self._busy:              # other threads may run before the node is abandoned
                 self._failure = '%s: %s' % (type(error).__name__, error)
             raise
         if self._close_asked and self.end is None:
@@ -126,10 +126,10 @@ class Guarded:
                 self._lose('%s: %s' % (type(error).__name__, error))
 
     def _do_in_background(self, function: Callable[..., Any], *args: Any) -> Any:
-        """As `_do`.  Who keeps the lock for too long waits, in a finalizer or a signal handler,
-        for somebody who waits for the lock: it is taken away, and with it the node."""
+        """Like `_do`, but break a lock that is held for too long, and abandon the node.  Its holder
+        is in a finalizer or a signal handler, waiting for a thread that waits for the lock."""
         if not here[0]:
-            begin_anew()                # this is a greenlet, and goes on in a child
+            begin_anew()                # this is a greenlet that survived a fork
         self._keeper, lock = _thread.get_ident(), self._lock
         if not self._acquire(lock):
             self._lose('a thread was held up in a call for %.0f s' % self._lock_timeout)
@@ -137,7 +137,7 @@ class Guarded:
             self._keeper = None
             lock.release()
             return None
-        self._owner = self._keeper      # a thread that was interrupted may have left its own here
+        self._owner = self._keeper      # an interrupted thread may have left its ident here
         try:
             return self._with_lock(function, args, True)
         except Exception as error:
@@ -148,8 +148,8 @@ class Guarded:
             self._keeper = None
 
     def _acquire(self, lock: threading.Lock) -> bool:
-        """False: one and the same call has kept it for too long.  That others are faster to take it
-        is no such thing, nor is a process that stood still."""
+        """Return False if a single call held the lock for too long.  Losing the race to other
+        threads does not count, nor does time in which the process was suspended."""
         slice, kept, calls = self._lock_timeout / 10, 0, self._calls
         while not lock.acquire(timeout=slice):
             kept = kept + 1 if calls == self._calls else 0
@@ -159,6 +159,6 @@ class Guarded:
         return True
 
 
-# What has the lock, or is about to.
+# The functions that hold the lock, or are about to.
 _CALLS = {function.__code__ for function in (
     Guarded._do, Guarded._do_in_background, Guarded._cut_off)}

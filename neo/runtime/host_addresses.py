@@ -1,26 +1,24 @@
-"""The addresses that a host name stands for, and in which order they are tried."""
+"""Resolves host names, and decides in which order to try their addresses."""
 import socket
 import threading
 from collections.abc import Callable
 from typing import Any
 
-Address = tuple[str, int]               # a name or a number, and a port
+Address = tuple[str, int]               # a host name or IP address, and a port
 Candidates = list[tuple[int, Any]]      # (family, socket address)
 
 
 def resolve(address: Address, flags: int) -> Candidates:
     host, port = address
-    if '\0' in host:                    # the system would take what is before it
+    if '\0' in host:                    # the system would ignore the rest
         raise UnicodeError('null character in the host name')
     infos = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=flags)
     return [(family, sockaddr) for family, _type, _proto, _name, sockaddr in infos]
 
 
 def lookup(address: Address, done: Callable[[Candidates, str | None], Any]) -> None:
-    """Call `done(candidates, reason)` with [(family, socket address)] for `(host, port)`.
-
-    At once for numbers; later, and from another thread, for names: a name server may be slow.
-    """
+    """Resolve an address, and call `done(candidates, reason)`: immediately for an IP address, and
+    later, from another thread, for a name, because DNS may be slow."""
     try:
         done(resolve(address, socket.AI_NUMERICHOST), None)
     except (OSError, OverflowError, UnicodeError):
@@ -28,7 +26,7 @@ def lookup(address: Address, done: Callable[[Candidates, str | None], Any]) -> N
                                   name='NEO name lookup')
         try:
             thread.start()
-        except RuntimeError as error:   # the system has no room for another one
+        except RuntimeError as error:   # the system cannot start another thread
             done([], str(error))
 
 
@@ -43,22 +41,22 @@ def _lookup_name(address: Address, done: Callable[[Candidates, str | None], Any]
 
 
 class Reached:
-    """Where connections were made to before."""
+    """Remembers the outcome of the last connection to each address."""
 
     def __init__(self) -> None:
-        self._last: dict[Address, tuple[Any, bool]] = {}        # socket address, did it go well?
+        self._last: dict[Address, tuple[Any, bool]] = {}        # socket address, and success
 
     def connected(self, address: Address, sockaddr: Any) -> None:
-        """Something has taken the connection."""
+        """Record that something accepted the TCP connection."""
         self._last[address] = sockaddr, False
 
     def accepted(self, address: Address, sockaddr: Any) -> None:
-        """… and it was the node that is meant."""
+        """Record that the peer was the intended node."""
         self._last[address] = sockaddr, True
 
     def in_order(self, address: Address, candidates: Candidates) -> Candidates:
-        """The address where it went well last time comes first; one where something took the
-        connection, and no more came of it, comes last."""
+        """Order the candidates.  The last one used comes first if it was the intended node, and
+        last if it accepted the connection but went no further."""
         sockaddr, well = self._last.get(address, (None, True))
         for place, (_family, candidate) in enumerate(candidates):
             if candidate == sockaddr:

@@ -1,5 +1,4 @@
-"""A page for browsers and monitoring, on the loop of a daemon: HTTP/1.1, GET only, one request for
-each connection."""
+"""A minimal HTTP/1.1 server on a daemon's event loop: GET only, one request per connection."""
 import re
 from collections.abc import Callable, Collection
 from http import HTTPStatus
@@ -14,9 +13,9 @@ from .connection import Stream
 NO_HTTP = 'not an HTTP/1.1 request\n'
 UNKNOWN_HOST = ('unknown host name. Use localhost, an IP address or the name of this machine, or'
                 ' add the name to http-hosts. A proxy must send one of these in the Host header\n')
-# Service names end so, or have no dot at all.  Nobody can register these in the public DNS.
+# Service names have these suffixes, or no dot.  They cannot be registered in public DNS.
 PRIVATE_DOMAINS = '.svc', '.cluster.local', '.internal', '.localhost'
-# Nothing of a page comes from elsewhere, and no other page may frame it.
+# A page loads nothing from elsewhere, and no other page may frame it.
 POLICY = ("default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline';"
           " connect-src 'self'; img-src data:; frame-ancestors 'none'; base-uri 'none'")
 
@@ -28,9 +27,8 @@ class Answer(NamedTuple):
 
 
 class Page(Stream):
-    """`answer(path, {name: value})` gives an Answer.  `hosts` are names by which it is asked,
-    beside service names and addresses: a page of somebody else whose name leads here gets
-    nothing."""
+    """One HTTP connection; `answer(path, {name: value})` returns an Answer.  To prevent DNS
+    rebinding, it accepts only `hosts`, service names and IP addresses."""
 
     __slots__ = '_request', '_answer', '_hosts'
     lasts = limits.PAGE_TIMEOUT

@@ -1,4 +1,4 @@
-"""Sockets that listen: at a name or a number, at one port for all of its addresses."""
+"""Listening sockets: one for each address of a host, all on the same port."""
 import errno
 import socket
 from typing import Any
@@ -9,8 +9,8 @@ from .host_addresses import Candidates, resolve
 
 
 class ListenError(Exception):
-    """An address can't be listened at; the message says which, and why, in one line.  `in_use`: it
-    is an address of this machine, and somebody else has it."""
+    """Listening failed; the one-line message says where and why.  `in_use` means that the address
+    is local, but another process has it."""
 
     def __init__(self, message: str, in_use: bool = False) -> None:
         super().__init__(message)
@@ -18,9 +18,8 @@ class ListenError(Exception):
 
 
 def listen(host: str, port: int) -> tuple[list[socket.socket], int]:
-    """`(listening sockets, port)`, one per address that `host` stands for; port 0: any.
-
-    Raises ListenError."""
+    """Return `(listening sockets, port)`, with one socket per address of `host`.  Port 0 picks a
+    free port.  Raise ListenError on failure."""
     try:
         candidates = resolve((host, port), socket.AI_PASSIVE)
         more = 0 if port else 2
@@ -28,7 +27,7 @@ def listen(host: str, port: int) -> tuple[list[socket.socket], int]:
             try:
                 return _bind_all(candidates, port)
             except OSError:
-                # A port found free at one address may be used at the next one.
+                # A port that is free on one address may be in use on the next.
                 if not more:
                     raise
                 more -= 1
@@ -51,7 +50,7 @@ def _bind_all(candidates: Candidates, port: int) -> tuple[list[socket.socket], i
         else:
             sockets.append(one)
             port = one.getsockname()[1]
-    # An address of a kind that this machine lacks does not matter as long as there is another.
+    # Ignore an address family that this machine lacks, as long as another one works.
     if sockets and failure.errno != errno.EADDRINUSE:
         return sockets, port
     for one in sockets:

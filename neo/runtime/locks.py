@@ -1,8 +1,8 @@
-"""Locks that are left whatever comes in between.
+"""Locks that are released whatever interrupts their holder.
 
-Signal handlers, and exceptions sent by other threads, may end a block at any place.  `with` leaves
-a lock that it has taken, but from Python 3.14 on an exception can come when the lock is taken and
-`with` does not know it yet: it would stay taken for ever, and whoever else wants it would hang.
+Signal handlers and asynchronous exceptions can end a block anywhere.  `with` releases a lock that
+it has acquired, but since Python 3.14 an exception can arrive after the acquisition and before
+`with` knows of it.  The lock would stay held forever, and other threads would hang.
 """
 import _thread
 import sys
@@ -14,27 +14,26 @@ _Plain = _thread.RLock
 
 
 class _Lock(_Plain):                    # type: ignore[misc]    # the stubs call it final
-    """Its `__exit__` is that of the interpreter, which nothing comes before."""
+    """A lock whose `__exit__` is the interpreter's own, so nothing can run before it."""
 
     __slots__ = ()
 
     def __enter__(self) -> bool:        # type: ignore[override]
-        # Exceptions come after calls, and at the beginning of functions: a loop that calls is none.
+        # Exceptions arrive after calls and at function entry; a loop's implicit call is neither.
         for taken in iter(self.acquire, None):
             return taken
         return False
 
 
 def reentrant_lock() -> threading.RLock:
-    """As `threading.RLock()`: for `with`, where a finalizer or a signal handler may come in between
-    and take it again."""
-    lock = threading.RLock()            # of greenlets, it is another one
+    """Return an RLock for `with` blocks that a finalizer or a signal handler may reenter."""
+    lock = threading.RLock()            # a different type under greenlets
     return _Lock() if WITH_HAS_A_GAP and type(lock) is _Plain else lock
 
 
 class Once:
-    """Something that happens once, as a `threading.Event` that is never cleared.  That one has a
-    lock: a signal handler that came in the middle of its `set()`, and called it too, would hang."""
+    """A one-shot event.  `threading.Event` has a lock, so a signal handler that called `set()`
+    during another `set()` would hang."""
 
     def __init__(self) -> None:
         self._happened = False
@@ -50,7 +49,7 @@ class Once:
         return self._happened
 
     def wait(self, seconds: float) -> bool:
-        """… for so long at most; has it happened?"""
+        """Wait until the timeout at most, and return whether the event is set."""
         if not self._happened and self._lock.acquire(timeout=seconds):
             self.set()                          # others may wait as well
         return self._happened

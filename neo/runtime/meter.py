@@ -1,4 +1,4 @@
-"""What a daemon measures of its own process, for its node, which has no I/O."""
+"""Measures a daemon's process on behalf of its node, which does no I/O."""
 import os
 import time
 from contextlib import suppress
@@ -8,14 +8,14 @@ from . import clock
 
 class Meter:
 
-    now = staticmethod(clock.now)       # also in the midst of a turn
+    now = staticmethod(clock.now)       # advances during a turn too
 
     def __init__(self, release: str) -> None:
         self.release = release
         self.started = clock.now()
 
     def processor(self) -> float:
-        """Seconds that were used."""
+        """Return the CPU time used, in seconds."""
         return time.process_time()
 
     def memory(self) -> int:
@@ -23,7 +23,7 @@ class Meter:
 
 
 def resident(pid: int) -> int:
-    """Bytes of memory that a process has; 0 if that can't be seen."""
+    """Return the resident memory of a process in bytes, or 0 if it is unavailable."""
     with suppress(OSError), open('/proc/%d/statm' % pid) as file:
         return int(file.read().split()[1]) * os.sysconf('SC_PAGE_SIZE')
     return 0

@@ -8,7 +8,7 @@ ProtectionError = CertificateError, SecretError
 
 def protection(ca: str | None = None, cert: str | None = None, key: str | None = None,
                secret_file: str | None = None, stage: str = ONLY) -> Protection:
-    """CertificateError, SecretError."""
+    """Load the given files.  Raise CertificateError or SecretError if they are unusable."""
     if secret_file:
         if ca or cert or key:
             raise SecretError('TLS and a shared secret cannot be combined: give either ca, cert and'

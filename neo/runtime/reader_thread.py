@@ -1,8 +1,8 @@
-"""Threads that wait for answers read for each other: one at a time polls, and the others sleep.
+"""Leader/followers: one waiting thread polls for all, and the others sleep.
 
-A thread that waits for its answer reads for everybody, unless another one does so already: then it
-sleeps until it has its answer or reading is handed over to it.  So a thread that is alone never
-waits for another one.  Only the poll is done without the lock.
+A thread that waits for an answer becomes the reader, unless there already is one.  In that case it
+sleeps until its answer arrives or reading is handed over to it.  A single thread therefore never
+waits for another.  Only the poll runs without the lock.
 """
 import threading
 from collections.abc import Callable
@@ -12,12 +12,12 @@ from typing import Any
 from . import clock
 from .guarded import Guarded
 
-NAP = 1.0               # the longest sleep without a look around
-STUCK = 0.1             # a reader that does not take for so long what has come is not waited for
+NAP = 1.0               # the longest sleep before a thread rechecks its state
+STUCK = 0.1             # a reader that ignores pending input for this long is replaced
 
 
 class Waiter:
-    """A thread that waits for an operation, or the one in the background."""
+    """A thread that waits for an operation, or the background thread."""
 
     __slots__ = 'operation', 'wakeup', 'thread', 'outer'
 
@@ -26,13 +26,13 @@ class Waiter:
         # A lock that is released to wake the thread, while it sleeps.
         self.wakeup: threading.Lock | None = None
         self.thread = thread
-        # The reader that this call, of the same thread, came between.
+        # The reader, in the same thread, that this call interrupted.
         self.outer: Waiter | None = None
 
 
 class Reading(Guarded):
-    """What the threads do that wait.  Whoever inherits it has the thread in the background
-    (`_start_background`, `_call_background`), which reads when nobody else does."""
+    """The logic of waiting threads.  A subclass provides the background thread
+    (`_start_background`, `_call_background`), which reads when no other thread does."""
 
     def __init__(self, node: Any, closed: Callable[[str], Exception],
                  lost: Callable[[str], Exception], reentered: Callable[[str], Exception],
@@ -44,12 +44,12 @@ class Reading(Guarded):
         self._waiters: dict[int, Waiter] = {}           # id(operation) -> …
         self._reader: Any = None        # a Waiter, or None
         self._polls = False             # the reader is in its poll, or about to be
-        self._poll_until = inf          # when that ends by itself
-        self._last_read = 0.0           # when application threads have stopped to read
-        self._turns = 0                 # how often what has come was taken
-        self._seen = -1, 0.0            # how many there were, since when, as of the last look
+        self._poll_until = inf          # when that poll times out
+        self._last_read = 0.0           # when an application thread last read
+        self._turns = 0                 # how many times input was processed
+        self._seen = -1, 0.0            # that count at the last check, and since when
         self._background: Any = None    # a Waiter, while that thread runs
-        self._background_waker: Any = None              # to send it away from its poll
+        self._background_waker: Any = None              # interrupts its poll
 
     def _start_background(self) -> None:
         raise NotImplementedError
@@ -75,7 +75,7 @@ class Reading(Guarded):
             self._do(self._replace_stuck_reader, (waiter,))
 
     def _take_place(self, waiter: Waiter) -> None:
-        """Become the reader, unless another thread of the application is."""
+        """Become the reader, unless another application thread is."""
         reader = self._reader
         if waiter.operation.done or reader is waiter:
             return
@@ -84,7 +84,7 @@ class Reading(Guarded):
                 self._background_waker.wake()
             self._give_reading(waiter)
         elif reader.thread == waiter.thread:
-            # A finalizer or a signal handler calls; what it came between goes on afterwards.
+            # A finalizer or a signal handler is calling; the interrupted call resumes afterwards.
             waiter.outer = reader
             self._give_reading(waiter)
         else:
@@ -101,7 +101,7 @@ class Reading(Guarded):
         self._poll_until = self._driver.next()
 
     def _leave(self, waiter: Waiter) -> None:
-        """Hand reading over to somebody who waits, if there is anybody."""
+        """Stop waiting, and hand reading over to another waiting thread, if any."""
         self._waiters.pop(id(waiter.operation), None)
         if self._reader is not waiter:
             return
@@ -122,7 +122,7 @@ class Reading(Guarded):
             self._hand_over()
 
     def _hand_over(self) -> None:
-        """Nobody reads: let one of those do so who sleep."""
+        """Make a sleeping thread the reader, since there is none."""
         for other in self._waiters.values():
             if other.wakeup is not None:
                 self._give_reading(other)
@@ -137,8 +137,8 @@ class Reading(Guarded):
             self._driver.waker.wake()
 
     def _wake_reader(self) -> None:
-        """It polls, or is about to, and what it would have found there has been taken: what was to
-        wake it as well."""
+        """Wake the reader if necessary: another thread consumed the input of its poll, including
+        any wakeup."""
         operation = self._reader.operation
         if operation is not None and operation.done:
             self._driver.waker.wake()
@@ -146,7 +146,7 @@ class Reading(Guarded):
             self._look_when_due()
 
     def _look_when_due(self) -> None:
-        """The reader polls, maybe for longer than till the next turn is due now."""
+        """Wake the reader if its poll would last past the next deadline."""
         if self._driver.next() < self._poll_until:
             self._driver.waker.wake()
 
@@ -161,10 +161,10 @@ class Reading(Guarded):
         self._do(self._take, (waiter, ready, turns))
 
     def _take(self, waiter: Waiter, ready: Any, turns: int) -> None:
-        if self._reader is waiter:      # else another thread has taken over meanwhile
+        if self._reader is waiter:      # otherwise another thread has taken over
             self._polls = False
             if turns != self._turns:
-                ready = self._driver.poll(0)    # another one has taken some of it in
+                ready = self._driver.poll(0)    # another thread has processed some of it
             self._turn(ready)
             if waiter.operation.done or self.end is not None:
                 self._leave(waiter)
@@ -174,12 +174,12 @@ class Reading(Guarded):
     def _turn(self, ready: Any) -> None:
         self._turns += 1
         if not ready:
-            self.node.now = clock.now()     # no event tells it
+            self.node.now = clock.now()     # no event supplies the time
         self._driver.turn(ready)
         self._look_after()
 
     def _look_after(self) -> None:
-        """See to those whose operations are done, and to what has to be told."""
+        """Wake the threads whose operations are done, and have log lines delivered."""
         node = self.node
         if node.completed:
             completed, node.completed = node.completed, []
@@ -194,8 +194,8 @@ class Reading(Guarded):
 
     # -- a reader that is held up -----------------------------------------------------------
     def _reader_is_stuck(self) -> bool:
-        """The thread that reads is held up by something else: a signal handler, maybe, which
-        waits for one of those who wait for us.  Or it was cut off where it should have left."""
+        """Return whether the reader is blocked elsewhere, perhaps in a signal handler that waits
+        for one of our waiters, or was interrupted before it could hand over."""
         turns, since = self._seen
         now = clock.now()
         if turns != self._turns:

@@ -1,8 +1,8 @@
-"""Connections between those who know a secret (docs/security.md, "A shared secret").
+"""Authentication with a shared secret (docs/security.md, "A shared secret").
 
-Each side begins with a number that nobody can foresee.  Who has called then proves that it knows
-the secret, with a checksum of both numbers that is made with it; after that, the other one does.
-What follows goes as it is: nothing is encrypted, nor protected against changes on the way.
+Each side first sends a random nonce.  The caller then proves that it knows the secret, with a keyed
+digest of both nonces, and the listener does the same.  The traffic that follows is neither
+encrypted nor protected against tampering.
 """
 import hmac
 import logging
@@ -14,19 +14,19 @@ from ..cluster.roles import CLIENT, NODE, OPERATOR, READER
 from ..protocol.versions import HELLO, MAGIC, is_tls
 
 RANDOM, PROOF = 32, 32          # bytes
-SHORTEST = 16                   # bytes of a secret: who calls hears enough to try short ones
-ROLES = NODE, OPERATOR, CLIENT, READER      # all nodes know all secrets: there is one for them
-UNKNOWN = 255                   # a role: the secret of the other side is not known here
+SHORTEST = 16                   # bytes; a caller learns enough to brute-force a shorter secret
+ROLES = NODE, OPERATOR, CLIENT, READER      # nodes know all secrets, so they share one role
+UNKNOWN = 255                   # as a role: the peer's secret is unknown here
 
 Known = dict[str, list[bytes]]
 
 
 class SecretError(Exception):
-    """The file can't be used; the message says why, in one line, and nothing of what is in it."""
+    """The file is unusable.  The one-line message says why, without quoting the file."""
 
 
 def read(path: str) -> Known:
-    """{role: secrets}, of `ROLE: SECRET` in each line; one without a colon is that of nodes."""
+    """Return {role: secrets} from lines of `ROLE: SECRET`; a line without a colon is for nodes."""
     try:
         with open(path, 'rb') as file:
             lines = file.read().splitlines()
@@ -38,7 +38,7 @@ def read(path: str) -> Known:
         role = name.strip().decode(errors='replace') if colon else NODE
         secret = (secret if colon else name).strip()
         if (secret or colon) and not name.startswith(b'#'):
-            if role not in ROLES:       # a mistyped role must not be that of a node
+            if role not in ROLES:       # a mistyped role must not become the node role
                 raise SecretError('%s: line %d does not begin with one of these roles: %s' % (
                     path, number, ', '.join(ROLES)))
             if len(secret) < SHORTEST:
@@ -51,10 +51,10 @@ def read(path: str) -> Known:
 
 
 class Secrets:
-    """Of this process.  New connections use what is in the file by then, or what was there before,
-    if that is of no use."""
+    """The secrets of this process.  New connections use the file's current content, or the previous
+    content if that is unusable."""
 
-    connects = True                     # with it: as Certificates
+    connects = True                     # outgoing connections use it, as in Certificates
 
     def __init__(self, path: str) -> None:
         self._path = os.path.abspath(path)
@@ -62,7 +62,7 @@ class Secrets:
         self._trouble = ''
 
     def look_again(self, log: Callable[[int, str], None]) -> None:
-        """Use what is in the file now."""
+        """Reload the file."""
         try:
             self._known, self._trouble = read(self._path), ''
         except SecretError as error:
@@ -72,40 +72,40 @@ class Secrets:
 
     def session(self, host: str | None,
                 log: Callable[[int, str], None] = lambda level, message: None) -> 'Session':
-        """Of a new connection: to this host, or from somebody."""
+        """Return the session for a new connection, outgoing to `host` or incoming."""
         self.look_again(log)
         return Session(self._known, host is not None)
 
     def doubt(self, host: str, kind: int) -> None:
-        """As Certificates: nothing depends on where a node listens."""
+        """Return None: unlike a certificate, a secret does not depend on the node's address."""
 
 
 class Session:
-    """Of one connection, as that of TLS: `seal` gives what to send, `open` what has come."""
+    """One connection's handshake, with the interface of a TLS session."""
 
     def __init__(self, known: Known, calls: bool) -> None:
         self._known, self._calls = known, calls
-        # Who calls is what it can be at most.
+        # The caller claims its most privileged role.
         self._own = next(role for role in ROLES if role in known)
         self._random = os.urandom(RANDOM)
-        self._theirs: bytes | None = None       # what the other side begins with
+        self._theirs: bytes | None = None       # the peer's greeting
         self._greeted = False
-        self._early: list[bytes] | None = []    # what waits until both have proven it
+        self._early: list[bytes] | None = []    # queued until both sides are authenticated
         self._came = b''
-        self.role: str | None = None            # of the other side, once that has proven it
-        self.fault: str | None = None           # why this connection is of no use
+        self.role: str | None = None            # the peer's, once it is authenticated
+        self.fault: str | None = None           # why this connection is unusable
 
-    seals = False                   # it costs nothing
+    seals = False                   # sealing is free
 
     def seal(self, data: Any) -> bytes:
-        """What to send for that, maybe nothing yet."""
+        """Return the bytes to send for this data, possibly none yet."""
         if self._early is None:
             return bytes(data)
         self._early.append(data)
         return self._greet()
 
     def open(self, data: Any) -> tuple[bytes, bytes]:
-        """`(what the other side has sent, what to send because of it)`."""
+        """Return `(received data, bytes to send in response)`."""
         if self._early is None or self.fault is not None:
             return (b'' if self.fault else bytes(data)), b''
         self._came += data
@@ -150,7 +150,7 @@ class Session:
         return HELLO + self._random
 
     def _proof(self, role: str, secret: bytes, calls: bool) -> bytes:
-        """Of who calls, or of who was called: neither can give back what it has heard."""
+        """Return the caller's or the listener's proof.  They differ, so neither can be replayed."""
         assert self._theirs is not None
         numbers = self._random + self._theirs if calls == self._calls else (
             self._theirs + self._random)

@@ -1,5 +1,5 @@
-"""What systemd hears of a daemon: when it is ready, its state in words, and again and again that
-its loop turns.  These are datagrams to $NOTIFY_SOCKET, as sd_notify(3) has them."""
+"""Notifies systemd of a daemon's readiness and status, and feeds its watchdog, with datagrams to
+$NOTIFY_SOCKET as in sd_notify(3)."""
 import os
 from collections.abc import MutableMapping
 from contextlib import suppress
@@ -16,12 +16,12 @@ INTERVAL = 5.0                  # seconds between two datagrams, or less if the 
 
 
 class ServiceManager:
-    """Hears of `node` from the first turn of `loop` on.  Without $NOTIFY_SOCKET there is none."""
+    """Reports on `node` from the first turn of `loop`.  Does nothing without $NOTIFY_SOCKET."""
 
     def __init__(self, loop: Loop, node: Any,
                  environment: MutableMapping[str, str] = os.environ) -> None:
         self._loop, self._node = loop, node
-        # Not for processes that this one starts.
+        # Child processes must not inherit these.
         address = environment.pop('NOTIFY_SOCKET', '')
         self._address = '\0' + address[1:] if address.startswith('@') else address
         watchdog = int(environment.pop('WATCHDOG_USEC', 0)) / 1e6
@@ -31,13 +31,13 @@ class ServiceManager:
             loop.deadlines.set(self._begin, 0.)
 
     def gets_on(self) -> None:
-        """What takes long in a turn calls this again and again, as long as it gets on."""
+        """Feed the watchdog.  Long work within a turn calls this while it makes progress."""
         self._loop.show_life()
         if self._due <= clock.now():
             self._tell('WATCHDOG=1')
 
     def stopping(self) -> None:
-        """The loop turns no more."""
+        """Report that the loop has stopped."""
         self._tell('STOPPING=1')
 
     def _begin(self) -> None:
@@ -52,6 +52,6 @@ class ServiceManager:
     def _tell(self, *lines: str) -> None:
         if self._address:
             self._due = clock.now() + self._interval
-            # If it is busy, the next one may come through.
+            # If systemd is busy, the next datagram may get through.
             with suppress(OSError), socket(AF_UNIX, SOCK_DGRAM) as sender:
                 sender.sendto('\n'.join(lines).encode(), MSG_DONTWAIT, self._address)

@@ -1,8 +1,7 @@
 """TLS between nodes (docs/security.md).
 
-Both sides show a certificate that the cluster's own authority has signed, and who connects checks
-that the other one is the host that was meant.  OpenSSL works on bytes in memory: the socket, and
-when something can be sent, remain the business of the connection.
+Both sides present a certificate signed by the cluster's CA, and the connecting side verifies the
+host.  OpenSSL works on memory buffers; the connection manages the socket and decides when to send.
 """
 import logging
 import os
@@ -19,24 +18,24 @@ from ..protocol.versions import HELLO, MAGIC
 from . import clock, validity
 from .connection import Connection
 
-RECORD = 16 * 1024              # bytes of a record, at most
-PIECE = 16 * RECORD             # sealed at a time: a MemoryBIO keeps as much memory afterwards
-ALERT = bytes([21, 3, 3, 0, 2, 2, 70])          # shows who speaks without TLS that this is TLS
+RECORD = 16 * 1024              # maximum size of a TLS record
+PIECE = 16 * RECORD             # sealed at a time: a MemoryBIO retains that much memory
+ALERT = bytes([21, 3, 3, 0, 2, 2, 70])          # shows a plaintext peer that this side uses TLS
 REFUSED = 'TLS: the other side\'s certificate was refused: '
 EVERYWHERE = '0.0.0.0', '::'
 SERVER, CLIENT = ssl.PROTOCOL_TLS_SERVER, ssl.PROTOCOL_TLS_CLIENT
-# How a cluster that runs gets TLS, node by node: first all accept it, then all connect with it, and
-# then nothing else is taken.
+# The stages of enabling TLS on a running cluster: all nodes accept it, then all connect with it,
+# then all require it.
 ACCEPT, CONNECT, ONLY = STAGES = 'accept', 'connect', 'only'
 
 
 class CertificateError(Exception):
-    """A file can't be used; the message says which and why, in one line."""
+    """A file is unusable; the one-line message says which and why."""
 
 
 class Certificates:
-    """Those of this process.  New connections use what is in the files by then, or what was there
-    before, if that is of no use."""
+    """The certificates of this process.  New connections use the files' current content, or the
+    previous content if that is unusable."""
 
     def __init__(self, ca: str, cert: str, key: str, stage: str = ONLY) -> None:
         self.connects = stage != ACCEPT         # with TLS
@@ -44,7 +43,7 @@ class Certificates:
         self._files = tuple([os.path.abspath(file) for file in (ca, cert, key)])
         self._seen = self._look()       # before they are read: they may be replaced meanwhile
         self._contexts = self._read()
-        self._trouble = ''              # with new files, as it was told
+        self._trouble = ''              # the last problem logged about new files
 
     def _look(self) -> list[tuple[int, int]]:
         try:
@@ -71,15 +70,15 @@ class Certificates:
         try:
             context.load_verify_locations(ca)
             if _lacks_an_issuer(context):
-                # Only then: it ends each check at the first CA of the file, so the name
-                # constraints and the expiry of a root above that one would not count.
+                # Only in that case: the flag ends verification at the first CA in the file, which
+                # would ignore the name constraints and expiry of a root above it.
                 context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
             if context.cert_store_stats()['crl']:
                 context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
         except ssl.SSLError:
             raise CertificateError('%s is not a CA certificate' % ca) from None
         try:
-            # Nobody is there to type a password.
+            # There is no one to type a password.
             context.load_cert_chain(cert, key, lambda: '')
         except ssl.SSLError as error:
             raise CertificateError(
@@ -89,35 +88,35 @@ class Certificates:
         return context
 
     def look_again(self, log: Callable[[int, str], None]) -> None:
-        """Use what is in the files now."""
+        """Reload the files if they have changed."""
         try:
             seen = self._look()
             if seen != self._seen:
                 self._contexts, self._seen = self._read(), seen
             self._trouble = ''
         except (OSError, CertificateError) as error:
-            # Maybe they are just being replaced: the next connection looks again.
+            # They may be in the middle of being replaced: the next connection tries again.
             if str(error) != self._trouble:
                 self._trouble = str(error)
                 log(logging.WARNING, 'cannot load the new certificate: %s' % error)
 
     def session(self, host: str | None,
                 log: Callable[[int, str], None] = lambda level, message: None) -> 'Session':
-        """Of a new connection: to this host, or from somebody."""
+        """Return the session for a new connection, outgoing to `host` or incoming."""
         self.look_again(log)
         if host is None:
             return Session(self._contexts[SERVER], None, self._takes_plain)
-        # Which interface leads to an IPv6 address is no part of it.
+        # The zone of an IPv6 address is not part of its name.
         return Session(self._contexts[CLIENT], host.partition('%')[0])
 
     def doubt(self, host: str, kind: int) -> str | None:
-        """Why others with the same authority refuse a node of this kind that listens there, or will
-        do so soon."""
+        """Return why peers with the same CA refuse, or will soon refuse, a node of this kind that
+        listens on `host`."""
         try:
             context = self._read()[CLIENT]
         except CertificateError as error:
             return str(error)
-        context.check_hostname = host not in EVERYWHERE     # nobody knows yet how they name it
+        context.check_hostname = host not in EVERYWHERE  # the name that peers will use is unknown
         client, server = Session(context, host.partition('%')[0]), self.session(None)
         sent = client.seal(b'')
         while sent and client.fault is None:
@@ -139,8 +138,8 @@ def _lacks_an_issuer(context: ssl.SSLContext) -> bool:
 
 
 class Session:
-    """The TLS of one connection: what is to be sent is sealed, what has come is opened.  If it
-    `takes_plain`, and the other side speaks without TLS, so does this one."""
+    """The TLS state of one connection: it seals outgoing data and opens incoming data.  With
+    `takes_plain`, it falls back to plaintext if the peer does not use TLS."""
 
     def __init__(self, context: ssl.SSLContext, host: str | None,
                  takes_plain: bool = False) -> None:
@@ -148,13 +147,13 @@ class Session:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=host is None,
                                      server_hostname=host)
-        self._early: list[bytes] | None = []    # what waits for the end of the handshake
+        self._early: list[bytes] | None = []    # queued until the handshake completes
         self._heard = False
-        self.role: str | None = None            # of the other side, once its certificate was taken
-        self.fault: str | None = None           # why this connection is of no use
+        self.role: str | None = None            # the peer's, once its certificate is accepted
+        self.fault: str | None = None           # why this connection is unusable
 
     def seal(self, data: Any) -> bytes:
-        """What to send for that, maybe nothing yet."""
+        """Return the bytes to send for this data, possibly none yet."""
         if self._early is not None:
             self._early.append(data)
             if not self._heard:
@@ -167,11 +166,11 @@ class Session:
 
     @property
     def seals(self) -> bool:
-        """Does `seal` cost something, and may be put off until the data can be sent?"""
+        """Return whether `seal` is costly, and can be deferred until the data can be sent."""
         return self._early is None and not self._plain
 
     def open(self, data: Any) -> tuple[bytes, bytes]:
-        """`(what was sealed, what to send because of it)`."""
+        """Return `(received data, bytes to send in response)`."""
         if not self._heard:
             self._heard = True
             beginning = bytes(data[:len(MAGIC)])
@@ -197,11 +196,11 @@ class Session:
             except ssl.SSLError as error:
                 self.fault = reason(error)
                 break
-            if not part:                # it would be so again and again
+            if not part:                # every further read would be empty too
                 self.fault = 'the other side has closed the connection'
             parts.append(part)
             if not self._incoming.pending:
-                break                   # mostly: to be told so by an exception would take longer
+                break                   # the usual case; waiting for the exception would be slower
         return b''.join(parts), self._outgoing.read() if self._outgoing.pending else b''
 
     def _shake_hands(self) -> None:
@@ -214,7 +213,7 @@ class Session:
             return
         try:
             self.role = role_of(self._tls.getpeercert() or {})
-        except (ValueError, ssl.SSLError) as error:     # its authority need not have read it
+        except (ValueError, ssl.SSLError) as error:     # its CA may not have parsed it
             self.fault = 'cannot read the other side\'s certificate: %s' % error
             return
         early, self._early = self._early or [], None
@@ -238,7 +237,7 @@ def role_of(certificate: Any) -> str:
 
 
 def reason(error: ssl.SSLError) -> str:
-    """What has gone wrong, and on which side."""
+    """Describe what went wrong, and on which side."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return REFUSED + error.verify_message
     words = (error.reason or str(error)).lower().replace('_', ' ')
@@ -247,14 +246,14 @@ def reason(error: ssl.SSLError) -> str:
 
 
 class Secured(Connection):
-    """A connection with TLS, or a secret.  What waits to be sent is not sealed yet: so what goes to
-    many is in memory once, and small frames are sealed together."""
+    """A connection with TLS or a secret.  Queued frames are sealed only when sent, so a broadcast
+    is in memory once, and small frames are sealed together."""
 
     __slots__ = '_session', '_certified', '_frames'
 
     def __init__(self, number: int, socket: Any, session: Session, accepted: Any = None) -> None:
         self._session = session
-        self._certified = False         # was it told?
+        self._certified = False         # whether the node was notified
         self._frames: deque[Any] = deque()      # to be sealed, and sent after `output`
         super().__init__(number, socket, accepted)
 
@@ -316,6 +315,6 @@ class Secured(Connection):
         if not self._certified and self._session.role is not None:
             self._certified = True
             happened.insert(0, (now, Certified(self.number, self._session.role)))
-        if fault is None and not self.held:     # what came before counts
+        if fault is None and not self.held:     # data received before the fault still counts
             fault = self._session.fault
         return happened, fault

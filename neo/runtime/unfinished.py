@@ -1,5 +1,4 @@
-"""Frames of which only a part has come: who never sends the rest does not use up the memory of a
-node."""
+"""Tracks partially received frames, so that peers cannot exhaust a node's memory with them."""
 from typing import Any
 
 from ..protocol import limits
@@ -8,7 +7,7 @@ from ..protocol import limits
 class Unfinished:
 
     def __init__(self) -> None:
-        # Connection -> (bytes that have come, since when its frame is not complete)
+        # Connection -> (bytes received, when the incomplete frame began)
         self._frames: dict[Any, tuple[int, float]] = {}
         self._total = 0
 
@@ -16,7 +15,7 @@ class Unfinished:
         return len(self._frames)
 
     def has(self, connection: Any, size: int, is_new: bool, now: float) -> None:
-        """So much has come by now, of the same frame or of a new one."""
+        """Record that `size` bytes have arrived, of the same frame or of a new one."""
         known, since = self._frames.pop(connection, (0, now))
         self._total += size - known
         if size:
@@ -26,7 +25,7 @@ class Unfinished:
         self._total -= self._frames.pop(connection, (0, 0.0))[0]
 
     def worst(self, now: float) -> Any:
-        """If there is too much of them, the connection that has kept most for the longest."""
+        """If the total is over the limit, return the connection with the most byte-seconds."""
         if self._total <= limits.INPUT_TOTAL:
             return None
 

@@ -1,4 +1,4 @@
-"""Configuration files, as editors save them and people write them."""
+"""Reads configuration files, tolerating what editors save and people write."""
 import io
 import re
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
@@ -10,25 +10,25 @@ from difflib import get_close_matches
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain
 
-# The marks of UTF-32 begin with those of UTF-16.
+# The UTF-32 byte order marks begin with the UTF-16 ones.
 MARKS = ((BOM_UTF8, 'utf-8-sig'), (BOM_UTF32_LE, 'utf-32'), (BOM_UTF32_BE, 'utf-32'),
          (BOM_UTF16_LE, 'utf-16'), (BOM_UTF16_BE, 'utf-16'))
 
 
 class UsageError(Exception):
-    """What the operator asked for can't be done; one line says why."""
+    """The operator's request is invalid; the one-line message says why."""
 
 
 def one_line(text: object) -> str:
-    """For people and logs: without the password of a database that is named there."""
+    """Return the text as one printable line, without any database password."""
     return printable(re.sub(r'(?<=\w):[^@\s]*@', '@', ' '.join(str(text).split())))
 
 
 # -- the text ---------------------------------------------------------------------------------
 def decoded(file: str, data: bytes) -> str:
-    """The text of a file in UTF-8 or UTF-16.  In comments other encodings do no harm."""
+    """Decode a file in UTF-8 or UTF-16.  Comments may be in other encodings."""
     encoding = next((encoding for mark, encoding in MARKS if data.startswith(mark)), None)
-    if encoding is None and b'\0' in data[:2]:          # the first character is one of ASCII
+    if encoding is None and b'\0' in data[:2]:          # the first character is ASCII
         encoding = 'utf-16-be' if data[0] == 0 else 'utf-16-le'
     try:
         return data.decode(encoding or 'utf-8')
@@ -78,8 +78,8 @@ def _parsed(file: str) -> ConfigParser:
 # -- sections -----------------------------------------------------------------------------------
 def read_section(file: str, section: str | None, default_section: str, known: Collection[str],
                  anywhere: Collection[str] = ()) -> tuple[dict[str, str], str, Collection[str]]:
-    """`(key -> text of a section over [DEFAULT], section, its own keys)`.  In [DEFAULT] may
-    stand what any daemon knows, in the section only what is `known` to this one."""
+    """Return `(the section's values over [DEFAULT], its name, its own keys)`.  The section may
+    contain only `known` keys; [DEFAULT] may contain those of any daemon (`anywhere`)."""
     config = _parsed(file)
     defaults = dict(config.defaults())
     _check_keys(file, 'DEFAULT', defaults, anywhere or known)

@@ -1,4 +1,4 @@
-"""Where all commands begin.  Loading one takes a moment, in which Ctrl-C ends it without a word."""
+"""The entry points of all commands.  Ctrl-C exits silently while a command is being imported."""
 import os
 import signal
 import sys
@@ -8,8 +8,8 @@ from io import TextIOWrapper
 
 
 def _use_any_streams() -> None:
-    """What was closed is /dev/null, else a socket or a database may take its place.  Characters
-    that a terminal does not know are written as Python writes them."""
+    """Open /dev/null for closed standard streams, so that no socket or database takes their place.
+    Escape characters that the terminal cannot encode."""
     for name, mode in ('stdin', 'r'), ('stdout', 'w'), ('stderr', 'w'):
         if getattr(sys, name) is None:
             setattr(sys, name, open(os.devnull, mode))
@@ -18,9 +18,9 @@ def _use_any_streams() -> None:
 
 
 def run(command: str) -> int:
-    """Its exit status."""
+    """Run the command, and return its exit status."""
     _use_any_streams()
-    # Who is started with SIGINT ignored, as a job in the background of a script, goes on so.
+    # If SIGINT is ignored, as in a script's background job, it stays ignored.
     heeded = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if heeded:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
@@ -29,7 +29,7 @@ def run(command: str) -> int:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         return main()
-    except KeyboardInterrupt:           # a daemon that was only beginning
+    except KeyboardInterrupt:           # a daemon that was still starting
         return 128 + signal.SIGINT
 
 

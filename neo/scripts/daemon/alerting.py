@@ -1,4 +1,4 @@
-"""How people hear of alerts: by a command, or by mail."""
+"""Delivers alerts by running a command or sending email."""
 import os
 import shutil
 import smtplib
@@ -21,25 +21,26 @@ from ...cluster.addresses import readable
 from ...cluster.formatting import printable
 from ..options import IMPLICIT, NO_TLS, STARTTLS, UsageError
 
-INTERVAL = 5.0                  # seconds between two looks at the cluster
-PATIENCE = 60.0                 # with a command, or a mail server
-PAUSES = 10.0, 60.0, 600.0      # before it is tried again
+INTERVAL = 5.0                  # seconds between checks of the cluster
+PATIENCE = 60.0                 # for a command or a mail server
+PAUSES = 10.0, 60.0, 600.0      # before each retry
 NAME = 'alerts'                 # of the timer
 Log = Callable[[int, str], None]
 
 
 class Failed(Exception):
-    """It was not sent; the message says why."""
+    """The alert was not sent; the message says why."""
 
 
 # -- ways -----------------------------------------------------------------------------------------
 def by_command(command: str) -> Callable[[str], None]:
-    """A shell runs it; it can read the text, and NEO_ALERT is the first line."""
+    """Return a channel that runs a shell command, with the text on stdin and its first line in
+    NEO_ALERT."""
     return lambda text: _run(['/bin/sh', '-c', command], text)
 
 
 def by_mail(options: Namespace, log: Log) -> Callable[[str], None]:
-    """Without a server, `sendmail` of this machine sends it."""
+    """Return a channel that sends email, with the local `sendmail` if there is no server."""
     def send(text: str) -> None:
         mail = _compose(text, options.alert_from or 'neo@' + gethostname(), options.alert_email)
         if options.smtp is None:
@@ -117,12 +118,12 @@ def _reply(code: int, text: bytes | str) -> str:
 
 
 def sendmail() -> str | None:
-    """Its path: services often don't have it in theirs."""
+    """Return the path of sendmail, which is often not in a service's PATH."""
     return shutil.which('sendmail') or shutil.which('sendmail', path='/usr/sbin:/usr/lib')
 
 
 def _run(command: list[str], text: str) -> None:
-    """Its arguments are not told: the address of a chat often has a secret."""
+    """Run the command.  Errors omit its arguments, because webhook URLs often contain secrets."""
     try:
         done = subprocess.run(command, input=text, encoding='utf-8', errors='replace',
                               capture_output=True, timeout=PATIENCE,
@@ -138,7 +139,7 @@ def _run(command: list[str], text: str) -> None:
 
 # -- for who starts an admin node -----------------------------------------------------------------
 def check(options: Namespace) -> None:
-    """Raises UsageError."""
+    """Raise UsageError if the alert options are inconsistent."""
     for needed, keys in [('alert-email', ('smtp', 'alert-from')),
                          ('smtp', ('smtp-tls', 'smtp-ca', 'smtp-user', 'smtp-password-file'))]:
         for key in keys:
@@ -161,7 +162,7 @@ def check(options: Namespace) -> None:
 
 
 def begin(options: Namespace, node: Any, log: Log) -> None:
-    """Look at the cluster of this Admin from now on, if anybody wants to hear of it."""
+    """Start checking the cluster periodically, if any alert channel is configured."""
     ways = []
     if options.alert_command is not None:
         ways.append(by_command(options.alert_command))
@@ -184,8 +185,7 @@ def begin(options: Namespace, node: Any, log: Log) -> None:
 
 
 class Sender:
-    """Sends what is in its queue, one after the other, in a thread of its own: the admin node does
-    not wait for it."""
+    """Sends queued alerts in order, in its own thread, so that the admin node never waits."""
 
     def __init__(self, way: Callable[[str], None], log: Log) -> None:
         self.queue: SimpleQueue[str] = SimpleQueue()

@@ -1,5 +1,4 @@
-"""A node says in time that others will refuse its certificate: in its log, and to whoever asks
-how the cluster is."""
+"""Warns, in the log and in the cluster status, before peers refuse a node's certificate."""
 import logging
 from collections.abc import Callable
 from typing import Any
@@ -8,13 +7,13 @@ from ...protocol.limits import MAX_MESSAGE
 from ...runtime.secret import Secrets
 from ...runtime.tls import Certificates
 
-INTERVAL = 600.                 # seconds, in which it may have been renewed
-NAME = 'certificate'            # of the timer, and of what is wrong
+INTERVAL = 600.                 # seconds between checks
+NAME = 'certificate'            # of the timer and of the condition
 
 
 class CertificateWatch:
-    """Looks as soon as `node`, which listens at `host`, is started, and then now and then.
-    `upstream()` returns warnings about the files for an upstream cluster."""
+    """Checks when `node`, which listens on `host`, starts, and then periodically.  `upstream()`
+    returns warnings about the files for an upstream cluster."""
 
     def __init__(self, node: Any, secured: Certificates | Secrets | None, host: str,
                  log: Callable[[int, str], None], upstream: Callable[[], list[str]] = list) -> None:

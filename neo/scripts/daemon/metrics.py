@@ -1,5 +1,5 @@
-"""What a daemon with --http tells monitoring of itself, without asking any other one.  All is
-looked up when somebody asks."""
+"""The metrics and health checks that a daemon serves on --http.  They are computed on request,
+without contacting other nodes."""
 from argparse import Namespace
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -17,14 +17,14 @@ Figures = Iterator[tuple[str, str, float]]      # name, help, value; a counter's
 
 
 def listen(options: Namespace, node: Any, loop: Loop) -> None:
-    """For a master or a storage."""
+    """Serve the endpoints of a master or a storage."""
     if options.http is not None:
         node.log('metrics on http://%s/metrics', serve(options, loop, partial(answer, node)))
 
 
 def serve(options: Namespace, loop: Loop, answer: Callable[[str, dict[str, str]], Answer]) -> str:
-    """Listen at --http; gives that address, with the real port."""
-    # By which this machine may be asked: nobody else has made them up.
+    """Listen on --http, and return that address with the actual port."""
+    # Trusted names of this machine: an attacker cannot have chosen them.
     names = {gethostname(), *[host for host, _ in (options.http, options.bind, *options.masters)],
              *(options.http_hosts or ())}
     host, port = options.http
@@ -41,7 +41,7 @@ def answer(node: Any, path: str, query: dict[str, str]) -> Answer:
 
 
 def why_not_ready(node: Any) -> str | None:
-    """None: this storage serves clients, or this master does, or follows a primary."""
+    """Return why the node is not ready, or None if it serves clients or follows a primary."""
     if node.phase == ClusterState.RUNNING:
         return None
     if node.kind == NodeKind.STORAGE:

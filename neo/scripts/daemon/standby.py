@@ -1,4 +1,4 @@
-"""An admin node that can copy from an upstream cluster (docs/second-site.md)."""
+"""Runs a standby's replication inside an admin node (docs/second-site.md)."""
 import os
 from argparse import Namespace
 from collections.abc import Callable
@@ -12,7 +12,7 @@ FILES = 'ca', 'cert', 'key', 'secret_file'
 
 
 def check(options: Namespace) -> None:
-    """Raises UsageError."""
+    """Raise UsageError if the upstream options are inconsistent."""
     given = [key for key in options.given if key.startswith('upstream-')]
     if given and not (options.upstream_cluster and options.upstream_masters):
         raise UsageError('a standby needs both upstream-cluster and upstream-masters')
@@ -26,8 +26,7 @@ def check(options: Namespace) -> None:
 
 
 def warnings(options: Namespace) -> list[str]:
-    """Return what expires soon in `upstream-ca` and `upstream-cert`.  Only admin nodes have them.
-    """
+    """Return expiry warnings for `upstream-ca` and `upstream-cert` (admin nodes only)."""
     if getattr(options, 'upstream_ca', None) is None:
         return []
     return ['upstream: ' + text for text in validity.warnings(
@@ -39,9 +38,9 @@ def _files(options: Namespace, prefix: str = '') -> dict[str, str]:
 
 
 def begin(options: Namespace, log: Callable[[int, str], None]) -> None:
-    """In a thread that ends with the process: a follower may be cut off anywhere."""
+    """Start replicating in a daemon thread: replication can be interrupted at any point."""
     if options.upstream_cluster is not None:
-        from ...standby.threads import Cluster, ThreadHost     # others need no ZODB
+        from ...standby.threads import Cluster, ThreadHost     # other nodes do not need ZODB
         host = ThreadHost(
             Cluster(options.cluster, options.masters,
                     {} if options.tls == 'accept' else _files(options)),
