@@ -65,7 +65,7 @@ class Background(Reading):
         rest = IDLE
         try:
             while self.end is None and not is_exiting():
-                self._tell_all()
+                self._deliver()
                 if only_forks():
                     self._do_in_background(self._shut, 1, 'this process only forks others')
                 elif self._do_in_background(self._is_needed):
@@ -83,7 +83,7 @@ class Background(Reading):
                 self._await_reader()
                 self._do_in_background(self._release)
                 served.release()
-                self._tell_all()
+                self._deliver()
 
     def _is_needed(self) -> bool:
         if self.end is not None:
@@ -104,9 +104,9 @@ class Background(Reading):
             until = min(until, clock.now() + IDLE)
         wait([self._driver, self._background_waker], max(0, until - clock.now()))
         self._background_waker.drain()
-        self._do_in_background(self._take_in_background)
+        self._do_in_background(self._process_in_background)
 
-    def _take_in_background(self) -> None:
+    def _process_in_background(self) -> None:
         if self._reader is self._background and self.end is None:
             self._polls = False
             self._turn(self._driver.poll(0))
@@ -117,8 +117,8 @@ class Background(Reading):
                 self._last_read = clock.now()
                 self._hand_over()
 
-    # -- telling ----------------------------------------------------------------------------
-    def _tell_all(self) -> None:
+    # -- delivery ---------------------------------------------------------------------------
+    def _deliver(self) -> None:
         try:
             while self._lines and self._log is not None:
                 self._log(*self._lines.pop(0))

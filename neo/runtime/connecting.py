@@ -5,13 +5,18 @@ import os
 import select
 import socket
 from collections import deque
+from collections.abc import Callable, Sequence
 from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from ..cluster import events
 from ..protocol import limits
 from . import clock
 from .connection import tune
-from .host_addresses import Reached
+from .host_addresses import Address, Candidates, Reached
+
+if TYPE_CHECKING:
+    from .driver import Driver
 
 # A connection attempt continues after a signal.
 UNDER_WAY = 0, errno.EINPROGRESS, errno.EINTR
@@ -20,15 +25,15 @@ UNDER_WAY = 0, errno.EINPROGRESS, errno.EINTR
 class Attempt:
     """An attempt to connect to each of `candidates` in turn."""
 
-    def __init__(self, address, candidates, reason):
+    def __init__(self, address: Address, candidates: Candidates, reason: str | None) -> None:
         self.address = address
-        self.socket = None
-        self.sockaddr = None                                # the candidate being tried
+        self.socket: Any = None
+        self.sockaddr: Any = None                           # the candidate being tried
         self.reason = reason or 'the host name has no address'   # of the last failure
-        self.patience = limits.CONNECT_TIMEOUT / max(1, len(candidates))    # with each of them
+        self.timeout = limits.CONNECT_TIMEOUT / max(1, len(candidates))    # with each of them
         self._candidates = deque(candidates)
 
-    def next(self):
+    def next(self) -> bool:
         """Start connecting to the next address; return False if none is left."""
         self.close()
         while self._candidates:
@@ -46,7 +51,7 @@ class Attempt:
             self.close()
         return False
 
-    def connected(self):
+    def connected(self) -> bool | None:
         """Return whether this address has connected, or None if that is not known yet."""
         code = self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
@@ -64,7 +69,7 @@ class Attempt:
         tune(self.socket)
         return True
 
-    def close(self):
+    def close(self) -> None:
         if self.socket is not None:
             self.socket.close()
             self.socket = None
@@ -73,9 +78,9 @@ class Attempt:
 class Question:
     """A pending name lookup."""
 
-    def __init__(self, address):
+    def __init__(self, address: Address) -> None:
         self.address = address
-        self.late = None                # function that ends the wait for the answer
+        self.late: Callable[[], None] | None = None     # function that ends the wait for the answer
 
 
 class Caller:
@@ -86,16 +91,17 @@ class Caller:
     remembered, however late it came, and stands in for a slow lookup.
     """
 
-    def __init__(self, driver, lookup):
+    def __init__(self, driver: 'Driver', lookup: Callable[..., None]) -> None:
         self._driver = driver
         self._lookup = lookup
-        self._questions = set()     # that wait for an answer
-        self._looked_up = deque()   # (Question, candidates, reason); appended by other threads
-        self._attempts = {}         # Attempt -> function that ends its present try
+        self._questions: set[Question] = set()      # awaiting an answer
+        # Other threads append to this.
+        self._looked_up: deque[tuple[Question, Candidates, str | None]] = deque()
+        self._attempts: dict[Attempt, Callable[[], None]] = {}      # the handler of its timeout
         self._reached = Reached()
-        self._known = {}            # address -> the candidates that a lookup gave last
+        self._known: dict[Address, Candidates] = {}     # the last result of each lookup
 
-    def call(self, address):
+    def call(self, address: Address) -> None:
         """Start connecting; the node will receive Connected or ConnectFailed."""
         question = Question(address)
         question.late = partial(self._slow, question)
@@ -104,14 +110,14 @@ class Caller:
         self._driver.deadlines.set(question.late, clock.now() + timeout)
         self._lookup(address, partial(self._found, question))
 
-    def _found(self, question, candidates, reason):
+    def _found(self, question: Question, candidates: Candidates, reason: str | None) -> None:
         self._looked_up.append((question, candidates, reason))
         self._driver.waker.wake()
 
-    def _slow(self, question):
+    def _slow(self, question: Question) -> None:
         self._connect(question, self._known.get(question.address, []), 'the name lookup timed out')
 
-    def begin(self):
+    def begin(self) -> None:
         """Connect to the addresses whose lookups have finished."""
         while self._looked_up:
             question, candidates, reason = self._looked_up.popleft()
@@ -121,23 +127,23 @@ class Caller:
                 if waiting is question or candidates and waiting.address == question.address:
                     self._connect(waiting, candidates, reason)
 
-    def _connect(self, question, candidates, reason):
+    def _connect(self, question: Question, candidates: Candidates, reason: str | None) -> None:
         self._questions.discard(question)
         self._driver.deadlines.set(question.late, None)
         address = question.address
         self._try(Attempt(address, self._reached.in_order(address, candidates), reason))
 
-    def _try(self, attempt):
+    def _try(self, attempt: Attempt) -> None:
         driver = self._driver
         driver.deadlines.set(self._attempts.pop(attempt, None), None)
         if attempt.next():
             self._attempts[attempt] = late = partial(self._late, attempt)
-            driver.deadlines.set(late, clock.now() + attempt.patience)
+            driver.deadlines.set(late, clock.now() + attempt.timeout)
             driver.watch(attempt.socket, select.EPOLLOUT, partial(self._tried, attempt))
         else:
             driver.later(events.ConnectFailed(attempt.address, attempt.reason))
 
-    def _tried(self, attempt, mask, now):
+    def _tried(self, attempt: Attempt, mask: int, now: float) -> Sequence[tuple[float, Any]]:
         connected = attempt.connected()
         if connected is None:
             return ()
@@ -154,12 +160,12 @@ class Caller:
             accepted=partial(self._reached.accepted, address, sockaddr)))
         return [(now, events.Connected(connection.number, address))]
 
-    def _late(self, attempt):
+    def _late(self, attempt: Attempt) -> None:
         self._driver.unwatch(attempt.socket)
         attempt.reason = 'connection timed out'
         self._try(attempt)
 
-    def close(self):
+    def close(self) -> None:
         for attempt in self._attempts:
             attempt.close()
         self._attempts.clear()

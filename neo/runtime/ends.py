@@ -2,15 +2,18 @@
 import atexit
 import os
 import weakref
-from typing import Any
+from typing import TYPE_CHECKING
 
 from .forks import at_first_use, here
 
-_nodes: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()   # by id
+if TYPE_CHECKING:
+    from .threaded import ThreadedNode
+
+_nodes: weakref.WeakValueDictionary[int, 'ThreadedNode'] = weakref.WeakValueDictionary()   # by id
 _exiting = False
 
 
-def register(node: Any) -> None:
+def register(node: 'ThreadedNode') -> None:
     """Call the node's `after_fork()` in a child process, and `at_exit()` at interpreter exit."""
     _nodes[id(node)] = node
 
@@ -19,7 +22,7 @@ def is_exiting() -> bool:
     return _exiting
 
 
-def _all() -> list[Any]:
+def _all() -> list['ThreadedNode']:
     found = [reference() for reference in _nodes.valuerefs()]
     return [node for node in found if node is not None]
 

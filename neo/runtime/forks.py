@@ -63,18 +63,18 @@ def only_forks() -> bool:
     return is_master() and any(worker['pid'] for worker in sys.modules['uwsgi'].workers())
 
 
-_told = os.getpid()             # the process that Python knows about
+_known_pid = os.getpid()             # the process that Python knows about
 
 
 def _python_knows() -> None:
-    global _told
-    _told = os.getpid()
+    global _known_pid
+    _known_pid = os.getpid()
 
 
 os.register_at_fork(after_in_child=_python_knows)
 
 
-def _tell_python() -> None:
+def _notify_python() -> None:
     """Notify Python of the fork, unless there are other threads or greenlets, whose states it would
     remove, or other interpreters (uWSGI with several applications), where it would hang."""
     from ctypes import pythonapi
@@ -94,8 +94,8 @@ def at_first_use(function: Callable[[], None]) -> None:
 
 def begin_anew() -> None:
     with _locks.setdefault(os.getpid(), reentrant_lock()):
-        if _told != os.getpid():
-            _tell_python()
+        if _known_pid != os.getpid():
+            _notify_python()
         if not here[0]:
             for function in _functions:
                 function()

@@ -85,7 +85,7 @@ class Loop(Driver):
                     self._reopening = False
                     self._logs.reopen()
                     if self._certificates is not None:
-                        self._certificates.look_again(self._write)
+                        self._certificates.reload(self._write)
                 if self._stopping and self.exit is None:
                     self._stopping = False
                     self._stop()

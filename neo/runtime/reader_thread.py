@@ -7,10 +7,13 @@ waits for another.  Only the poll runs without the lock.
 import threading
 from collections.abc import Callable
 from math import inf
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import clock
 from .guarded import Guarded
+
+if TYPE_CHECKING:
+    from ..client.core.node import ClientNode
 
 NAP = 1.0               # the longest sleep before a thread rechecks its state
 STUCK = 0.1             # a reader that ignores pending input for this long is replaced
@@ -34,7 +37,7 @@ class Reading(Guarded):
     """The logic of waiting threads.  A subclass provides the background thread
     (`_start_background`, `_call_background`), which reads when no other thread does."""
 
-    def __init__(self, node: Any, closed: Callable[[str], Exception],
+    def __init__(self, node: 'ClientNode', closed: Callable[[str], Exception],
                  lost: Callable[[str], Exception], reentered: Callable[[str], Exception],
                  lock_timeout: float) -> None:
         super().__init__(closed, lost, reentered, lock_timeout)
@@ -67,14 +70,14 @@ class Reading(Guarded):
             elif waiter.wakeup is not None:
                 self._sleep(waiter)
             else:
-                self._do(self._take_place, (waiter,))
+                self._do(self._read_or_sleep, (waiter,))
 
     def _sleep(self, waiter: Waiter) -> None:
         wakeup = waiter.wakeup
         if wakeup is not None and not wakeup.acquire(timeout=NAP):
             self._do(self._replace_stuck_reader, (waiter,))
 
-    def _take_place(self, waiter: Waiter) -> None:
+    def _read_or_sleep(self, waiter: Waiter) -> None:
         """Become the reader, unless another application thread is."""
         reader = self._reader
         if waiter.operation.done or reader is waiter:
@@ -88,9 +91,9 @@ class Reading(Guarded):
             waiter.outer = reader
             self._give_reading(waiter)
         else:
-            self._lay_down(waiter)
+            self._prepare_sleep(waiter)
 
-    def _lay_down(self, waiter: Waiter) -> None:
+    def _prepare_sleep(self, waiter: Waiter) -> None:
         wakeup = threading.Lock()
         wakeup.acquire()
         waiter.wakeup = wakeup
@@ -143,9 +146,9 @@ class Reading(Guarded):
         if operation is not None and operation.done:
             self._driver.waker.wake()
         else:
-            self._look_when_due()
+            self._wake_if_due()
 
-    def _look_when_due(self) -> None:
+    def _wake_if_due(self) -> None:
         """Wake the reader if its poll would last past the next deadline."""
         if self._driver.next() < self._poll_until:
             self._driver.waker.wake()
@@ -158,9 +161,9 @@ class Reading(Guarded):
         except (OSError, ValueError):
             self._check_end()           # closed meanwhile
             raise
-        self._do(self._take, (waiter, ready, turns))
+        self._do(self._process_input, (waiter, ready, turns))
 
-    def _take(self, waiter: Waiter, ready: Any, turns: int) -> None:
+    def _process_input(self, waiter: Waiter, ready: Any, turns: int) -> None:
         if self._reader is waiter:      # otherwise another thread has taken over
             self._polls = False
             if turns != self._turns:
@@ -176,9 +179,9 @@ class Reading(Guarded):
         if not ready:
             self.node.now = clock.now()     # no event supplies the time
         self._driver.turn(ready)
-        self._look_after()
+        self._dispatch()
 
-    def _look_after(self) -> None:
+    def _dispatch(self) -> None:
         """Wake the threads whose operations are done, and have log lines delivered."""
         node = self.node
         if node.completed:
@@ -211,5 +214,5 @@ class Reading(Guarded):
             waiter.wakeup = None
 
     def _take_over(self, successor: Waiter) -> None:
-        self._lay_down(self._reader)
+        self._prepare_sleep(self._reader)
         self._give_reading(successor)

@@ -61,7 +61,7 @@ class Secrets:
         self._known = read(self._path)
         self._trouble = ''
 
-    def look_again(self, log: Callable[[int, str], None]) -> None:
+    def reload(self, log: Callable[[int, str], None]) -> None:
         """Reload the file."""
         try:
             self._known, self._trouble = read(self._path), ''
@@ -73,10 +73,10 @@ class Secrets:
     def session(self, host: str | None,
                 log: Callable[[int, str], None] = lambda level, message: None) -> 'Session':
         """Return the session for a new connection, outgoing to `host` or incoming."""
-        self.look_again(log)
+        self.reload(log)
         return Session(self._known, host is not None)
 
-    def doubt(self, host: str, kind: int) -> None:
+    def warning(self, host: str, kind: int) -> None:
         """Return None: unlike a certificate, a secret does not depend on the node's address."""
 
 

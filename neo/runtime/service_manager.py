@@ -5,9 +5,9 @@ from collections.abc import MutableMapping
 from contextlib import suppress
 from math import inf
 from socket import AF_UNIX, MSG_DONTWAIT, SOCK_DGRAM, socket
-from typing import Any
 
 from ..cluster.formatting import printable
+from ..cluster.node import Node
 from ..protocol.types import ClusterState
 from . import clock
 from .loop import Loop
@@ -18,7 +18,7 @@ INTERVAL = 5.0                  # seconds between two datagrams, or less if the 
 class ServiceManager:
     """Reports on `node` from the first turn of `loop`.  Does nothing without $NOTIFY_SOCKET."""
 
-    def __init__(self, loop: Loop, node: Any,
+    def __init__(self, loop: Loop, node: Node,
                  environment: MutableMapping[str, str] = os.environ) -> None:
         self._loop, self._node = loop, node
         # Child processes must not inherit these.
@@ -34,22 +34,22 @@ class ServiceManager:
         """Feed the watchdog.  Long work within a turn calls this while it makes progress."""
         self._loop.show_life()
         if self._due <= clock.now():
-            self._tell('WATCHDOG=1')
+            self._send('WATCHDOG=1')
 
     def stopping(self) -> None:
         """Report that the loop has stopped."""
-        self._tell('STOPPING=1')
+        self._send('STOPPING=1')
 
     def _begin(self) -> None:
-        self._look('READY=1')
+        self._report('READY=1')
 
-    def _look(self, *more: str) -> None:
+    def _report(self, *more: str) -> None:
         reason = getattr(self._node, 'reason', '')
-        self._tell(*more, 'WATCHDOG=1', 'STATUS=%s%s' % (
+        self._send(*more, 'WATCHDOG=1', 'STATUS=%s%s' % (
             ClusterState(self._node.phase).name, reason and ': ' + printable(reason)))
-        self._loop.deadlines.set(self._look, self._due)
+        self._loop.deadlines.set(self._report, self._due)
 
-    def _tell(self, *lines: str) -> None:
+    def _send(self, *lines: str) -> None:
         if self._address:
             self._due = clock.now() + self._interval
             # If systemd is busy, the next datagram may get through.

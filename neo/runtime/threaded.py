@@ -110,15 +110,15 @@ class ThreadedNode(Background):
         if node.has_effects():
             self._driver.act()
             if self._polls:
-                self._look_when_due()
+                self._wake_if_due()
             elif waiter is None:
                 self._call_background()         # nobody reads what is answered
         if node.completed or self._lines or self._driver.exit is not None:
-            self._look_after()
+            self._dispatch()
         if waiter is not None and not result.done:
             waiter.operation = result
             self._waiters[id(result)] = waiter
-            self._take_place(waiter)
+            self._read_or_sleep(waiter)
         return result
 
     def _start(self):

@@ -41,11 +41,11 @@ class Certificates:
         self.connects = stage != ACCEPT         # with TLS
         self._takes_plain = stage != ONLY
         self._files = tuple([os.path.abspath(file) for file in (ca, cert, key)])
-        self._seen = self._look()       # before they are read: they may be replaced meanwhile
+        self._seen = self._stat_files()       # before they are read: they may be replaced meanwhile
         self._contexts = self._read()
-        self._trouble = ''              # the last problem logged about new files
+        self._problem = ''              # the last problem logged about new files
 
-    def _look(self) -> list[tuple[int, int]]:
+    def _stat_files(self) -> list[tuple[int, int]]:
         try:
             return [(found.st_mtime_ns, found.st_ino) for found in map(os.stat, self._files)]
         except OSError as error:
@@ -87,29 +87,29 @@ class Certificates:
                     cert, key)) from None
         return context
 
-    def look_again(self, log: Callable[[int, str], None]) -> None:
+    def reload(self, log: Callable[[int, str], None]) -> None:
         """Reload the files if they have changed."""
         try:
-            seen = self._look()
+            seen = self._stat_files()
             if seen != self._seen:
                 self._contexts, self._seen = self._read(), seen
-            self._trouble = ''
+            self._problem = ''
         except (OSError, CertificateError) as error:
             # They may be in the middle of being replaced: the next connection tries again.
-            if str(error) != self._trouble:
-                self._trouble = str(error)
+            if str(error) != self._problem:
+                self._problem = str(error)
                 log(logging.WARNING, 'cannot load the new certificate: %s' % error)
 
     def session(self, host: str | None,
                 log: Callable[[int, str], None] = lambda level, message: None) -> 'Session':
         """Return the session for a new connection, outgoing to `host` or incoming."""
-        self.look_again(log)
+        self.reload(log)
         if host is None:
             return Session(self._contexts[SERVER], None, self._takes_plain)
         # The zone of an IPv6 address is not part of its name.
         return Session(self._contexts[CLIENT], host.partition('%')[0])
 
-    def doubt(self, host: str, kind: int) -> str | None:
+    def warning(self, host: str, kind: int) -> str | None:
         """Return why peers with the same CA refuse, or will soon refuse, a node of this kind that
         listens on `host`."""
         try:

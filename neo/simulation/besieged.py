@@ -12,7 +12,7 @@ from typing import Any
 from ..admin.node import Admin
 from ..master.node import Master
 from ..storage.node import Storage
-from .memory import look_at_memory
+from .memory import check_memory
 from .run import Run
 from .strangers import Strangers
 
@@ -85,7 +85,7 @@ class Besieged(Run):
     def _end(self) -> None:
         self.strangers.end()
         world = self.sim.world
-        look_at_memory(world)
+        check_memory(world)
         self._check(self.slow)
         if self.quiet:
             ended = [it for it in world.exits if it[0] in world.permanent()]

@@ -224,7 +224,7 @@ class Threads:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
 
-    def run(self, method: Callable[..., Any], core: Any, *args: Any) -> Any:
+    def run(self, method: Callable[..., Any], core: Client, *args: Any) -> Any:
         operation = method(core, *args)
         self._calls.wait(operation)
         return operation

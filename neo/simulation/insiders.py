@@ -31,7 +31,7 @@ from ..storage.node import Storage
 from .application import record_of
 from .besieged import timed
 from .choices import choose_cluster
-from .memory import look_at_memory
+from .memory import check_memory
 from .mutations import Mutations, Seen
 from .process import Process
 from .simulation import Simulation
@@ -211,7 +211,7 @@ class Insiders:
         limit = world.scheduler.count + EVENTS
         world.scheduler.after(rnd.expovariate(.5), self._strike)
         world.run_for(self.seconds, lambda: world.scheduler.count > limit)
-        look_at_memory(world)
+        check_memory(world)
         self._end()
         for complaint in self.slow:
             world.fault(complaint)
@@ -283,7 +283,7 @@ class Insiders:
     def _spawn(self, name: str) -> None:
         self.sim.applications[name].spawn(self._work(self.sim.applications[name].client))
 
-    def _work(self, client: Any) -> Generator[Any, Any, None]:
+    def _work(self, client: Client) -> Generator[Any, Any, None]:
         """All kinds of requests, again and again; each may fail."""
         while self.active:
             for step in self.rnd.choices([self._commit, self._commit, self._read, self._list], k=3):
@@ -294,7 +294,7 @@ class Insiders:
                     pass
             yield self.rnd.random() * .05
 
-    def _commit(self, client: Any) -> Generator[Any, Any, None]:
+    def _commit(self, client: Client) -> Generator[Any, Any, None]:
         rnd = self.rnd
         transaction = yield client.begin()
         try:
@@ -311,13 +311,13 @@ class Insiders:
         finally:
             client.abort(transaction)
 
-    def _read(self, client: Any) -> Generator[Any, Any, None]:
+    def _read(self, client: Client) -> Generator[Any, Any, None]:
         before = self.rnd.choice([client.last_tid + 1, client.last_tid, MAX_TID])
         oid = self.rnd.randrange(OIDS)
         yield client.load_before(oid, before)
         yield client.object_history(oid, before, 5)
 
-    def _list(self, client: Any) -> Generator[Any, Any, None]:
+    def _list(self, client: Client) -> Generator[Any, Any, None]:
         rnd = self.rnd
         last = client.last_tid + 1
         choice = rnd.randrange(8)

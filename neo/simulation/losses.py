@@ -11,7 +11,8 @@ from collections.abc import Collection
 from random import Random
 from typing import Any
 
-from ..protocol.types import CellState
+from ..master.node import Master
+from ..protocol.types import CellState, Dispute
 from .checks import Checks
 from .workloads import Keepsakes
 
@@ -49,7 +50,7 @@ class Losses:
         self.put_back()
 
     # -- what becomes of them -------------------------------------------------------------------
-    def _table_in_force(self, master: Any) -> None:
+    def _table_in_force(self, master: Master) -> None:
         table = master.tables.in_force
         named = {it.row: it for it in table.disputes}
         for row, loss in list(self._open.items()):
@@ -74,7 +75,7 @@ class Losses:
             self.sim.world.counts['losses forgotten'] += 1
             self.sim.world.trace.note('FORGOTTEN is the loss of %d at %d' % loss.place[::-1])
 
-    def _lose(self, master: Any, dispute: Any) -> None:
+    def _lose(self, master: Master, dispute: Dispute) -> None:
         row, table = dispute.row, master.tables.in_force
         places = [place for place in self._places(dispute.last)
                   if place[1] % table.partitions == row and self._has(dispute.right, place)]

@@ -5,6 +5,7 @@ from random import Random
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any
 
+from ..cluster.node import Node
 from ..protocol.limits import MiB
 from .process import Process
 
@@ -12,7 +13,7 @@ MOST = 64 * MiB                 # that an honest node keeps, beside its database
 SKIPPED = type, ModuleType, CodeType, BuiltinFunctionType, Process, Random
 
 
-def look_at_memory(world: Any) -> None:
+def check_memory(world: Any) -> None:
     for process in world.processes():
         if not process.lies:
             size = held(process.node)
@@ -20,7 +21,7 @@ def look_at_memory(world: Any) -> None:
                 world.fault('%s keeps %d MiB' % (process.label, size / MiB))
 
 
-def held(node: Any) -> int:
+def held(node: Node) -> int:
     """Bytes that it keeps, without its database."""
     seen = {id(getattr(node, 'engine', None))}
     size, found = 0, [node]

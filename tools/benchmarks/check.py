@@ -32,7 +32,7 @@ from neo.local.mariadb import in_memory
 RATIOS = Path(__file__).with_name('ratios.toml')
 
 
-def megabytes(peer: Any, scale: Scale) -> list[float]:
+def megabytes(peer: NEO | ZEO, scale: Scale) -> list[float]:
     """Seconds that a storage takes to catch up with one.  ZEO has no copies: there it is committed.
     """
     if isinstance(peer, ZEO):

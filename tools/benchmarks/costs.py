@@ -59,7 +59,8 @@ def cheapest(samples: Samples, clocks: list[Callable[[], float]]) -> list[int]:
 
 
 def costs(options: Any, servers: Servers) -> None:
-    peer: Any = servers.of(NEO)
+    peer = servers.of(NEO)
+    assert isinstance(peer, NEO)
     scale = options.scale
     processes = {daemon.name: daemon for daemon in peer.processes()}
     clocks = [time.process_time, *[lambda name=name: worked(processes[name])

@@ -10,13 +10,13 @@ from collections.abc import Callable
 from typing import Any
 
 from .pack import commits
-from .peers import NEO, NEO2, NEOTLS, NEONotAhead
+from .peers import NEO, NEO2, NEOTLS, NEONotAhead, Peer
 
 Scale = Callable[[int], int]
 Run = Callable[..., list[float]]
 
 
-def together(peer: Any, processes: int, *work: Any) -> float:
+def together(peer: Peer, processes: int, *work: Any) -> float:
     """Seconds that so many processes take which begin at the same time."""
     workers = [peer.work(*work) for _ in range(processes)]
     for worker in workers:
@@ -27,7 +27,7 @@ def together(peer: Any, processes: int, *work: Any) -> float:
     return max([worker.answer() for worker in workers]) - start
 
 
-def made_once(peer: Any, work: str, *args: Any) -> str:
+def made_once(peer: Peer, work: str, *args: Any) -> str:
     """The path of what this work gives, which each peer does once."""
     path = os.path.join(peer.dir, work)
     if not os.path.exists(path):
@@ -37,43 +37,43 @@ def made_once(peer: Any, work: str, *args: Any) -> str:
     return path
 
 
-def oids(peer: Any, scale: Scale) -> str:
+def oids(peer: Peer, scale: Scale) -> str:
     """The path of a list of objects."""
     return made_once(peer, 'fill', scale(5000))
 
 
 # -- commits ------------------------------------------------------------------------------------
-def commit_one(peer: Any, scale: Scale) -> list[float]:
+def commit_one(peer: Peer, scale: Scale) -> list[float]:
     times = sorted(peer.ask('commits', scale(500), 1))
     return [1e3 * times[len(times) // 2], 1e3 * times[len(times) * 99 // 100]]
 
 
-def commit_100(peer: Any, scale: Scale) -> list[float]:
+def commit_100(peer: Peer, scale: Scale) -> list[float]:
     times = peer.ask('commits', scale(60), 100)
     return [100 * len(times) / sum(times)]
 
 
-def undo(peer: Any, scale: Scale) -> list[float]:
+def undo(peer: Peer, scale: Scale) -> list[float]:
     return [peer.ask('undo', scale(10_000))]
 
 
-def large(peer: Any, scale: Scale) -> list[float]:
+def large(peer: Peer, scale: Scale) -> list[float]:
     return [peer.ask('large', scale(10))]
 
 
-def counters(peer: Any, scale: Scale) -> list[float]:
+def counters(peer: Peer, scale: Scale) -> list[float]:
     count, processes = scale(100), 4
     made_once(peer, 'make_counter')
     return [processes * count / together(peer, processes, 'count', count)]
 
 
-def concurrent(peer: Any, scale: Scale) -> list[float]:
+def concurrent(peer: Peer, scale: Scale) -> list[float]:
     count, processes = scale(150), 8
     peer.ask('fill', 1)         # the root is there: they would create it all at once
     return [processes * count / together(peer, processes, 'together', count, 10)]
 
 
-def connections(peer: Any, scale: Scale) -> list[float]:
+def connections(peer: Peer, scale: Scale) -> list[float]:
     """Many clients come at once, while one commits."""
     count, processes = scale(500), 4
     seconds, meanwhile = commits(peer, lambda: together(peer, processes, 'connect', count))
@@ -86,37 +86,37 @@ def reads(work: str) -> Run:
     return lambda peer, scale: [peer.ask(work, oids(peer, scale))]
 
 
-def readers(peer: Any, scale: Scale) -> list[float]:
+def readers(peer: Peer, scale: Scale) -> list[float]:
     path, processes = oids(peer, scale), 8
     return [processes * scale(5000) / together(peer, processes, 'read_together', path)]
 
 
-def cold_pages(peer: Any, scale: Scale) -> list[float]:
+def cold_pages(peer: Peer, scale: Scale) -> list[float]:
     made_once(peer, 'pages')
     return [statistics.median([peer.ask('read_page', number) for number in range(3)])]
 
 
-def site(peer: Any, scale: Scale) -> list[float]:
+def site(peer: Peer, scale: Scale) -> list[float]:
     return peer.ask('read_site', made_once(peer, 'make_site'), scale(8), scale(4))
 
 
-def random_reads(peer: Any, scale: Scale) -> list[float]:
+def random_reads(peer: Peer, scale: Scale) -> list[float]:
     """Most of what comes along is for nothing."""
     return [peer.ask('read_random', made_once(peer, 'container', 30_000), scale(5000))]
 
 
-def iterate(peer: Any, scale: Scale) -> list[float]:
+def iterate(peer: Peer, scale: Scale) -> list[float]:
     return [peer.ask('iterate_small', made_once(peer, 'small', scale(3000)))]
 
 
 # -- much at once -------------------------------------------------------------------------------
-def copy_file(peer: Any, scale: Scale, path: str) -> list[float]:
+def copy_file(peer: Peer, scale: Scale, path: str) -> list[float]:
     start = time.perf_counter()
     peer.copy(path)
     return [os.path.getsize(path) / 1e6 / (time.perf_counter() - start)]
 
 
-def copy_and_iterate(peer: Any, scale: Scale, path: str) -> list[float]:
+def copy_and_iterate(peer: Peer, scale: Scale, path: str) -> list[float]:
     """By the plain interface of ZODB, as its tools do it."""
     start = time.perf_counter()
     peer.ask('copy', path)
@@ -124,7 +124,7 @@ def copy_and_iterate(peer: Any, scale: Scale, path: str) -> list[float]:
     return [copied, peer.ask('iterate')]
 
 
-def catch_up(peer: Any, scale: Scale) -> list[float]:
+def catch_up(peer: NEO, scale: Scale) -> list[float]:
     """A storage misses some data, and is started again."""
     cluster, objects = peer.cluster, scale(250_000)     # in the table: 50 MB
     storage = cluster.storages[-1]
@@ -140,7 +140,7 @@ def catch_up(peer: Any, scale: Scale) -> list[float]:
 def blobs(size: int, count: int) -> Run:
     """Upload and download of so many blobs of `size` bytes, one after another, each in a
     transaction of its own."""
-    def run(peer: Any, scale: Scale) -> list[float]:
+    def run(peer: Peer, scale: Scale) -> list[float]:
         number = max(1, scale(count))
         written = peer.ask('write_blobs', size, number)
         return [written, peer.ask('read_blobs', size, number)]
@@ -153,7 +153,7 @@ class Workload:
     asked for."""
 
     def __init__(self, run: Run, rounds: int, *figures: tuple[str, str], file: int | None = None,
-                 fresh: bool = False, peers: tuple[Any, ...] | None = None) -> None:
+                 fresh: bool = False, peers: tuple[type[Peer], ...] | None = None) -> None:
         self.run, self.rounds, self.figures = run, rounds, figures
         self.file, self.fresh, self.peers = file, fresh or file is not None, peers
 

@@ -14,15 +14,15 @@ from queue import SimpleQueue
 from socket import gethostname
 from threading import Thread
 from time import sleep
-from typing import Any
 
 from ...admin.alerts import Alerts
+from ...admin.node import Admin
 from ...cluster.addresses import readable
 from ...cluster.formatting import printable
 from ..options import IMPLICIT, NO_TLS, STARTTLS, UsageError
 
 INTERVAL = 5.0                  # seconds between checks of the cluster
-PATIENCE = 60.0                 # for a command or a mail server
+TIMEOUT = 60.0                 # for a command or a mail server
 PAUSES = 10.0, 60.0, 600.0      # before each retry
 NAME = 'alerts'                 # of the timer
 Log = Callable[[int, str], None]
@@ -32,7 +32,7 @@ class Failed(Exception):
     """The alert was not sent; the message says why."""
 
 
-# -- ways -----------------------------------------------------------------------------------------
+# -- channels -------------------------------------------------------------------------------------
 def by_command(command: str) -> Callable[[str], None]:
     """Return a channel that runs a shell command, with the text on stdin and its first line in
     NEO_ALERT."""
@@ -75,8 +75,8 @@ def _compose(text: str, sender: str, to: str) -> EmailMessage:
 def _submit(mail: EmailMessage, options: Namespace) -> dict[str, tuple[int, bytes]]:
     """Hand the mail to the server, and return the recipients that it refused."""
     (host, port), mode = options.smtp, _tls_mode(options)
-    with (smtplib.SMTP_SSL(host, port, gethostname(), timeout=PATIENCE, context=_tls(options))
-          if mode == IMPLICIT else smtplib.SMTP(host, port, gethostname(), PATIENCE)) as connection:
+    with (smtplib.SMTP_SSL(host, port, gethostname(), timeout=TIMEOUT, context=_tls(options))
+          if mode == IMPLICIT else smtplib.SMTP(host, port, gethostname(), TIMEOUT)) as connection:
         if mode == STARTTLS:
             connection.starttls(context=_tls(options))
         if options.smtp_user is not None:
@@ -126,18 +126,18 @@ def _run(command: list[str], text: str) -> None:
     """Run the command.  Errors omit its arguments, because webhook URLs often contain secrets."""
     try:
         done = subprocess.run(command, input=text, encoding='utf-8', errors='replace',
-                              capture_output=True, timeout=PATIENCE,
+                              capture_output=True, timeout=TIMEOUT,
                               env={**os.environ, 'NEO_ALERT': text.partition('\n')[0]})
     except OSError as error:
         raise Failed(str(error)) from error
     except subprocess.TimeoutExpired:
-        raise Failed('%s did not finish within %g s' % (command[0], PATIENCE)) from None
+        raise Failed('%s did not finish within %g s' % (command[0], TIMEOUT)) from None
     if done.returncode:
         raise Failed('%s exited with status %d: %s'
                      % (command[0], done.returncode, done.stderr.strip()))
 
 
-# -- for who starts an admin node -----------------------------------------------------------------
+# -- startup of an admin node ---------------------------------------------------------------------
 def check(options: Namespace) -> None:
     """Raise UsageError if the alert options are inconsistent."""
     for needed, keys in [('alert-email', ('smtp', 'alert-from')),
@@ -161,35 +161,35 @@ def check(options: Namespace) -> None:
         raise UsageError(str(error)) from None
 
 
-def begin(options: Namespace, node: Any, log: Log) -> None:
+def begin(options: Namespace, node: Admin, log: Log) -> None:
     """Start checking the cluster periodically, if any alert channel is configured."""
-    ways = []
+    channels = []
     if options.alert_command is not None:
-        ways.append(by_command(options.alert_command))
+        channels.append(by_command(options.alert_command))
     if options.alert_email is not None:
-        ways.append(by_mail(options, log))
-    if not ways:
+        channels.append(by_mail(options, log))
+    if not channels:
         return
-    queues = [Sender(way, log).queue for way in ways]
+    queues = [Sender(channel, log).queue for channel in channels]
     alerts = Alerts()
     node.has_alerts = True
 
-    def look(node: Any) -> None:
-        node.set_timer(NAME, node.now + INTERVAL, look)
+    def poll(node: Admin) -> None:
+        node.set_timer(NAME, node.now + INTERVAL, poll)
         text = alerts.check(node.now, node.latest())
         if text is not None:
             node.log('alert: %s', text.partition('\n')[0], level=WARNING)
             for queue in queues:
                 queue.put('\n'.join(map(printable, text.split('\n'))))
-    node.set_timer(NAME, 0., look)
+    node.set_timer(NAME, 0., poll)
 
 
 class Sender:
     """Sends queued alerts in order, in its own thread, so that the admin node never waits."""
 
-    def __init__(self, way: Callable[[str], None], log: Log) -> None:
+    def __init__(self, channel: Callable[[str], None], log: Log) -> None:
         self.queue: SimpleQueue[str] = SimpleQueue()
-        self._way, self._log = way, log
+        self._channel, self._log = channel, log
         Thread(target=self._run, name=NAME, daemon=True).start()
 
     def _run(self) -> None:
@@ -197,7 +197,7 @@ class Sender:
             text = self.queue.get()
             for pause in *PAUSES, None:
                 try:
-                    self._way(text)
+                    self._channel(text)
                     break
                 except Failed as error:
                     self._log(WARNING, 'an alert was not sent: %s%s' % (

@@ -1,8 +1,8 @@
 """Warns, in the log and in the cluster status, before peers refuse a node's certificate."""
 import logging
 from collections.abc import Callable
-from typing import Any
 
+from ...cluster.node import Node
 from ...protocol.limits import MAX_MESSAGE
 from ...runtime.secret import Secrets
 from ...runtime.tls import Certificates
@@ -15,21 +15,21 @@ class CertificateWatch:
     """Checks when `node`, which listens on `host`, starts, and then periodically.  `upstream()`
     returns warnings about the files for an upstream cluster."""
 
-    def __init__(self, node: Any, secured: Certificates | Secrets | None, host: str,
+    def __init__(self, node: Node, secured: Certificates | Secrets | None, host: str,
                  log: Callable[[int, str], None], upstream: Callable[[], list[str]] = list) -> None:
         self._secured, self._host, self._log = secured, host, log
-        self._upstream, self._said = upstream, ''
-        node.set_timer(NAME, 0., self._look)
+        self._upstream, self._reported = upstream, ''
+        node.set_timer(NAME, 0., self._check)
 
-    def _look(self, node: Any) -> None:
-        node.set_timer(NAME, node.now + INTERVAL, self._look)
+    def _check(self, node: Node) -> None:
+        node.set_timer(NAME, node.now + INTERVAL, self._check)
         own = None
         if self._secured is not None:
-            self._secured.look_again(self._log)
-            own = self._secured.doubt(self._host, node.kind)
+            self._secured.reload(self._log)
+            own = self._secured.warning(self._host, node.kind)
         found = '; '.join(filter(None, [own, *self._upstream()]))
-        if found != self._said:
-            self._said = found
+        if found != self._reported:
+            self._reported = found
             if hasattr(node, 'conditions'):
                 node.conditions.change(NAME, found)
                 return

@@ -91,7 +91,7 @@ def _serve(options, make, listen, secured):
 def doubts(options, secured):
     """What an operator should know of who may connect."""
     kind = NodeKind[options.daemon.removeprefix('neo').upper()]
-    found = [secured.doubt(options.bind[0], kind)] if secured else []
+    found = [secured.warning(options.bind[0], kind)] if secured else []
     return [*filter(None, [*found, *standby.warnings(options), exposed(options)])]
 
 

@@ -4,19 +4,24 @@ from argparse import Namespace
 from collections.abc import Callable, Iterator
 from functools import partial
 from socket import gethostname
-from typing import Any
+from typing import TYPE_CHECKING, cast
 
 from ...admin.prometheus import head, histogram, values
 from ...admin.web import METRICS, NOT_FOUND, OK, plain
 from ...cluster.addresses import readable
+from ...cluster.node import Node
 from ...protocol.types import ClusterState, NodeKind
 from ...runtime.http import Answer, Page
 from ...runtime.loop import Loop
 
+if TYPE_CHECKING:               # a daemon loads only its own role
+    from ...master.node import Master
+    from ...storage.node import Storage
+
 Figures = Iterator[tuple[str, str, float]]      # name, help, value; a counter's ends with _total
 
 
-def listen(options: Namespace, node: Any, loop: Loop) -> None:
+def listen(options: Namespace, node: Node, loop: Loop) -> None:
     """Serve the endpoints of a master or a storage."""
     if options.http is not None:
         node.log('metrics on http://%s/metrics', serve(options, loop, partial(answer, node)))
@@ -31,7 +36,7 @@ def serve(options: Namespace, loop: Loop, answer: Callable[[str, dict[str, str]]
     return readable(loop.listen(host, port, partial(Page, answer=answer, hosts=names)))
 
 
-def answer(node: Any, path: str, query: dict[str, str]) -> Answer:
+def answer(node: Node, path: str, query: dict[str, str]) -> Answer:
     if path == '/metrics':
         return Answer(metrics(node), METRICS, OK)
     if path in ('/live', '/ready'):
@@ -40,34 +45,38 @@ def answer(node: Any, path: str, query: dict[str, str]) -> Answer:
                   status=NOT_FOUND)
 
 
-def why_not_ready(node: Any) -> str | None:
+def why_not_ready(node: Node) -> str | None:
     """Return why the node is not ready, or None if it serves clients or follows a primary."""
     if node.phase == ClusterState.RUNNING:
         return None
     if node.kind == NodeKind.STORAGE:
         return 'this storage is not serving: ' + (
-            'it has no primary master' if node.master is None else 'it is waiting for the cluster')
-    if node.voter.primary is not None:
+            'it has no primary master' if cast('Storage', node).master is None
+            else 'it is waiting for the cluster')
+    master = cast('Master', node)
+    if master.voter.primary is not None:
         return None
     return 'the cluster is %s%s' % (ClusterState(node.phase).name,
-                                    node.reason and ': ' + node.reason)
+                                    master.reason and ': ' + master.reason)
 
 
 # -- metrics --------------------------------------------------------------------------------------
-def metrics(node: Any) -> str:
+def metrics(node: Node) -> str:
     lines = [*head('neo_build_info', 'gauge', 'NEO version of this daemon'),
              *values('neo_build_info', [({'version': node.meter.release}, 1)])]
-    for name, help, value in [*_of_process(node), *_OF_KIND.get(node.kind, lambda _: ())(node)]:
+    own = (_of_master(cast('Master', node)) if node.kind == NodeKind.MASTER else
+           _of_storage(cast('Storage', node)) if node.kind == NodeKind.STORAGE else ())
+    for name, help, value in [*_of_process(node), *own]:
         lines += [*head(name, 'counter' if name.endswith('_total') else 'gauge', help),
                   *values(name, [({}, value)])]
     if node.kind == NodeKind.STORAGE:
         name = 'neo_storage_sync_duration_seconds'
         lines += [*head(name, 'histogram', 'Duration of database commits, including fsync'),
-                  *histogram(name, {}, node.stopwatch.syncs.pack())]
+                  *histogram(name, {}, cast('Storage', node).stopwatch.syncs.pack())]
     return '\n'.join(lines) + '\n'
 
 
-def _of_process(node: Any) -> Figures:
+def _of_process(node: Node) -> Figures:
     meter = node.meter
     yield 'process_start_time_seconds', 'Start time of the process', round(meter.started, 3)
     yield 'process_cpu_seconds_total', 'CPU time used', round(meter.processor(), 3)
@@ -75,7 +84,7 @@ def _of_process(node: Any) -> Figures:
     yield 'neo_connections', 'Open connections to nodes and clients', len(node.peers)
 
 
-def _of_master(node: Any) -> Figures:
+def _of_master(node: 'Master') -> Figures:
     yield 'neo_ready', '1 if /ready returns 200', int(why_not_ready(node) is None)
     yield 'neo_master_primary', '1 if this master is the primary', int(node.serves)
     yield 'neo_master_term', 'Highest term that this master has promised', node.state.term
@@ -83,7 +92,7 @@ def _of_master(node: Any) -> Figures:
         len(node.serving.transactions.by_ttid) if node.serving else 0)
 
 
-def _of_storage(node: Any) -> Figures:
+def _of_storage(node: 'Storage') -> Figures:
     yield 'neo_ready', '1 if /ready returns 200', int(why_not_ready(node) is None)
     yield 'neo_storage_readable_rows', 'Partitions with a readable copy', len(node.readable)
     yield 'neo_storage_transactions', 'Open transactions', len(node.transactions.by_ttid)
@@ -93,7 +102,3 @@ def _of_storage(node: Any) -> Figures:
     if size is not None:
         yield 'neo_storage_disk_free_bytes', 'Disk space available for writing', free
         yield 'neo_storage_disk_size_bytes', 'Disk size', size
-
-
-_OF_KIND: dict[int, Callable[[Any], Figures]] = {
-    NodeKind.MASTER: _of_master, NodeKind.STORAGE: _of_storage}

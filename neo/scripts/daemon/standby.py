@@ -20,9 +20,9 @@ def check(options: Namespace) -> None:
         protection(**_files(options, 'upstream_'))
     except ProtectionError as error:
         raise UsageError('upstream: %s' % error) from None
-    folder = options.rescue_dir
-    if folder is not None and not (os.path.isdir(folder) and os.access(folder, os.W_OK)):
-        raise UsageError('--rescue-dir: %s is not a writable directory' % folder)
+    directory = options.rescue_dir
+    if directory is not None and not (os.path.isdir(directory) and os.access(directory, os.W_OK)):
+        raise UsageError('--rescue-dir: %s is not a writable directory' % directory)
 
 
 def warnings(options: Namespace) -> list[str]:

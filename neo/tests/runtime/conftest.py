@@ -2,6 +2,7 @@
 client with threads."""
 import socket
 import sys
+from typing import Any
 
 import pytest
 
@@ -24,7 +25,7 @@ def host(request):
 
 @pytest.fixture
 def echo(request):
-    node = getattr(request, 'param', Echo)()
+    node: Any = getattr(request, 'param', Echo)()
     with running(node) as (address, loop, status):
         node.address, node.loop, node.status = address, loop, status
         yield node

@@ -109,7 +109,8 @@ def test_the_address_where_it_went_well_is_the_first_one_next_time(echo):
 
 def test_a_name_server_that_does_not_answer_keeps_nobody_waiting(echo):
     """And what it says later does no harm."""
-    asked, lookup = [], names(echo.address)
+    asked: list[object] = []
+    lookup = names(echo.address)
 
     def slow(address, done):
         asked.append(done)
@@ -127,7 +128,8 @@ def test_a_name_server_that_does_not_answer_keeps_nobody_waiting(echo):
 @pytest.mark.parametrize('in_time', [False, True])
 def test_a_slow_name_server_does_not_prevent_connecting(echo, in_time):
     """Only the first lookup is ever answered: in time, or after it has timed out."""
-    asked, lookup = [], names(echo.address)
+    asked: list[object] = []
+    lookup = names(echo.address)
 
     class Twice(Reaching):
         def step(self, now, event):

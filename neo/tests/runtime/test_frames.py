@@ -2,6 +2,7 @@
 import logging
 import os
 import struct
+from typing import Any
 
 import pytest
 
@@ -118,7 +119,7 @@ class Generous(Echo):
             self.reply(connection, Invalidate(1, TOO_MANY))
 
 
-TOO_MANY = (b'x' * (64 << 20),) * 5     # bytes that take no memory until they are encoded
+TOO_MANY: Any = (b'x' * (64 << 20),) * 5    # bytes that take no memory until they are encoded
 
 
 class GenerousAtOnce(Generous):

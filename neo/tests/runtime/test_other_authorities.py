@@ -80,7 +80,7 @@ def connect(client: Certificates, listener: Certificates) -> tuple[Session, Sess
 
 
 def warning(secured: Certificates) -> str:
-    return secured.doubt('localhost', NodeKind.MASTER) or ''
+    return secured.warning('localhost', NodeKind.MASTER) or ''
 
 
 ROOT = issue('Root', None)

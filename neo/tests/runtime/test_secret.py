@@ -142,7 +142,7 @@ def test_an_unusable_new_file_is_logged_once(tmp_path: Path) -> None:
     secrets = Secrets(str(path))
     path.write_text('short')
     for _ in range(2):
-        secrets.look_again(lambda level, message: logged.append(message))
+        secrets.reload(lambda level, message: logged.append(message))
     assert len(logged) == 1 and logged[0].startswith('cannot load the new secret')
 
 

@@ -112,7 +112,7 @@ def test_a_greenlet_in_the_background_ends_in_a_child(server):
     load(client, 1)
     served = client._served
     until(served.locked)
-    client._process = None              # that of the parent
+    client._process = 0                 # that of the parent
     client.after_fork()
     until(lambda: not served.locked())
 

@@ -179,6 +179,8 @@ def test_an_interrupt_before_anything_is_done(server):
 def test_interrupts_at_any_moment(server, alarm, kind):
     """The node works on, or is lost at once and for all; nobody hangs, and nothing is left.  An
     error of the system, as a handler may raise one, may also be taken for that of a connection."""
+    client, made = ThreadedNode(Core(server), **ERRORS), 1
+
     def strike():
         raise kind
 
@@ -199,7 +201,6 @@ def test_interrupts_at_any_moment(server, alarm, kind):
                 until(lambda used=used: client is not used or stopping.is_set())
 
     before, rnd = running_threads(), random.Random(1)
-    client, made = ThreadedNode(Core(server), **ERRORS), 1
     stopping = threading.Event()
     threads, errors = in_threads(2, work)
     for _ in range(300):
@@ -269,7 +270,7 @@ def test_a_finalizer_in_a_call(client):
             except Reentered:
                 results.append('refused')
 
-    results = []
+    results: list[object] = []
     Garbage()
     client.call(gc.collect)
     assert results == ['refused']
@@ -306,7 +307,8 @@ def test_who_has_taken_over_from_a_reader_and_tells_leaves_reading_to_others():
                         self.timer(held)
                 super().received(connection, packet, request_id)
 
-    telling, answered, waited = threading.Event(), threading.Event(), []
+    telling, answered = threading.Event(), threading.Event()
+    waited: list[bool] = []
 
     def tell(core, client):
         core.invalidations.clear()
@@ -344,9 +346,13 @@ def test_a_thread_that_is_held_up_in_a_call(server):
                 load(client, 1)
         finally:
             done.set()
+
+    def hold():
+        entered.set()
+        done.wait(10)
     threads, errors = in_threads(1, work)
     with pytest.raises(Lost, match='held up'):
-        client.call(lambda: (entered.set(), done.wait(10)))
+        client.call(hold)
     join(threads)
     assert not errors and client.lost
     client.close()

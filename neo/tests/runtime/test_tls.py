@@ -315,9 +315,9 @@ def test_a_host_that_is_cut_short(folder: Path) -> None:
 
 
 def test_what_others_will_refuse(folder: Path) -> None:
-    def doubt(name: str, host: str, ca: str, kind: NodeKind = NodeKind.MASTER) -> str | None:
+    def warning(name: str, host: str, ca: str, kind: NodeKind = NodeKind.MASTER) -> str | None:
         place, name = name.split('/')
-        return files(folder / place, name, folder / ca).doubt(host, kind)
+        return files(folder / place, name, folder / ca).warning(host, kind)
 
     for host in 'localhost', '127.0.0.1', '::1', '0.0.0.0':
         assert doubt('ours/node', host, 'ours') is None

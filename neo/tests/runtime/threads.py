@@ -53,7 +53,7 @@ def hears(server, tell=None, **options):
     core = Core(server)
     if tell is not None:
         options.update(news=lambda: core.invalidations, tell=lambda: tell(core, threaded))
-    threaded = ThreadedNode(core, **ERRORS, **options)
+    threaded: ThreadedNode = ThreadedNode(core, **ERRORS, **options)
     threaded.run(core.request, Ping())
     return core, threaded
 
