@@ -159,7 +159,7 @@ class Finder:
 
 # -- running tests ----------------------------------------------------------------------------
 def forked(work: Callable[[], Iterator[Any]]) -> Iterator[Any]:
-    """What `work` yields in a child process, until that ends, dies or hangs."""
+    """Yield what `work` yields in a child process, until the child exits, dies or hangs."""
     reading, writing = os.pipe()
     sys.stdout.flush()
     pid = os.fork()
@@ -321,7 +321,7 @@ class Campaign:
 
 # -- the command ------------------------------------------------------------------------------
 def listed(root: Path, wanted: list[str]) -> list[Module]:
-    """The modules at or below the `wanted` paths, or all.  Raises ValueError."""
+    """Return the modules at or below the `wanted` paths, or all.  Raise ValueError on errors."""
     entries = tomllib.loads((root / 'tools' / 'conditions.toml').read_text())['module']
     chosen: dict[str, Any] = {}
     for path in wanted or ['']:

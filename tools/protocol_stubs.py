@@ -1,5 +1,5 @@
-"""Stubs of neo/protocol/types.py and packets.py: what these make from their tables when they are
-imported, as mypy and editors can read it.  `tools/protocol-doc` writes them."""
+"""Generates stubs for neo/protocol/types.py and packets.py, so that mypy and editors can see the
+classes that they build at import time.  `tools/protocol-doc` writes them."""
 import inspect
 import re
 import textwrap
@@ -39,12 +39,12 @@ class _Packet:
 
 
 def pages() -> dict[str, str]:
-    """The text of each stub, by its path from the root."""
+    """Return the text of each stub, by its path from the repository root."""
     return {'neo/protocol/types.pyi': types_stub(), 'neo/protocol/packets.pyi': packets_stub()}
 
 
 def annotation(declared: types.Type) -> str:
-    """What a value of this Type is in Python."""
+    """Return the Python annotation for this Type."""
     if declared.kind == 'Struct':
         return declared.detail.__name__
     if declared.kind == 'Optional':
@@ -100,7 +100,7 @@ def class_stub(cls: Any) -> str:
 
 
 def function(name: str, value: Any, result: str = 'Any') -> str:
-    """The module has no annotations: each argument may be anything."""
+    """Return the stub of an unannotated function, whose arguments are all Any."""
     signature = inspect.signature(value)
     known = signature.replace(parameters=[
         it if it.name == 'self' else it.replace(annotation=Any)

@@ -130,7 +130,7 @@ class Node:
     handlers.
     """
 
-    kind = None
+    kind: Any = None
     id: Any = None                          # as the cluster calls it …
     name = ''                               # … and the operator
     address: Any = None                     # where others reach it

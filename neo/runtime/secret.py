@@ -59,15 +59,15 @@ class Secrets:
     def __init__(self, path: str) -> None:
         self._path = os.path.abspath(path)
         self._known = read(self._path)
-        self._trouble = ''
+        self._problem = ''
 
     def reload(self, log: Callable[[int, str], None]) -> None:
         """Reload the file."""
         try:
-            self._known, self._trouble = read(self._path), ''
+            self._known, self._problem = read(self._path), ''
         except SecretError as error:
-            if str(error) != self._trouble:
-                self._trouble = str(error)
+            if str(error) != self._problem:
+                self._problem = str(error)
                 log(logging.WARNING, 'cannot load the new secret: %s' % error)
 
     def session(self, host: str | None,

@@ -1,4 +1,4 @@
-"""An application whose open transactions go on under the next primary, as those of ZODB do
+"""An application whose open transactions continue under the next primary, as ZODB's do
 (`neo/client/commits.py`)."""
 from collections.abc import Callable, Generator
 from functools import partial
@@ -40,8 +40,8 @@ class Work(application.Work):
                     raise application.GaveUp from None
 
     def _watch_vote(self) -> Callable[[], bool]:
-        """A vote is a promise.  Returns a function that tells whether nothing has happened since
-        that may break it: only masters have stopped or crashed."""
+        """Return a function that says whether the vote's promise still holds, which it does as long
+        as only masters have stopped or crashed."""
         world = self.application.world
         voted: Any = self.transaction
         since, rows = world.now, voted.table.readable
@@ -59,7 +59,7 @@ class Work(application.Work):
         return is_intact
 
     def _begin_again(self) -> Generator[Any, Any, None]:
-        """… with all that was written."""
+        """Begin the transaction again, with all its writes."""
         self.attempt.state = history.OPEN
         former, done = self.transaction, False
         assert former is not None

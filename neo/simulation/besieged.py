@@ -1,7 +1,7 @@
-"""One seed with peers that misbehave: see strangers.py.
+"""One seed with misbehaving peers (strangers.py).
 
-Whatever they send, everybody else is served as always, and all oracles hold.  In some seeds nothing
-else goes wrong: then no process ends, and the primary stays.
+Whatever they send, all other clients are served and all oracles hold.  Some seeds have no other
+faults; in those, no process may exit and the primary may not change.
 """
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from .memory import check_memory
 from .run import Run
 from .strangers import Strangers
 
-SLOW = 2.0                      # seconds of the processor that one event may take
+SLOW = 2.0                      # CPU seconds that one event may take
 SOON = .2                       # seconds
 QUIET = .4                      # of the seeds
 
 
 def timed(node: type[Any], slow: list[str]) -> type[Any]:
-    """The same kind of node; what has blocked its loop is added to `slow`."""
-    # To ask for the time of the processor takes longer than most events: that is done seldom.
+    """Return a subclass of `node` that records in `slow` the events that blocked its loop."""
+    # Reading the CPU time takes longer than most events, so it is done rarely.
     asked, used = 0.0, 0.0
 
     class Timed(node):
@@ -54,16 +54,16 @@ class Besieged(Run):
             'admin': timed(Admin, self.slow)})
         if self.quiet:
             self.operator = self.old = self.backup = None
-        # Copies of what liars have written may differ, as they say other things to each storage.
+        # Copies of a liar's writes may differ, because it sends each storage different data.
         self.sim.world.intact = False
         self.strangers = self.sim.strangers = Strangers(self.sim, rnd, liars)
         self.counts = self.strangers.counts
 
     def _choose_collecting(self, rnd: Random, aimed: bool) -> None:
-        """Liars write what no collector can read."""
+        """Disable garbage collection: no collector can read what liars write."""
 
     def _choose_damage(self, rnd: Random, aimed: bool) -> tuple[()]:
-        """Likewise."""
+        """Disable disk damage, for the same reason."""
         return ()
 
     def _boot(self) -> None:
@@ -71,7 +71,7 @@ class Besieged(Run):
         super()._boot()
 
     def _choose_versions(self, rnd: Random) -> None:
-        """Where a storage is of the former release, a client that lies about votes leads to a
+        """Disable upgrades: with an older storage, a client that lies about votes causes a
         recovery."""
         self.upgraded = False
         self.sim.introduced = rnd.random() < .7

@@ -1,8 +1,8 @@
-"""Garbage collection as clients do it: by neo.client.packing, while others put back what they have
-removed.  Packs are cut off, also by faults, and begun again; one at the end is not.
+"""Garbage collection by neo.client.packing, while other clients relink objects that they removed.
+Packs are interrupted, also by faults, and restarted; the final pack runs to completion.
 
-What must hold then: whatever is reached from the root is there, unless it was put back when a
-pack had ended that had found no reference to it.
+Invariant: every object reachable from the root exists, unless it was relinked after a pack that
+found it unreachable had finished.
 """
 from collections.abc import Callable, Generator, Iterable, Iterator
 from random import Random
@@ -22,22 +22,22 @@ from .workloads import Workload
 
 PAUSE = 2.0                     # seconds between two packs, on average
 AT_ONCE = 2
-MOST_CALLS = 60                 # of a pack that is cut off
-KEPT = 5                        # trees that somebody still has in memory
+MOST_CALLS = 60                 # calls before a pack is interrupted
+KEPT = 5                        # trees that a client still has in memory
 
 AtCall = Callable[[Wait], None]
 
 
 class Trees(Workload):
-    """The root names lists of objects, each of which names the next one.  They are removed, and put
-    back by who has them in memory still: nothing of them is written then."""
+    """The root refers to linked lists of objects.  Lists are unlinked, and relinked by a client
+    that still has them in memory, without writing any of their objects."""
 
     kind = 'tree'
 
     def __init__(self, rnd: Random) -> None:
         super().__init__(rnd)
         self.nodes: set[int] = set()    # oids
-        self.removed: list[int] = []    # the first ones of lists
+        self.removed: list[int] = []    # heads of lists
 
     def initial(self) -> list[Any]:
         return [[]]
@@ -70,18 +70,18 @@ class Trees(Workload):
 
 
 class Collecting:
-    """Has some client pack from time to time."""
+    """Makes a client pack periodically."""
 
     def __init__(self, sim: Any, calm: Any, rnd: Random) -> None:
         self.sim, self.calm, self.rnd = sim, calm, rnd
         self.trees = Trees(Random(rnd.random()))
         self.active = False
         self._running: list[Any] = []   # (application, generator) of packs
-        self._complete = False          # has one ended that nothing has cut off, since `finish`?
-        self.orders: list[int] = []     # tids up to which a pack has said that nothing is missed
+        self._complete = False          # whether a pack has run to completion since `finish`
+        self.orders: list[int] = []     # tids up to which a pack claimed to have missed nothing
 
     def join(self, workers: Any) -> None:
-        """Let them remove trees, and put them back."""
+        """Make the applications unlink and relink trees."""
         workers.add(self.trees)
 
     @property
@@ -105,7 +105,7 @@ class Collecting:
             self._next()
 
     def _leave(self, is_over: Callable[[Application], bool] = lambda application: True) -> None:
-        """End the threads of those."""
+        """Stop the threads of these packs."""
         for one in [one for one in self._running if is_over(one[0])]:
             self._running.remove(one)
             one[1].close()
@@ -113,7 +113,7 @@ class Collecting:
     close = _leave
 
     def finish(self) -> None:
-        """From now on none is cut off on purpose, and none begins when one of these has ended."""
+        """Stop interrupting packs, and start no more once one has completed."""
         self.active = False
 
     def _pack(self, application: Application) -> Generator[Any, Any, Any]:
@@ -137,17 +137,17 @@ class Collecting:
             self._running.remove(one)
 
     def _time(self) -> int:
-        """The tid up to which to pack; 0: the last one."""
+        """Return the tid to pack to; 0 means the last one."""
         return self.rnd.choice([0, *[attempt.tid for attempt in self.sim.history.attempts[-100:]
                                      if attempt.tid is not None]])
 
     def complaints(self, past: Any) -> Iterable[str]:
-        """What is reached from the root, and is not there."""
+        """Report objects that are reachable from the root, but missing."""
         return lacking(past, self.trees, self.orders) if self.trees.oids else ()
 
 
 def lacking(past: Any, trees: Trees, orders: list[int]) -> Iterator[str]:
-    """Complaints; `orders` are tids up to which packs have said that nothing is missed."""
+    """Report missing objects.  Packs claimed to have missed nothing up to the tids in `orders`."""
     waiting, seen = [trees.oids[0]], set()
     while waiting:
         holder = waiting.pop()
@@ -165,8 +165,8 @@ def lacking(past: Any, trees: Trees, orders: list[int]) -> Iterator[str]:
 
 def collect(application: Application, trees: Trees, orders: list[int], upto: int = 0,
             at_call: AtCall = lambda wait: None) -> Generator[Any, Any, Any]:
-    """A pack, as a generator.  `at_call(wait)` is called before it waits for anything; `orders`
-    gets the tids up to which it says that nothing is missed."""
+    """Run a pack as a generator.  `at_call(wait)` is called before each wait; `orders` receives the
+    tids up to which the pack claims to have missed nothing."""
     def run(wait: Wait) -> None:
         calls = Calls(application, wait, at_call)
         last = calls.run(Client.sync)
@@ -186,7 +186,7 @@ def cut_off_after(calls: int) -> AtCall:
 
 
 class Calls:
-    """What neo.client.access.Access and its Session are for a pack."""
+    """Stands in for neo.client.access.Access and its Session in a pack."""
 
     def __init__(self, application: Application, wait: Wait, at_call: AtCall) -> None:
         self.application, self._wait, self._at_call = application, wait, at_call
@@ -219,7 +219,7 @@ class Calls:
 
 
 class Threads:
-    """As neo.runtime.threaded.ThreadedNode."""
+    """Stands in for neo.runtime.threaded.ThreadedNode."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -231,7 +231,7 @@ class Threads:
 
 
 class Past:
-    """As neo.client.history.History, of data that are stored as they are."""
+    """Stands in for neo.client.history.History, for uncompressed data."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -240,7 +240,7 @@ class Past:
         return self._calls.core.table
 
     def groups(self) -> Any:
-        if self._calls.core.table is None:      # it has taken the place of an interrupted one
+        if self._calls.core.table is None:      # it has replaced an interrupted core
             self._calls.ready()
         return self._calls.core.groups()
 
@@ -267,9 +267,9 @@ class Orders(Packer):
 
 
 class TreeCollector(Collector):
-    """Whatever does not belong to the trees is nothing to it."""
+    """A collector that ignores objects outside the trees."""
 
-    deleted_at_once = 2             # so that it can be cut off between parts of one tree
+    deleted_at_once = 2             # so that it can be interrupted within one tree
 
     def __init__(self, calls: Calls, trees: Trees) -> None:
         self._trees = trees
@@ -296,13 +296,13 @@ def _references(data: bytes) -> list[bytes]:
 
 
 class Change:
-    """As neo.client.packing.deletions.Change, with notes for the oracles."""
+    """Stands in for neo.client.packing.deletions.Change, and takes notes for the oracles."""
 
     def __init__(self, calls: Calls, records: list[Any]) -> None:
         self._calls, self._records = calls, records
 
     def abort(self) -> None:
-        """It has ended, or not begun."""
+        """Do nothing: the transaction has finished, or never began."""
 
     def end(self) -> tuple[int | None, list[int]]:
         attempts = 0

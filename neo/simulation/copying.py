@@ -1,5 +1,5 @@
-"""Copies of other storages, as clients make them: in batches by neo.client.imports, or one by one
-by neo.client.restoring.  They go on when the primary is lost."""
+"""Imports of other storages, in batches (neo.client.imports) or one transaction at a time
+(neo.client.restoring).  They continue after the primary is lost."""
 from collections.abc import Callable, Generator, Iterator
 from random import Random
 from typing import Any
@@ -20,12 +20,12 @@ MOST = 10                       # transactions of a copy
 COPYING = .3                    # the others commit something themselves
 FEW = 3                         # are enough for an import
 
-Records = list[tuple[int, bytes, int | None]]       # (oid, data, where they are too)
+Records = list[tuple[int, bytes, int | None]]       # (oid, data, back-pointer)
 
 
 class Copies(Workload):
-    """Transactions with tids of their own, which change the same objects again and again, and now
-    and then back to what they were.  Each client makes one copy at a time."""
+    """Transactions with imposed tids that repeatedly change the same objects, sometimes back to an
+    earlier state.  Each client runs one import at a time."""
 
     kind = 'copy'
 
@@ -87,7 +87,7 @@ class Copied:
 
 
 def copy_in_batches(work: Any, copied: list[Copied]) -> Generator[Any, Any, Any]:
-    """Each batch is a transaction, so that it is known of each what has become of it."""
+    """Import in batches of one transaction each, so that every outcome is known."""
     def run(wait: Wait) -> None:
         access = Access(work.application, wait)
         imports = Imports(access, Restoring(access), plain)
@@ -128,7 +128,7 @@ def plain(data: bytes) -> tuple[int, bytes]:
 
 
 class Access:
-    """What neo.client.access.Access is for them, and its Delivery."""
+    """Stands in for neo.client.access.Access and its Delivery in an import."""
 
     def __init__(self, application: Any, wait: Wait) -> None:
         self._application, self._wait = application, wait
@@ -136,7 +136,7 @@ class Access:
         self.delivery = self
 
     def deliver(self) -> None:
-        """The application does."""
+        """Do nothing: the application delivers invalidations."""
 
     def current(self) -> 'Session':
         if self._session.core is not self._application.client:

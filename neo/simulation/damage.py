@@ -1,20 +1,21 @@
-"""Disks on which single records can't be read any more, while another copy has them whole."""
+"""Disks on which single records become unreadable, while another copy is intact."""
 from collections.abc import Collection
 from random import Random
 from typing import Any
 
 from .workloads import Keepsakes
 
-RECENT = 100                    # attempts, of which one is harmed
+RECENT = 100                    # recent attempts, one of which is corrupted
 Place = tuple[str, int, int]    # name of a machine, tid, oid
 
 
 class Damage:
-    """Strikes at random moments, from `begin` until `end`.  Do rows move meanwhile (`moves`)?"""
+    """Corrupts records at random times between `begin` and `end`.  `moves` says whether partitions
+    move meanwhile."""
 
     def __init__(self, sim: Any, rnd: Random, moves: bool = False) -> None:
         self.sim, self.rnd, self.moves = sim, rnd, moves
-        self.pause = 3.0 if moves else 1.0      # seconds between two, on average
+        self.pause = 3.0 if moves else 1.0      # mean seconds between corruptions
         self.active = False
         self._struck: set[Place] = set()
 
@@ -43,7 +44,7 @@ class Damage:
         return self.sim.world.machines[name].disk
 
     def _find(self) -> Place | None:
-        """What is committed, and may be broken there."""
+        """Return committed records that may be corrupted there."""
         primary = self.sim.primary()
         attempts = [attempt for attempt in self.sim.history.attempts[-RECENT:]
                     if attempt.told is not None and attempt.writes and not attempt.imposed
@@ -62,8 +63,8 @@ class Damage:
 
     @staticmethod
     def _were_read(primary: Any, row: int) -> bool:
-        """May another copy go since these were found to be whole?  What breaks later they do not
-        know."""
+        """Return whether another copy may be dropped because these were verified; they cannot know
+        about later corruption."""
         serving = primary.serving
         current = serving.checking.current
         return (serving.departures.were_read(row, primary.tables.newest.rows[row])
@@ -74,5 +75,5 @@ class Damage:
         return node is not None and node.id in ids
 
     def left(self) -> list[Place]:
-        """What is still broken."""
+        """Return the records that are still corrupt."""
         return sorted(it for it in self._struck if self._disk(it[0]).is_broken(*it[1:]))

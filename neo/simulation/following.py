@@ -1,4 +1,4 @@
-"""The follower of neo.client in a virtual world: its two client cores are on a machine each."""
+"""A standby's replication in the simulation; its two client cores run on separate machines."""
 from collections.abc import Callable, Generator
 from typing import Any
 
@@ -24,8 +24,8 @@ class Session:
 
 
 class SimulatedHost:
-    """Of the Simulation `here`, which follows `there`.  `kept` are `(after, last)` of what was
-    saved, which takes `keeping` seconds."""
+    """The host of `here`, a standby of `there`.  `kept` lists `(after, last)` of each range of
+    rescued transactions; saving one takes `keeping` seconds."""
 
     def __init__(self, name: str, here: Any, there: Any, make: Callable[..., Follower]) -> None:
         self.machines = (here.world, 'F' + name), (there.world, 'U' + name)

@@ -1,11 +1,11 @@
-"""False nodes: masters, storages and admins of a simulated cluster that send what they like.
+"""Rogue masters, storages and admin nodes in a simulated cluster.
 
-Each of them runs the real node, so it is accepted as what it says, and whole conversations with it
-are valid.  But some of what it sends is changed, left out, late or said twice, and it says more
-than anybody has asked for.
+Each runs the real node, so it is accepted and can hold valid conversations.  But some of its
+packets are altered, dropped, delayed or duplicated, and it sends unsolicited ones.
 
-What a node may rightly do harms the cluster, and is no attack.  So only this counts: no honest node
-ends by an exception, none takes long for one event, and none keeps much in memory.
+A node can harm the cluster with legitimate actions, which is not an attack.  So the only
+requirements are that no honest node exits with an exception, blocks on an event or uses much
+memory.
 """
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ from .simulation import Simulation
 
 KINDS = {'M': NodeKind.MASTER, 'S': NodeKind.STORAGE, 'A': NodeKind.ADMIN, 'C': NodeKind.CLIENT,
          'O': NodeKind.CTL}
-OWN = 1 << 40                   # request ids of what its node has not asked
-OVERHEARD = .1                  # of the packets on the network are looked at
+OWN = 1 << 40                   # first request id for injected requests
+OVERHEARD = .1                  # share of network packets that are sampled
 LATE = 3.0                      # seconds, at most
-AGAIN = .5                      # seconds after which who has ended is started again
+AGAIN = .5                      # seconds before an exited node is restarted
 EVENTS = 8_000
 RECOVERED = 60                  # seconds that honest nodes have to run again
 OIDS = 20
@@ -59,7 +59,7 @@ ROUTES = {(sender, receiver): _for(sender, receiver)
 
 
 class FalseNode(Process):
-    """Drives a node that is true, and spoils what that sends."""
+    """Runs a real node, and corrupts what it sends."""
 
     lies = True
 
@@ -68,7 +68,7 @@ class FalseNode(Process):
         self.insiders = insiders
         self.rnd = rnd = insiders.rnd
         self._wrong = rnd.choice([.003, .02, .1, .3])   # of what its node sends
-        self._pause = rnd.choice([.002, .01, .05])      # seconds between what it says by itself
+        self._pause = rnd.choice([.002, .01, .05])      # seconds between injected packets
         self._asked: dict[int, str] = {}                # request id -> phase of the receiver
         self._last_own = OWN
         self._go_on()
@@ -123,7 +123,7 @@ class FalseNode(Process):
         rnd, mutations = self.rnd, self.insiders.mutations
         change = rnd.randrange(12)
         if change == 0:
-            return                                      # it is never said
+            return                                      # the packet is dropped
         if change == 1:
             yield packet, request_id
             yield packet, request_id
@@ -137,7 +137,7 @@ class FalseNode(Process):
         elif change == 5:
             yield mutations.packet(type(packet)), request_id
         else:
-            data = codec.encode(packet)                 # with the types of who receives it
+            data = codec.encode(packet)                 # to get the types that the receiver sees
             yield mutations.mutated(codec.decode(data[codec.HEADER_SIZE:])[0]), request_id
 
     # -- what it is told --------------------------------------------------------------------------
@@ -155,8 +155,8 @@ class FalseNode(Process):
 
 
 class Insiders:
-    """One seed.  `violations` and `counts` are as those of strangers; `recovered` tells whether the
-    cluster has run again without the false nodes, and `reason` why not."""
+    """One seed.  `violations` and `counts` are as for strangers.  `recovered` says whether the
+    cluster ran again without the rogue nodes, and `reason` why not."""
 
     def __init__(self, seed: int, show: Any = None, seconds: float | None = None) -> None:
         self.seed = seed
@@ -184,7 +184,7 @@ class Insiders:
                               lambda process: None)
 
     def _choose_false(self) -> list[str]:
-        """Names of machines."""
+        """Return the names of the rogue machines."""
         rnd, sim = self.rnd, self.sim
         chosen = rnd.choice([['M'], ['M'], ['S'], ['S'], ['A'], ['M', 'S'], ['M', 'S', 'A']])
         return [rnd.choice([name for name in (*sim.master_names, *sim.storage_names, 'A1')
@@ -246,7 +246,7 @@ class Insiders:
     def _start(self, name: str) -> None:
         try:
             self.world.start(name)
-        except (EngineError, StateError) as error:      # it ends with that message
+        except (EngineError, StateError) as error:      # it exits with that message
             self.world.machines[name].process = None
             self.unusable[name] = str(error)
 
@@ -260,7 +260,7 @@ class Insiders:
             self.world.scheduler.after(AGAIN, self._revive)
 
     def _strike(self) -> None:
-        """Somebody ends, or all: others have to begin again with who lies."""
+        """Kill one node or all, so that the others must recover with the rogue nodes."""
         if self.active:
             names = self.world.permanent()
             if self.rnd.random() < .8:
@@ -270,7 +270,7 @@ class Insiders:
             self.world.scheduler.after(self.rnd.expovariate(.5), self._strike)
 
     def _order(self) -> None:
-        """An operator asks for anything, whether that makes sense or not."""
+        """Send a random operator command, sensible or not."""
         if self.active:
             if self.world.machines['O1'].process is None:
                 packet = self.mutations.packet(
@@ -284,7 +284,7 @@ class Insiders:
         self.sim.applications[name].spawn(self._work(self.sim.applications[name].client))
 
     def _work(self, client: Client) -> Generator[Any, Any, None]:
-        """All kinds of requests, again and again; each may fail."""
+        """Send all kinds of requests in a loop; any of them may fail."""
         while self.active:
             for step in self.rnd.choices([self._commit, self._commit, self._read, self._list], k=3):
                 try:
@@ -339,7 +339,7 @@ class Insiders:
 
     # -- the end ----------------------------------------------------------------------------------
     def _end(self) -> None:
-        """Without false nodes, and with all others started again, the cluster runs if it can."""
+        """Remove the rogue nodes and restart all others; the cluster should run if it can."""
         world = self.world
         self.active = False
         for name in world.machines:

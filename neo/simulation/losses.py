@@ -1,11 +1,11 @@
-"""Disks that lose a record without a trace, of which the operator knows that another copy is right.
+"""Disks that silently lose a record, when the operator knows that another copy is correct.
 
-As soon as a table says that he has named one (`neoctl check ROW:STORAGE`), another copy of that row
-loses a record that the named one has.  From then on the cluster has to see to it that the record is
-in all copies in the end, whatever moves, dies or breaks meanwhile.
+Once a table names the reference copy (`neoctl check PARTITION:STORAGE`), another copy of that
+partition loses a record that the reference has.  The cluster must eventually restore the record to
+all copies, whatever moves, dies or is corrupted meanwhile.
 
-What was lost may be forgotten: comparisons wait for no storage that is away, and another primary
-does not know which ones were not compared.  Then the record is put back at the end.
+A loss may be forgotten: checks do not wait for a storage that is down, and a new primary does not
+know which copies were not compared.  The simulation then restores the record at the end.
 """
 from collections.abc import Collection
 from random import Random
@@ -16,11 +16,11 @@ from ..protocol.types import CellState, Dispute
 from .checks import Checks
 from .workloads import Keepsakes
 
-CHANCE = .7                     # of a row of which the operator has named a copy
+CHANCE = .7                     # for each partition with a reference copy
 
 
 class Loss:
-    """One record, `place`, of a row."""
+    """One lost record, `place`, of a partition."""
 
     def __init__(self, row: int, place: tuple[int, int], record: Any,
                  cells: Collection[str]) -> None:
@@ -30,14 +30,14 @@ class Loss:
 
 
 class Losses:
-    """Strikes from `begin` until `end`."""
+    """Causes losses between `begin` and `end`."""
 
     def __init__(self, sim: Any, rnd: Random, checks: Checks) -> None:
         self.sim, self.rnd, self.checks = sim, rnd, checks
         self.active = False
-        self._open: dict[int, Loss] = {}        # by row: that of which the table says something
+        self._open: dict[int, Loss] = {}        # by partition: losses with a dispute in the table
         self._over: list[Loss] = []             # the others …
-        self._forgotten: list[Loss] = []        # … and those of them that nobody knows of
+        self._forgotten: list[Loss] = []        # … and those of them that the cluster forgot
         sim.world.intact = False
         sim.world.on_table = self._table_in_force
         checks.is_right = self._is_right
@@ -64,10 +64,10 @@ class Losses:
             for row, dispute in named.items():
                 if (dispute.right is not None and self.checks.named.get(row) == dispute.right
                         and row not in self._open and self.rnd.random() < CHANCE):
-                    self._lose(master, dispute)
+                    self._lose(master, dispute, dispute.right)
 
     def _close(self, row: int, ids: list[str]) -> None:
-        """Nobody has to compare the row any more."""
+        """Close the loss, because the partition no longer has to be compared."""
         loss = self._open.pop(row)
         self._over.append(loss)
         if self._lacking(loss, ids):
@@ -75,12 +75,12 @@ class Losses:
             self.sim.world.counts['losses forgotten'] += 1
             self.sim.world.trace.note('FORGOTTEN is the loss of %d at %d' % loss.place[::-1])
 
-    def _lose(self, master: Master, dispute: Dispute) -> None:
+    def _lose(self, master: Master, dispute: Dispute, right: str) -> None:
         row, table = dispute.row, master.tables.in_force
         places = [place for place in self._places(dispute.last)
-                  if place[1] % table.partitions == row and self._has(dispute.right, place)]
+                  if place[1] % table.partitions == row and self._has(right, place)]
         there = [id for id in table.readable[row]
-                 if id != dispute.right and id in master.members.storages]
+                 if id != right and id in master.members.storages]
         if not places or not there:
             return
         place, id = self.rnd.choice(places), self.rnd.choice(there)
@@ -94,14 +94,14 @@ class Losses:
                 id, *place[::-1], dispute.right))
 
     def _places(self, last: int) -> list[tuple[int, int]]:
-        """Of what nobody reads, up to that tid."""
+        """Return the places of records that no client reads, up to that tid."""
         return [(attempt.tid, oid) for attempt in self.sim.history.attempts
                 if attempt.kind == Keepsakes.kind and attempt.told is not None
                 and attempt.tid <= last for oid in attempt.writes]
 
     # -- disks ----------------------------------------------------------------------------------
     def _disks(self) -> dict[str, Any]:
-        """By the ids of storages."""
+        """Return the disks by storage id."""
         machines = [self.sim.world.machines[name] for name in self.sim.storage_names]
         for machine in machines:
             if machine.process is None:
@@ -117,19 +117,19 @@ class Losses:
         return [id for id in ids if id in disks and not disks[id].is_there(*loss.place)]
 
     def _is_right(self, row: int, id: str) -> bool:
-        """The operator knows that, once more."""
+        """Return whether this copy is correct, as the operator would know."""
         return not any(self._lacking(loss, [id]) for loss in [*self._open.values(), *self._over]
                        if loss.row == row)
 
     def put_back(self) -> None:
-        """What nobody knows of."""
+        """Restore the records whose loss the cluster has forgotten."""
         table, disks = self.sim.world.in_force, self._disks()
         for loss in self._forgotten:
             for id in self._lacking(loss, table.rows[loss.row]):
                 disks[id].put_record(loss.record)
 
     def left(self) -> list[tuple[str, int, int]]:
-        """What is missing in copies that can be read: `[(id of a storage, tid, oid)]`."""
+        """Return `[(storage id, tid, oid)]` for records missing from readable copies."""
         table = self.sim.world.in_force
         return [(id, *loss.place) for loss in [*self._open.values(), *self._over]
                 for id in self._lacking(loss, table.readable[loss.row])]

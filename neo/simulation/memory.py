@@ -1,4 +1,4 @@
-"""How much nodes keep in memory, whatever others send to them."""
+"""Checks that nodes keep bounded memory, whatever they are sent."""
 import gc
 import sys
 from random import Random
@@ -9,7 +9,7 @@ from ..cluster.node import Node
 from ..protocol.limits import MiB
 from .process import Process
 
-MOST = 64 * MiB                 # that an honest node keeps, beside its database
+MOST = 64 * MiB                 # for an honest node, excluding its database
 SKIPPED = type, ModuleType, CodeType, BuiltinFunctionType, Process, Random
 
 
@@ -22,7 +22,7 @@ def check_memory(world: Any) -> None:
 
 
 def held(node: Node) -> int:
-    """Bytes that it keeps, without its database."""
+    """Return the bytes that the node holds, excluding its database."""
     seen = {id(getattr(node, 'engine', None))}
     size, found = 0, [node]
     while found:

@@ -1,4 +1,4 @@
-"""Packets that are valid, and wrong: made of what was really on the network, with small changes."""
+"""Well-formed but wrong packets, made by slightly changing real network traffic."""
 from __future__ import annotations
 
 from collections.abc import Callable
@@ -9,7 +9,7 @@ from ..protocol.types import MAX_ID, MAX_OID, MAX_TID, MAX_TIME
 
 KEPT = 40                       # values of each type
 LONG = 60                       # items of a list that is kept
-FIRST = 3                       # of a list are looked into
+FIRST = 3                       # items of a list that are inspected
 VERY_LONG = 3000
 EDGES = 0, 1, 2, MAX_ID, MAX_ID - 1, MAX_OID, MAX_OID + 1, MAX_TID, MAX_TID + 1, 1 << 32
 
@@ -46,7 +46,7 @@ class Seen:
 
 
 class Mutations:
-    """Makes values of any Type of the protocol, and changes others a little."""
+    """Generates values of any protocol Type, and mutates existing ones."""
 
     def __init__(self, rnd: Random, seen: Seen) -> None:
         self._rnd = rnd
@@ -108,7 +108,8 @@ class Mutations:
 
     @staticmethod
     def _times(type: Any, length: int) -> int:
-        """So often for a very long list.  One of such lists would take hundreds of MiB."""
+        """Return the repeat count for a very long list.  A list of such lists would take hundreds
+        of MiB."""
         return VERY_LONG // length if type.detail.most < LONG else 1
 
     @staticmethod
@@ -117,7 +118,7 @@ class Mutations:
 
     # -- changes ------------------------------------------------------------------------------
     def changed(self, type: Any, value: Any) -> Any:
-        """Nearly the same."""
+        """Return a slightly different value."""
         rnd = self._rnd
         if type.kind == 'Optional':
             if value is None or rnd.random() < .2:
@@ -153,7 +154,7 @@ class Mutations:
         return self._fitting(type, items)
 
     def mutated(self, packet: Any) -> Any:
-        """The same with one field changed."""
+        """Return the packet with one field changed."""
         values = list(packet.values())
         if not values:
             return packet

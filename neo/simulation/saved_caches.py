@@ -1,5 +1,5 @@
-"""Caches that clients save, as neo/client/cache_file.py does.  Any client that starts may find any
-of them, as old as it is."""
+"""Persistent client caches, as in neo/client/cache_file.py.  A starting client may load any of
+them, however old."""
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from random import Random
@@ -22,7 +22,7 @@ class SavedCaches:
         self._rest = rnd.choice([.1, 1, 3])
 
     def keep(self, application: Any) -> Generator[Any, Any, None]:
-        """One more thread of the application."""
+        """Save the cache periodically, as another thread of the application."""
         while not self._is_over():
             if self._left:
                 try:
@@ -35,7 +35,7 @@ class SavedCaches:
             if found is not None:
                 yield from self._save(application.client.cache, *found)
             yield self.rnd.uniform(0, self._rest)
-            # Few clients are started again.  This is as good.
+            # Few clients are restarted; this has the same effect.
             application.client.cache.clear()
 
     def _load(self, application: Any, as_of: AsOf, saved: list[Any]) -> Generator[Any, Any, None]:
@@ -48,7 +48,7 @@ class SavedCaches:
             yield self._pause
 
     def _save(self, cache: Any, as_of: AsOf, entries: Iterable[Any]) -> Generator[Any, Any, None]:
-        """Others change the cache meanwhile."""
+        """Save the cache while other threads change it."""
         saved: list[Any] = []
         for entry in entries:
             values = cache.saved(entry, as_of.heard)

@@ -1,12 +1,12 @@
-"""Peers that misbehave, beside the honest ones of a simulated cluster.
+"""Misbehaving peers ("liars") next to the honest ones of a simulated cluster.
 
-Some never say who they are.  Others do, as clients and operators, and then send whatever those may
-send: whole transactions with small mistakes, packets made of what was seen on the network, answers
-that nobody has asked for, and bytes that are no packets.
+Some never identify themselves.  Others identify as clients or operators, and send anything that
+those may send: transactions with small errors, mutated network traffic, unsolicited answers and
+malformed bytes.
 
-What a client or an operator may rightly do is no attack, however bad it is for others.  So liars
-write only objects that the master has given to them, and use up no ids; they hold locks of others,
-and ttids, only while those expect trouble; and they order nothing that changes the cluster.
+A legitimate action is not an attack, however harmful.  So liars write only to oids that the master
+gave them, and do not exhaust ids.  They hold other clients' locks and ttids only while those
+clients expect failures, and send no command that changes the cluster.
 """
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ BURST = 30                      # messages, at most
 MORE = 3                        # connections of a liar, beside one to each storage
 LIFE = 3.0                      # seconds of one, on average
 NEAR = 1 << 32                  # tids: a minute
-OVERHEARD = .05                 # of the packets on the network are looked at
+OVERHEARD = .05                 # share of network packets that are sampled
 REFUSED, DROPPED, ANSWERED, SENT = 'refused', 'dropped', 'answered', 'sent'
 
 
@@ -54,8 +54,8 @@ ANYTHING = [kind for _, kind in sorted(BY_CODE.items())]
 
 
 class Strangers:
-    """So many liars in a Simulation, from `begin` until `end`.  `counts` tells what became of their
-    messages: (kind of node, its phase, what) -> how many."""
+    """The liars of a Simulation, active between `begin` and `end`.  `counts` maps (kind of node,
+    its phase, outcome) to the number of their messages."""
 
     def __init__(self, sim: Any, rnd: Random, count: int = 3) -> None:
         self.sim, self.rnd = sim, rnd
@@ -67,7 +67,7 @@ class Strangers:
         self.tids: set[int] = set()         # of what they have committed …
         self._imposed: dict[int, list[int]] = {}    # … as they wanted them: ttid -> tids
         self._locked: dict[int, list[int]] = {}     # the same, and may still be dropped
-        self.last_oid = self.last_tid = 0   # that they have heard of
+        self.last_oid = self.last_tid = 0   # the last that they have seen
         self.counts: Counter[tuple[str, str, str]] = Counter()
         self.active = False
         self.daring = False             # others may have to try again because of them
@@ -84,7 +84,7 @@ class Strangers:
         self.leave()
 
     def leave(self) -> None:
-        """All of them; they come back while they are active."""
+        """Disconnect all liars; they reconnect while they are active."""
         for liar in self.liars:
             for line in list(liar.lines.values()):
                 line.close()
@@ -101,13 +101,13 @@ class Strangers:
         elif type(packet) is Unlock:
             self.tids.update(self._locked.pop(packet.ttid, ()))
         if self.rnd.random() < OVERHEARD:
-            data = codec.encode(packet)             # as who receives it has it
+            data = codec.encode(packet)             # as the receiver would see it
             self.seen.take(codec.decode(data[codec.HEADER_SIZE:])[0])
 
     # -- what oracles of honest clients have to leave out -----------------------------------------
     def left_out_of(self, content: Any, tids: set[int]) -> Any:
-        """What an engine has of a row, `(transactions, records)`, without theirs: their tids are
-        added to `tids`."""
+        """Return an engine's `(transactions, records)` for a partition without the liars' own,
+        whose tids are added to `tids`."""
         transactions, records = content
         tids.update(self.tids, [it[0] for it in transactions if it[1] in self.ttids],
                     [it[1] for it in records if it[0] % CHUNKS in self.oids])
@@ -122,7 +122,7 @@ class Line:
         self.liar, self.end = liar, end
         self.name = end.peer_machine.name
         self.receiver = KINDS[self.name[0]]
-        self.kind: NodeKind | None = None   # that it has said
+        self.kind: NodeKind | None = None   # the kind that it claims
         self.id = ''                        # of the node there, once that has accepted it
         self.answer: Any = None             # to Identify
         self.asked: dict[int, str] = {}     # request id -> phase in which it was sent
@@ -171,7 +171,7 @@ class Line:
 
 
 class Liar:
-    """One process that lies; the network takes it for a Process."""
+    """One misbehaving process, which the network treats as a Process."""
 
     lies = True
     dead = False
@@ -249,17 +249,17 @@ class Liar:
                           self.label, None, 1_750_000_000.0, '', '')
         if rnd.random() < .1:
             packet = self.strangers.mutations.mutated(packet)
-            # Else it could be whoever it likes: storages do not know yet who has which id.
+            # Otherwise it could impersonate any node: storages do not know the ids yet.
             packet.kind, packet.id = kind, id
         line.send(packet)
 
     def _master(self) -> Line | None:
-        """Where it has its id from."""
+        """Return the connection from which it got its id."""
         return next((line for line in self.lines.values() if line.receiver == MASTER
                      and line.answer is not None and line.kind == CLIENT), None)
 
     def _is_new(self) -> None:
-        """The master knows it by another id, and does not know what it was given before."""
+        """Start over: the master knows it by a new id, and has forgotten its allocations."""
         self.ttids = []
         for line in list(self.lines.values()):
             if line.receiver == STORAGE:
@@ -333,7 +333,7 @@ class Liar:
         self.strangers.world.network.connect(self, self.strangers.world.machines[name].address)
 
     def _disturb(self, line: Line) -> None:
-        """Something for which it is closed."""
+        """Send something that gets the connection closed."""
         rnd, mutations = self.rnd, self.strangers.mutations
         kind = rnd.randrange(6)
         packet = self._decent(line, mutations.packet(rnd.choice(ANYTHING)))
@@ -344,7 +344,7 @@ class Liar:
         elif kind == 2:
             data = bytearray(codec.encode(packet, rnd.randrange(3)))
             data[rnd.randrange(4, len(data))] = rnd.randrange(256)
-            # What it has become may be another packet, which is as decent.
+            # The result may be another valid packet, which must be harmless too.
             try:
                 changed, request_id = codec.decode(bytes(data[codec.HEADER_SIZE:]))
             except ProtocolError:
@@ -358,7 +358,7 @@ class Liar:
             line.send(packet, rnd.choice([None, 0, 1]))
 
     def _say(self, line: Line) -> None:
-        """Something that such a node may send, with any values."""
+        """Send a packet that this kind of node may send, with arbitrary values."""
         rnd, mutations = self.rnd, self.strangers.mutations
         assert line.kind is not None
         if line.receiver == MASTER and line.kind == CLIENT and len(self.oids) < 20:
@@ -372,7 +372,7 @@ class Liar:
             line.send(decent)
 
     def _make_plausible(self, line: Line, packet: Any) -> None:
-        """Most often, some fields are such that others matter."""
+        """Usually make some fields valid, so that the others are examined."""
         rnd, fields = self.rnd, packet.fields
         if 'rows' in fields and self.table is not None and rnd.random() < .7:
             here = [row for row, cells in enumerate(self.table.rows)
@@ -388,7 +388,7 @@ class Liar:
 
     # -- transactions -----------------------------------------------------------------------------
     def _commit(self) -> None:
-        """One of its own, in which something may be wrong."""
+        """Commit a transaction of its own, possibly with an error."""
         rnd, master, table = self.rnd, self._master(), self.table
         if master is None or table is None or not self.oids or not self.ttids:
             return
@@ -434,7 +434,7 @@ class Liar:
             line.send(packet)
 
     def _spoilt(self, steps: list[tuple[Line, Any]]) -> list[tuple[Line, Any]]:
-        """One is missing, comes twice or too early, or has a wrong field; or all is aborted."""
+        """Drop, duplicate, reorder or mutate one packet, or abort the transaction."""
         rnd = self.rnd
         if not steps:
             return steps
@@ -459,15 +459,17 @@ class Liar:
 
     # -- what is no lie, and harms others all the same --------------------------------------------
     def _decent(self, line: Line, packet: Any) -> Any:
-        """The packet without that; None: there is nothing else in it."""
+        """Return the packet without its legitimately harmful parts, or None if nothing remains."""
         kind = type(packet)
         if kind in (Store, Vote):
-            # With a wrong checksum, its rows would be damaged for the operator, though only there.
+            # A wrong checksum would make its partitions look corrupt to the operator, if only
+            # there.
             packet.records = tuple(record._replace(
                 oid=self._own(record.oid), tid=self._near(record.tid),
                 checksum=checksum(record.data)) for record in packet.records)
             if not self.strangers.daring:
-                # Who has that ttid, or wants to write these, could not for a while.
+                # The owner of that ttid, or a writer of these objects, would be blocked for a
+                # while.
                 packet.checks = tuple(check._replace(oid=self._own(check.oid))
                                       for check in packet.checks)
                 if packet.ttid not in self.strangers.ttids:
@@ -480,7 +482,7 @@ class Liar:
             packet.imposed = tuple(it._replace(tid=self._near(it.tid), oids=self._given(it.oids))
                                    for it in packet.imposed)
         elif kind is WhatBecameOf and line.end.decoder.version in (None, NEO_2_0):
-            # Clients of the former release may ask that by another name.
+            # Older clients may ask this under another name.
             if packet.ttid not in self.strangers.ttids:
                 return None
         elif kind is SetPackGc:
@@ -512,18 +514,18 @@ class Liar:
         return packet
 
     def _own(self, oid: int) -> int:
-        """One that no honest client uses, or that nobody may."""
+        """Return an id that no honest client uses, or that no client may use."""
         if oid % CHUNKS in self.strangers.oids or oid % CHUNKS > MOST_OIDS_AHEAD:
             return oid
         return self.rnd.choice(self.oids) if self.oids else MAX_OID + 1
 
     def _given(self, oids: tuple[int, ...]) -> tuple[int, ...]:
-        """Without those that would leave fewer for others."""
+        """Replace oids that would leave fewer for other clients."""
         return tuple(oid if not self.strangers.last_oid < oid % CHUNKS <= MOST_OIDS_AHEAD
                      else self._own(oid) for oid in oids)
 
     def _near(self, tid: int | None) -> int | None:
-        """The same for tids."""
+        """Replace a tid that is so far ahead that it would use up tids."""
         last = self.strangers.last_tid
         if tid is None or tid <= last + NEAR or tid > MAX_TID:
             return tid

@@ -1,4 +1,4 @@
-"""What waits as threads do, in a world that has none: the packs of neo.client."""
+"""Runs blocking code, such as the packs of neo.client, in a simulation without threads."""
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
@@ -10,12 +10,12 @@ Wait = Callable[[Any], Any]
 
 
 class CutOff(BaseException):
-    """As an interrupt is, or the end of the process."""
+    """Simulates an interrupt, or the exit of the process."""
 
 
 def in_turns(function: Callable[[Wait], Any]) -> Generator[Any, Any, Any]:
-    """`function(wait)` as a generator of an Application, in a thread of its own; only one of them
-    runs at a time.  `wait(operation)` gives what became of it."""
+    """Run `function(wait)` in its own thread, as a generator of an Application; only one thread
+    runs at a time.  `wait(operation)` returns the operation's result."""
     asked: SimpleQueue[Any] = SimpleQueue()
     answered: SimpleQueue[Any] = SimpleQueue()
     ended = False
@@ -56,7 +56,7 @@ def in_turns(function: Callable[[Wait], Any]) -> Generator[Any, Any, Any]:
 
 
 def follow(wait: Wait, generator: Generator[Any, Any, Any]) -> Any:
-    """What a generator of the simulation gives, in such a thread."""
+    """Run a simulation generator from such a thread, and return its result."""
     result, error = None, None
     while True:
         try:

@@ -1,8 +1,8 @@
-"""Two clusters of which one follows the other, with cut lines, killed nodes, packs, truncations and
-switches: `tools/simulate --two-sites`.
+"""A cluster and its standby, with network partitions, killed nodes, packs, truncations and
+switchovers: `tools/simulate --two-sites`.
 
-Each transaction writes into object 0 what all other objects and chunks have.  So whoever reads can
-tell whether what he is shown is a whole past, whatever was packed or truncated since.
+Each transaction records in object 0 the content of all other objects and chunks.  Any reader can
+therefore verify that it sees a consistent past state, whatever was packed or truncated since.
 """
 from collections import Counter
 from collections.abc import Callable, Generator
@@ -39,7 +39,7 @@ class Site:
     def __init__(self, sim: Any, name: str, rnd: Random) -> None:
         self.sim, self.name, self._rnd, self.world = sim, name, rnd, sim.world
         self.hosts: list[SimulatedHost] = []
-        self.writes = False             # its application commits again and again
+        self.writes = False             # whether its application commits continuously
         self.tids: list[int] = []       # of what it has committed
         self.collected = 0              # below that, its packs may have removed chunks
         self._request: Any = None
@@ -63,19 +63,19 @@ class Site:
     def do(self, thread: Thread) -> Any:
         return self.sim.do('C1' + self.name, thread)
 
-    def tell(self, request: Any) -> None:
+    def send_command(self, request: Any) -> None:
         """Start neoctl."""
         self._request, self._ended = request, None
         self.world.start('O1' + self.name)
 
     def ask(self, request: Any) -> tuple[Any, str | None]:
-        """`(answer, why there is none)`, as neoctl gets it."""
-        self.tell(request)
+        """Return `(answer, reason for its absence)`, as neoctl receives it."""
+        self.send_command(request)
         self.sim.run_for(60, lambda: self._ended)
         return self._ended.result, self._ended.failure
 
     def order(self, request: Any) -> str:
-        """Until it is done."""
+        """Repeat the command until it succeeds."""
         for _ in range(20):
             answer, failure = self.ask(request)
             if answer is not None:
@@ -88,7 +88,7 @@ class Site:
         while True:
             yield self._rnd.expovariate(5)
             try:
-                yield from self.look()
+                yield from self.verify()
                 if self.writes or self.client.table.follows:
                     yield from self.commit()
             except (NEOStorageError, ReadOnlyError):
@@ -105,8 +105,8 @@ class Site:
         listed = unpackb(root[4]) if root else ()
         return root, {oid: (tid or root[0], data) for oid, tid, data in listed}
 
-    def look(self) -> Thread:
-        """The oracle: what is shown is a whole state."""
+    def verify(self) -> Thread:
+        """Verify that the visible state is consistent."""
         client = self.client
         yield client.sync()
         last, past = client.heard, client.past
@@ -114,7 +114,7 @@ class Site:
         wrong = [] if (root[0] if root else 0) == last else [0]
         for oid, (tid, data) in content.items():
             if oid >= CHUNKS and data is None:
-                continue                # nothing refers to it: a follower may still have it
+                continue                # unreachable, but a standby may still have it
             found = yield from self._load(oid, last + 1)
             if (found and (found[0], found[4])) != (data and (tid, data)):
                 wrong.append(oid)
@@ -183,7 +183,7 @@ def _record(oid: int, base: int, data: bytes | None) -> Record:
 
 
 class TwoSites:
-    """Site `a` serves and `b` is empty, at first.  `shape` replaces what is chosen for both."""
+    """Initially, site `a` serves and `b` is empty.  `shape` overrides the random shape of both."""
 
     def __init__(self, seed: int, show: Any = None, kind: type[Follower] = Follower,
                  batch: int | None = None, **shape: Any) -> None:
@@ -255,7 +255,8 @@ class TwoSites:
             self.serving.world.counts['truncations'] += 1
 
     def switch(self) -> str:
-        """The former one goes on to commit for a while, and follows then.  Gives what it says."""
+        """Switch over: the previous upstream keeps committing for a while, then becomes the
+        standby.  Return its answer."""
         old, new = self.following, self.serving = self.serving, self.following
         new.sim.restart()
         new.order(STOP)
@@ -273,7 +274,7 @@ class TwoSites:
 
     # -- a whole run ------------------------------------------------------------------------------
     def run(self, steps: int = 25) -> list[str]:
-        """All that was not as it should be."""
+        """Run the scenario, and return all violations."""
         rnd, self.a.writes = self._rnd, True
         kinds: list[Callable[[], Any]] = [
             self.cut_line, self._kill_node, self._kill_follower, self._reset, self._truncate,
@@ -290,7 +291,7 @@ class TwoSites:
         return self.judge()
 
     def judge(self) -> list[str]:
-        """Once all works again, both have the same."""
+        """Verify that both sites have the same data once all faults have ended."""
         self.heal()
         self.run_for(3)
         self.serving.writes = False
@@ -333,6 +334,6 @@ def _described(past: Any) -> dict[int, Any]:
 
 
 def _since(past: Any, packed: int) -> dict[tuple[int, int], bytes | None]:
-    """The records that are needed to read the history from that tid on."""
+    """Return the records needed to read the history from that tid on."""
     return {(oid, tid): data for (oid, tid), data in past.data.items()
             if tid > packed or data is not None and past.before(oid, packed + 1)[0] == tid}

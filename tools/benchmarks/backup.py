@@ -1,7 +1,7 @@
-"""A full backup and a restore, beside those of the peers: `tools/bench --backup`.
+"""Compares a full backup and a restore with those of the peers: `tools/bench --backup`.
 
-All have the same history, half of whose bytes are blobs.  Each time is that of the command, and of
-a `sync` after it: only neobackup waits for the disk by itself.
+All peers have the same history, half of whose bytes are blobs.  Each time includes a `sync` after
+the command, because only neobackup waits for the disk itself.
 """
 import json
 import os
@@ -20,7 +20,7 @@ Figures = dict[str, float]
 
 
 def run(*command: Any) -> tuple[float, float]:
-    """`(seconds, MB of memory at most)`."""
+    """Return `(seconds, peak memory in MB)`."""
     os.sync()
     began = time.perf_counter()
     with tempfile.TemporaryFile('w+') as said:
@@ -61,7 +61,7 @@ def of_neo(path: str, blobs: str, usual: float) -> Figures:
 
 
 def of_repozo(path: str, blobs: str) -> Figures:
-    """It knows nothing of blobs: their folder is copied."""
+    """Measure repozo.  It ignores blobs, so their directory is copied."""
     repozo = [sys.executable, '-m', 'ZODB.scripts.repozo']
     with tempfile.TemporaryDirectory(prefix='bench-') as folder:
         saved, restored = folder + '/blobs', folder + '/restored'

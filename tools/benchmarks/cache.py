@@ -1,7 +1,7 @@
-"""The caches of clients, of NEO and of ZEO, on what a Zope loads: `tools/bench --cache`.
+"""Compares the client caches of NEO and ZEO on a Zope workload: `tools/bench --cache`.
 
-A Zope of its own answers requests for a made-up site, and each load and commit that reaches its
-storage is noted.  That is played to both caches, which have the same size.  Nothing is read ahead.
+A private Zope serves a synthetic site, and each load and commit that reaches its storage is
+recorded.  The trace is replayed against both caches at the same size, without read-ahead.
 """
 import base64
 import io
@@ -21,8 +21,8 @@ from neo.client.core.reads.cache import Cache
 
 SECTIONS, DOCUMENTS = 60, 50            # of each section
 REQUESTS = 3000
-OBJECTS = 500                           # that the connection of ZODB keeps
-SIZES = 1 / 16, 1 / 8, 1 / 4, 1 / 2, 1  # of a cache, as parts of all that is loaded
+OBJECTS = 500                           # size of the ZODB connection cache
+SIZES = 1 / 16, 1 / 8, 1 / 4, 1 / 2, 1  # cache sizes, as shares of all loaded data
 USER = 'admin', 'secret'
 LIST = '''<ul><li tal:repeat="item here/objectValues"
  tal:content="string:${item/getId} ${item/title}">1</li></ul>'''
@@ -46,7 +46,7 @@ Trace = list[Load | Commit]
 
 # -- the Zope ---------------------------------------------------------------------------------
 class Site:
-    """Sections of documents; who visits it, and how."""
+    """Sections of documents, and the visits to them."""
 
     def __init__(self, folder: str) -> None:
         subprocess.run([sys.executable, '-m', 'Zope2.utilities.mkwsgiinstance', '-d', folder,
@@ -118,7 +118,7 @@ class Site:
 
 
 def record(requests: int) -> Trace:
-    """What reaches the storage."""
+    """Record the loads and commits that reach the storage."""
     trace: Trace = []
     with tempfile.TemporaryDirectory(prefix='bench-cache-') as folder:
         site = Site(folder)
@@ -152,7 +152,7 @@ def number(id: bytes) -> int:
 
 # -- the caches ---------------------------------------------------------------------------------
 def play_neo(trace: Trace, size: int) -> Iterator[bool]:
-    """Was it there?"""
+    """Replay the trace against NEO's cache, and report for each load whether it hit."""
     cache, heard = Cache(size), 0
     for event in trace:
         if isinstance(event, Commit):

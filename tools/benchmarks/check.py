@@ -1,17 +1,15 @@
-"""Whether NEO has become slower: `tools/bench --check`.
+"""Detects performance regressions: `tools/bench --check`.
 
-How fast a machine is hits NEO and ZEO alike, so the ratio of both is compared with the one that is
-kept in RATIOS; that of copies and of reading ahead is the one of NEO with and without them.  Three
-things are compared:
+Machine speed affects NEO and ZEO alike, so their ratio is compared with the one stored in RATIOS.
+For replicas and read-ahead, the ratio is that of NEO with and without them.  It compares:
 
-- what the servers and clients use of the processors;
-- of the workloads in PARTS, the time of short parts.  Others who use the machine disturb most of
-  them, but not all: the fastest ones tell how long they take;
-- of the other workloads, the time of the whole.  It tells nothing while others use the machine, and
-  is left out then.
+ - the CPU time of servers and clients;
+ - for the workloads in PARTS, the fastest of many short parts, since other load on the machine
+   disturbs most parts but not all;
+ - for other workloads, the total time, which is ignored while the machine is busy.
 
-Files are in memory, if there is enough: how busy a disk is changes all the time.  An fsync costs
-nothing there; `tools/bench --against` shows one more of them.
+Files are kept in memory if there is enough, because disk load varies constantly.  An fsync is free
+there; use `tools/bench --against` to detect an extra one.
 """
 import os
 import tempfile
@@ -33,14 +31,13 @@ RATIOS = Path(__file__).with_name('ratios.toml')
 
 
 def megabytes(peer: NEO | ZEO, scale: Scale) -> list[float]:
-    """Seconds that a storage takes to catch up with one.  ZEO has no copies: there it is committed.
-    """
+    """Return the seconds to replicate one megabyte or, for ZEO (no replicas), to commit it."""
     if isinstance(peer, ZEO):
         return [seconds / 0.512 for seconds in peer.ask('commits', scale(200), 500)]
     return [1 / speed for speed in catch_up(peer, scale)]
 
 
-# Each gives the seconds of parts that are alike.
+# Each returns the durations of comparable parts.
 PARTS: dict[str, Callable[[Any, Scale], list[float]]] = {
     'commit': lambda peer, scale: peer.ask('commits', scale(1000), 1),
     'commit10': lambda peer, scale: peer.ask('commits', scale(500), 10),
@@ -56,13 +53,13 @@ QUICK = [*PARTS, 'commit100', 'large', 'concurrent', 'counter', 'pages', 'reader
 PAIRS: dict[str, tuple[type[Peer], type[Peer]]] = {
     'random': (NEO, NEONotAhead), 'replicas': (NEO2, NEO), 'catch-up': (NEO2, ZEO)}
 Kept = dict[str, float]     # what: ratio
-FASTEST = 100               # one of so many parts is not disturbed
-PART = 10                   # of a whole round, that a turn has
+FASTEST = 100               # one part in this many is undisturbed
+PART = 10                   # a turn is this many times shorter than a round
 SECONDS = 220               # for all workloads …
 AGAIN = 60                  # … and for those that seem to be slower
 TURNS = 7                   # at most, and one before them that is not counted
-FEWEST = 3                  # ratios that tell something
-BUSY = 0.2                  # part of the processors that others use
+FEWEST = 3                  # ratios needed for a conclusion
+BUSY = 0.2                  # share of CPU used by other processes
 TOLERATED = 0.15            # part of a ratio
 QUARTER = 0.8               # what is left of a ratio when NEO takes a quarter longer
 
@@ -70,12 +67,12 @@ QUARTER = 0.8               # what is left of a ratio when NEO takes a quarter l
 class Turn(NamedTuple):
     """What was measured, by the kind of peer."""
     figures: dict[type[Peer], list[float]]
-    worked: dict[type[Peer], float]         # seconds of a processor
+    worked: dict[type[Peer], float]         # CPU seconds
     quiet: bool                             # others used little of the machine
 
 
 def used() -> float:
-    """Seconds that all processors of this machine have worked."""
+    """Return the total CPU seconds used on this machine."""
     with open('/proc/stat') as file:
         user, nice, system, idle, waiting, *more = map(int, file.readline().split()[1:9])
     return (user + nice + system + sum(more)) / os.sysconf('SC_CLK_TCK')
@@ -99,13 +96,13 @@ def turn(name: str, servers: Servers, scale: Scale, kinds: list[type[Peer]],
 
 
 def fastest(turns: list[Turn], kind: type[Peer]) -> float:
-    """Seconds that a part takes which nobody disturbs."""
+    """Return the duration of an undisturbed part."""
     parts = sorted(chain.from_iterable(turn.figures[kind] for turn in turns))
     return parts[len(parts) // FASTEST]
 
 
 def ratios(name: str, turns: list[Turn]) -> dict[str, list[float]]:
-    """{what: [ratio of each turn]}; more than 1: NEO is faster, or uses less."""
+    """Return {name: [ratio of each turn]}.  Above 1, NEO is faster or uses less CPU."""
     ours, theirs = pair(name)
     found = {'use of the processors': [
         turn.worked[theirs] / max(0.001, turn.worked[ours]) for turn in turns]}
@@ -121,7 +118,8 @@ def ratios(name: str, turns: list[Turn]) -> dict[str, list[float]]:
 
 
 def measure(names: list[str], options: Any, seconds: float) -> dict[str, list[float]]:
-    """What `ratios` gives of all.  They take turns, so that a busy moment hits one turn of each."""
+    """Return the `ratios` of all workloads.  They alternate, so that a burst of load affects only
+    one turn of each."""
     found: dict[str, list[Turn]] = {name: [] for name in names}
     end = time.monotonic() + seconds
     with Servers() as servers:
@@ -134,27 +132,27 @@ def measure(names: list[str], options: Any, seconds: float) -> dict[str, list[fl
                                 list(pair(name))[::-1 if number % 2 else 1], seconds / 4)
                 except TooSlow:
                     continue
-                if number:                  # the first one has made what the others read
+                if number:                  # the first turn only creates the data
                     found[name].append(done)
     return {what: each for name, turns in found.items()
             for what, each in ratios(name, turns).items()}
 
 
 def slower(found: dict[str, list[float]], kept: Kept) -> dict[str, float]:
-    """{what: ratio}, where three quarters of the turns say so: noise hits some of them only."""
+    """Return {name: ratio} where three quarters of the turns are slower; noise affects fewer."""
     return {what: median(turns) for what, turns in found.items()
             if what in kept and len(turns) >= FEWEST
             and sorted(turns)[len(turns) * 3 // 4] < kept[what] * (1 - TOLERATED)}
 
 
 def unsure(found: dict[str, list[float]]) -> list[str]:
-    """Where turns differ so much, or are so few, that a quarter would not be noticed."""
+    """Return the workloads whose turns are too noisy or too few to reveal a 25 % slowdown."""
     return [what for what, turns in found.items() if len(turns) < FEWEST or not slower(
         {what: [QUARTER * ratio for ratio in turns]}, {what: median(turns)})]
 
 
 def check(options: Any) -> int:
-    """The exit status."""
+    """Run the check, and return the exit status."""
     kept = tomllib.loads(RATIOS.read_text()) if RATIOS.exists() else {}
     tempfile.tempdir = in_memory()
     if options.update:
@@ -183,7 +181,7 @@ def check(options: Any) -> int:
 
 
 def update(found: dict[str, list[float]], kept: Kept) -> int:
-    """Those of other workloads stay."""
+    """Store the measured ratios, and keep those of other workloads."""
     names = {what.partition(':')[0] for what in found}
     kept = {what: ratio for what, ratio in kept.items()
             if what.partition(':')[0] in set(QUICK) - names}

@@ -1,8 +1,8 @@
-"""What NEO uses of the processors for one thing, by process: `tools/bench --costs`.
+"""CPU cost of each operation, by process: `tools/bench --costs`.
 
-This tells what limits NEO, and depends little on who else uses the machine: each thing is done a
-few times at once, again and again, and the cheapest of these samples count.  What ZODB and the
-system do in these processes is included.  The client is this process.
+This shows what limits NEO, and depends little on other load: each operation runs in many small
+samples, and the cheapest samples count.  ZODB's and the kernel's work in these processes is
+included.  This process is the client.
 """
 import json
 import os
@@ -16,8 +16,8 @@ from .work import Work
 
 from ZODB.utils import p64
 
-CHEAPEST = 10               # one of so many samples is not disturbed
-Samples = Iterator[int]     # how often it was done since the last one
+CHEAPEST = 10               # one sample in this many is undisturbed
+Samples = Iterator[int]     # operations since the previous sample
 
 
 def commits(work: Any, objects: int, times: int, samples: int) -> Samples:
@@ -47,11 +47,11 @@ def reads(work: Any, oids: list[int], size: int, prefetch: bool) -> Samples:
 
 
 def cheapest(samples: Samples, clocks: list[Callable[[], float]]) -> list[int]:
-    """Microseconds by each clock."""
+    """Return the microseconds per operation, by each clock."""
     found, before = [], None
     for times in samples:
         now = [clock() for clock in clocks]
-        if before is not None:          # the first sample tells only where the next one begins
+        if before is not None:          # the first sample is only a baseline
             found.append([1e6 * (b - a) / times for a, b in zip(before, now)])
         before = now
     found.sort(key=sum)

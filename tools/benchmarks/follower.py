@@ -1,4 +1,4 @@
-"""The lag of a cluster that follows another one under full load: `tools/bench --follower`."""
+"""The replication lag of a standby under full load: `tools/bench --follower`."""
 import tempfile
 import time
 from collections.abc import Callable
@@ -19,11 +19,11 @@ from neo.protocol.types import ClusterState
 
 WRITERS = 4
 SECONDS = 20.0
-LOOK = .02                  # seconds between two looks at the follower
+LOOK = .02                  # seconds between polls of the standby
 
 
 def write(masters: str, number: int, seconds: float, commits: Any) -> None:
-    """Small commits, without a pause."""
+    """Commit small transactions continuously."""
     with closing(ZODB.DB(Storage(masters, 'test'))) as db:
         connection, count = db.open(), 0
         mine, end = connection.root()[number], time.monotonic() + seconds
@@ -34,7 +34,7 @@ def write(masters: str, number: int, seconds: float, commits: Any) -> None:
 
 
 def load(upstream: Any, seconds: float, look: Callable[[], None]) -> float:
-    """Commits per second; `look()` is called again and again meanwhile."""
+    """Return the commits per second, and call `look()` repeatedly meanwhile."""
     context = get_context('fork')
     commits = context.Queue()
     writers = [context.Process(target=write, args=(upstream.masters, number, seconds, commits),
@@ -78,7 +78,7 @@ def measure(upstream: Any, follower: Any, seconds: float) -> dict[str, float]:
 
 
 def follower_lag(quick: bool) -> dict[str, float]:
-    """{figure: value}."""
+    """Return {figure: value}."""
     with tempfile.TemporaryDirectory() as folder, LocalCluster(Path(folder, 'a'), 1) as upstream:
         follower = LocalCluster(Path(folder, 'b'), 1, name='second')
         follower.admin = follower.daemon(

@@ -1,7 +1,7 @@
-"""The memory of each daemon while it serves very many commits: `tools/bench --memory`.
+"""Memory use of each daemon over very many commits: `tools/bench --memory`.
 
-One client keeps many transactions under way, each of which changes one small object.  It is the
-core of a client alone, without ZODB and threads, so that the daemons get most of the processors.
+One client keeps many transactions in flight, each changing one small object.  It is a bare client
+core, without ZODB or threads, so that the daemons get most of the CPU.
 """
 import json
 import random
@@ -23,7 +23,7 @@ AT_ONCE = 100               # transactions
 REVISIONS = 2               # of an object, then a new one is made: caches are full after a fifth
 SIZE = 200                  # bytes of one
 METADATA = ' ', b'user', b'description', b''
-Writer = Generator[Any, Any, None]      # gives operations, and is given their results
+Writer = Generator[Any, Any, None]      # yields operations, and receives their results
 
 
 class Commits:
@@ -40,7 +40,7 @@ class Commits:
         self._driver.close()
 
     def run(self, total: int) -> None:
-        """Until so many are done."""
+        """Run until this many commits are done."""
         client, driver = self._client, self._driver
         for _ in range(AT_ONCE):
             self._go_on(self._write(total), None)

@@ -1,4 +1,4 @@
-"""A private server of PostgreSQL for tools/bench, at a socket in a folder of its own."""
+"""A private PostgreSQL server for tools/bench, on a socket in its own directory."""
 import ctypes
 import os
 import pwd
@@ -16,12 +16,12 @@ PR_SET_PDEATHSIG = 1
 STARTED_WITHIN = 30.0       # seconds
 STOPPED_WITHIN = 20.0
 INSTALL = 'run tools/install-postgresql'
-# Where that puts what this machine does not have.
+# Where that script puts the programs that this machine lacks.
 UNPACKED = Path(sys.prefix) / 'lib' / 'postgresql'
 
 
 def programs() -> Path:
-    """The folder of those of the newest server; ClusterError if something is missing."""
+    """Return the program directory of the newest server, or raise ClusterError."""
     if not find_spec('psycopg2'):
         raise ClusterError('psycopg2, the driver for PostgreSQL, is missing: ' + INSTALL)
     found = [path.parent for root in ('/', UNPACKED)
@@ -35,8 +35,8 @@ def programs() -> Path:
 
 
 class PostgreSQL:
-    """Has a database `bench` of a user `bench`, who needs no password.  `directory` is made, and
-    has the socket.  Root lets `nobody` run it, since it refuses to run as root."""
+    """A server with the database and passwordless user `bench`, and its socket in the new
+    `directory`.  PostgreSQL refuses to run as root, so root runs it as `nobody`."""
 
     name = 'postgresql'
 
@@ -72,7 +72,7 @@ class PostgreSQL:
         data = os.path.join(self.directory, 'data')
         if not self._runs('initdb', '-D', data, '-A', 'trust', '-U', 'bench', '-E', 'UTF8'):
             raise ClusterError('initdb failed:\n' + self.said())
-        # Memory for what is read often, as that of MariaDB has it; all else is as usual.
+        # The same cache size as MariaDB; all other settings are defaults.
         self._server = self._start('postgres', '-D', data, '-k', self.directory,
                                    '-c', 'listen_addresses=', '-c', 'shared_buffers=512MB')
         if not poll(lambda: self._server.poll() is not None or self._runs(
@@ -89,12 +89,12 @@ class PostgreSQL:
         return self._server.pid
 
     def stop(self) -> None:
-        """Without waiting for clients."""
+        """Stop the server without waiting for clients."""
         if self._server is not None:
             self._server.send_signal(signal.SIGINT)
             try:
                 self._server.wait(STOPPED_WITHIN)
             except subprocess.TimeoutExpired:
-                self._server.send_signal(signal.SIGQUIT)        # its children end, too
+                self._server.send_signal(signal.SIGQUIT)        # its children exit too
                 self._server.wait()
         self._log.close()

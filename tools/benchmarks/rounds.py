@@ -1,4 +1,4 @@
-"""The rounds of tools/bench: which servers run, who is next, and when it is enough."""
+"""The rounds of tools/bench: which servers run, in what order, and when to stop."""
 import os
 import statistics
 import sys
@@ -15,8 +15,8 @@ PAIRED = 10                 # rounds that are enough for a confidence interval
 
 
 class Servers:
-    """Those of each peer, which go on from one workload to the next; and files to be copied.
-    `worked`: seconds of a processor that the last round took."""
+    """The servers of each peer, reused across workloads, and the files to import.  `worked` is the
+    CPU time of the last round, in seconds."""
 
     def __init__(self, profiler: Profiler | None = None) -> None:
         self._profiler = profiler
@@ -41,7 +41,7 @@ class Servers:
         self._running.pop(kind).stop()
 
     def source(self, size: int) -> str:
-        """The path of a FileStorage of about so many bytes."""
+        """Return the path of a FileStorage of about this many bytes."""
         path = os.path.join(self.folder, '%d.fs' % size)
         if not os.path.exists(path):
             make_file(path, size)
@@ -49,7 +49,7 @@ class Servers:
 
     def round(self, workload: Workload, kind: type[Peer], scale: Scale,
               seconds: float = ENOUGH) -> list[float]:
-        """The figures of one round of one peer; TooSlow if it takes longer."""
+        """Return the figures of one round of one peer.  Raise TooSlow if it takes too long."""
         args = [self.source(scale(workload.file))] if workload.file else []
         if workload.fresh:
             with kind(self._profiler) as peer:
@@ -78,7 +78,7 @@ class Medians(list[float]):
 
 def measure(workload: Workload, kinds: list[type[Peer]], servers: Servers,
             options: Any) -> dict[str, Medians]:
-    """{name of a peer: figures}."""
+    """Return {peer name: figures}."""
     rounds = options.rounds or (1 if options.quick or options.profile else workload.rounds)
     found: dict[str, list[list[float]]] = {kind.name: [] for kind in kinds}
     for number in range(rounds):
@@ -89,8 +89,8 @@ def measure(workload: Workload, kinds: list[type[Peer]], servers: Servers,
 
 def measure_within(seconds: float, workload: Workload, kinds: list[type[Peer]], servers: Servers,
                    options: Any) -> dict[str, Medians]:
-    """The same, with as many rounds as there is time for.  No figures: that peer was too slow, or
-    failed.  Who is fast leaves its time to the next one."""
+    """Like `measure`, with as many rounds as time allows.  A peer that fails or is too slow has no
+    figures; a fast peer leaves its time to the next."""
     began = time.monotonic()
     found: dict[type[Peer], list[list[float]]] = {kind: [] for kind in kinds}
     for _ in range(options.rounds or workload.rounds):
@@ -132,7 +132,7 @@ def figure(value: float) -> str:
 
 
 def show(workload: Workload, found: dict[str, Medians], kinds: list[type[Peer]]) -> None:
-    """For people."""
+    """Print the figures."""
     (first, ours), *others = [(kind.name, found[kind.name]) for kind in kinds]
     for number, (title, unit) in enumerate(workload.figures):
         line = '%-40s %s %8s %-9s' % (title, first, figure(ours[number]), unit)

@@ -30,7 +30,7 @@ LIST_SIZE, MAPPING_SIZE = 124, 411
 
 
 class Made:
-    """An object of `size` bytes.  `references` are numbers of others; None: nobody loads it."""
+    """An object of `size` bytes.  `references` are object numbers; None is never loaded."""
 
     def __init__(self, size: int, references: int) -> None:
         self.size = size
@@ -45,7 +45,7 @@ class Made:
 
 
 def at(values: tuple[int, ...], part: float) -> int:
-    """The value at this part of the way from the first to the last."""
+    """Interpolate the value at this fraction of the range."""
     step, rest = divmod(part * (len(values) - 1), 1)
     first = values[int(step)]
     return round(first + rest * (values[min(int(step) + 1, len(values) - 1)] - first))
@@ -76,7 +76,7 @@ class Site:
         return len(self.objects) - 1
 
     def _grow(self, page: list[int], count: int) -> list[int]:
-        """`page`, and then new objects, up to so many."""
+        """Extend `page` with new objects, up to this many."""
         page, random = list(page), self._random
         while len(page) < count:
             part = random.random()          # what is larger refers to more
@@ -87,7 +87,7 @@ class Site:
         return page
 
     def _parent(self, page: list[int]) -> int:
-        """Which object of the page the next one is found by."""
+        """Choose the object of the page that refers to the next one."""
         random = self._random
         near = random.random() < FOLLOWS
         some = page[:-RECENT - 1:-1] if near else page[:-RECENT]
@@ -99,7 +99,7 @@ class Site:
         return next((number for number in free if random.random() < NEARNESS), free[0])
 
     def _lists(self, common: list[int]) -> list[int]:
-        """What the long pages share."""
+        """Build the objects that the long pages share."""
         shared = common[:SHARED]
         found = [self._make(at(SIZES, 1), 0)]
         self.objects[common[-1]].refer(self._random, found[0])
@@ -116,7 +116,7 @@ class Site:
 
 
 def text(random: Random, size: int) -> str:
-    """Of which nobody gains by compressing it."""
+    """Return incompressible data."""
     size = max(0, size)
     return random.randbytes(size // 2 + 1).hex()[:size]
 

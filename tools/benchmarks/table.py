@@ -8,7 +8,7 @@ from .peers import NEO, PEERS, Peer
 from .rounds import Medians, Servers, measure_within, times_as_fast
 from .workloads import WORKLOADS, Workload
 
-PART = 5                    # of a whole round, that one has here
+PART = 5                    # a round here is this many times shorter
 TABLE_PEERS = ['zeo', 'relstorage-mysql', 'relstorage-postgresql']
 TABLE = ['commit', 'commit100', 'large', 'concurrent', 'counter', 'pages', 'site', 'prefetch',
          'read', 'readers', 'hot', 'iterate', 'import', 'blobs-1m', 'random', 'replicas',
@@ -21,7 +21,7 @@ def number(value: float) -> str:
 
 def rows(workload: Workload, found: dict[str, Medians],
          kinds: list[type[Peer]]) -> Iterator[str]:
-    """Lines of markdown."""
+    """Return the table rows in Markdown."""
     ours = found[kinds[0].name]
     for column, (title, unit) in enumerate(workload.figures):
         if 'p99' in title:
@@ -45,7 +45,7 @@ def header(kinds: list[type[Peer]]) -> str:
 
 
 def table(options: Any, servers: Servers) -> None:
-    """Print it, line by line.  Each workload gets an equal part of the time that is left."""
+    """Print the table line by line.  Each workload gets an equal share of the remaining time."""
     end = time.monotonic() + 60 * options.minutes
     usual: list[type[Peer]] = [NEO]
     kinds: list[type[Peer]] = []

@@ -1,6 +1,6 @@
-"""What tools/bench measures.  Each function gives the figures of one round of one peer.
+"""The workloads of tools/bench.  Each function returns the figures of one round of one peer.
 
-`scale(count)` is how many to do of what a whole round does `count` times.
+`scale(count)` scales a count from a full round to this round.
 """
 import json
 import os
@@ -17,7 +17,7 @@ Run = Callable[..., list[float]]
 
 
 def together(peer: Peer, processes: int, *work: Any) -> float:
-    """Seconds that so many processes take which begin at the same time."""
+    """Return the seconds that this many concurrent processes take."""
     workers = [peer.work(*work) for _ in range(processes)]
     for worker in workers:
         worker.hear()                       # it is ready
@@ -28,7 +28,7 @@ def together(peer: Peer, processes: int, *work: Any) -> float:
 
 
 def made_once(peer: Peer, work: str, *args: Any) -> str:
-    """The path of what this work gives, which each peer does once."""
+    """Run this work once per peer, and return the path of its result."""
     path = os.path.join(peer.dir, work)
     if not os.path.exists(path):
         answer = peer.ask(work, *args)
@@ -38,7 +38,7 @@ def made_once(peer: Peer, work: str, *args: Any) -> str:
 
 
 def oids(peer: Peer, scale: Scale) -> str:
-    """The path of a list of objects."""
+    """Return the path of a list of oids."""
     return made_once(peer, 'fill', scale(5000))
 
 
@@ -69,12 +69,12 @@ def counters(peer: Peer, scale: Scale) -> list[float]:
 
 def concurrent(peer: Peer, scale: Scale) -> list[float]:
     count, processes = scale(150), 8
-    peer.ask('fill', 1)         # the root is there: they would create it all at once
+    peer.ask('fill', 1)         # create the root, or all would try at once
     return [processes * count / together(peer, processes, 'together', count, 10)]
 
 
 def connections(peer: Peer, scale: Scale) -> list[float]:
-    """Many clients come at once, while one commits."""
+    """Connect many clients at once, while one commits."""
     count, processes = scale(500), 4
     seconds, meanwhile = commits(peer, lambda: together(peer, processes, 'connect', count))
     return [processes * count / seconds, meanwhile]
@@ -82,7 +82,7 @@ def connections(peer: Peer, scale: Scale) -> list[float]:
 
 # -- reads --------------------------------------------------------------------------------------
 def reads(work: str) -> Run:
-    """… of these objects, by one process."""
+    """Return a workload in which one process reads these objects."""
     return lambda peer, scale: [peer.ask(work, oids(peer, scale))]
 
 
@@ -101,7 +101,7 @@ def site(peer: Peer, scale: Scale) -> list[float]:
 
 
 def random_reads(peer: Peer, scale: Scale) -> list[float]:
-    """Most of what comes along is for nothing."""
+    """Read at random, so that most read-ahead is wasted."""
     return [peer.ask('read_random', made_once(peer, 'container', 30_000), scale(5000))]
 
 
@@ -117,7 +117,7 @@ def copy_file(peer: Peer, scale: Scale, path: str) -> list[float]:
 
 
 def copy_and_iterate(peer: Peer, scale: Scale, path: str) -> list[float]:
-    """By the plain interface of ZODB, as its tools do it."""
+    """Copy and iterate through the plain ZODB interface, as ZODB's tools do."""
     start = time.perf_counter()
     peer.ask('copy', path)
     copied = os.path.getsize(path) / 1e6 / (time.perf_counter() - start)
@@ -125,8 +125,9 @@ def copy_and_iterate(peer: Peer, scale: Scale, path: str) -> list[float]:
 
 
 def catch_up(peer: NEO, scale: Scale) -> list[float]:
-    """A storage misses some data, and is started again."""
+    """Restart a storage that has missed some data, and time its catch-up."""
     cluster, objects = peer.cluster, scale(250_000)     # in the table: 50 MB
+    assert cluster is not None
     storage = cluster.storages[-1]
     storage.kill()
     peer.ask('fill', objects)
@@ -138,8 +139,8 @@ def catch_up(peer: NEO, scale: Scale) -> list[float]:
 
 
 def blobs(size: int, count: int) -> Run:
-    """Upload and download of so many blobs of `size` bytes, one after another, each in a
-    transaction of its own."""
+    """Return a workload that uploads and downloads `count` blobs of `size` bytes, sequentially and
+    one per transaction."""
     def run(peer: Peer, scale: Scale) -> list[float]:
         number = max(1, scale(count))
         written = peer.ask('write_blobs', size, number)
@@ -148,9 +149,8 @@ def blobs(size: int, count: int) -> Run:
 
 
 class Workload:
-    """`figures` are (title, unit); of times, less is better.  `file`: the bytes of a FileStorage
-    that it copies.  `fresh`: each round wants new servers.  `peers` are measured instead of those
-    asked for."""
+    """`figures` are (title, unit); for times, lower is better.  `file` is the size of a FileStorage
+    to copy.  With `fresh`, each round gets new servers.  `peers` overrides the requested peers."""
 
     def __init__(self, run: Run, rounds: int, *figures: tuple[str, str], file: int | None = None,
                  fresh: bool = False, peers: tuple[type[Peer], ...] | None = None) -> None:

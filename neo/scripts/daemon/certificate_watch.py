@@ -1,11 +1,16 @@
 """Warns, in the log and in the cluster status, before peers refuse a node's certificate."""
 import logging
 from collections.abc import Callable
+from typing import TYPE_CHECKING, cast
 
 from ...cluster.node import Node
 from ...protocol.limits import MAX_MESSAGE
 from ...runtime.secret import Secrets
 from ...runtime.tls import Certificates
+
+if TYPE_CHECKING:
+    from ...admin.node import Admin
+    from ...master.node import Master
 
 INTERVAL = 600.                 # seconds between checks
 NAME = 'certificate'            # of the timer and of the condition
@@ -36,4 +41,4 @@ class CertificateWatch:
             if found:
                 node.log('%s', found, level=logging.WARNING)
             node.condition = found[:MAX_MESSAGE]
-            node.tell_condition()
+            cast('Master | Admin', node).tell_condition()

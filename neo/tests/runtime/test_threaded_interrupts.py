@@ -22,10 +22,11 @@ from .toys import Core, Echo, running
 
 def test_a_lost_connection():
     with running(Echo()) as (address, loop, status):
-        client = ThreadedNode(Core(address), **ERRORS)
+        core = Core(address)
+        client = ThreadedNode(core, **ERRORS)
         assert load(client, 1) == 1
         with pytest.raises(ConnectionError):
-            client.run(client.node.request, Error(ErrorCode.PROTOCOL, ''))
+            client.run(core.request, Error(ErrorCode.PROTOCOL, ''))
         assert load(client, 1) == 1     # it has connected again
     client.close()
 
@@ -225,14 +226,15 @@ def test_interrupts_at_any_moment(server, alarm, kind):
 @pytest.mark.parametrize('moment', [1e-5, 2e-4, 5e-3])
 def test_a_signal_handler_that_closes(server, alarm, moment):
     for _ in range(20):
-        client = ThreadedNode(Core(server), **ERRORS)
+        core = Core(server)
+        client = ThreadedNode(core, **ERRORS)
         load(client, 1)
         alarm(client.close, moment)
         with pytest.raises(Closed):
             while True:
                 load(client, 5)
                 client.call(lambda: None)
-                client.run(client.node.request, Sync())
+                client.run(core.request, Sync())
         until(lambda client=client: client._released.is_set())
 
 

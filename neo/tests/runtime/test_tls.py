@@ -320,15 +320,15 @@ def test_what_others_will_refuse(folder: Path) -> None:
         return files(folder / place, name, folder / ca).warning(host, kind)
 
     for host in 'localhost', '127.0.0.1', '::1', '0.0.0.0':
-        assert doubt('ours/node', host, 'ours') is None
-        assert doubt('ours/storage', host, 'ours', NodeKind.STORAGE) is None
-        assert 'this is that of a storage' in str(doubt('ours/storage', host, 'ours'))
+        assert warning('ours/node', host, 'ours') is None
+        assert warning('ours/storage', host, 'ours', NodeKind.STORAGE) is None
+        assert 'this is that of a storage' in str(warning('ours/storage', host, 'ours'))
     for name, host, ca, reason in [
             ('ours/far', '127.0.0.1', 'ours', "not valid for '127.0.0.1'"),
             ('ours/node', 'localhost', 'theirs', 'unable to get local issuer'),
             ('ours/client', 'localhost', 'ours', 'purpose'),
             ('old/node', 'localhost', 'old', 'certificate has expired')]:
-        said = doubt(name, host, ca)
+        said = warning(name, host, ca)
         assert said and said.startswith('other nodes will reject ') and reason in said
 
 

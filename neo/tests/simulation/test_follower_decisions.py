@@ -74,7 +74,7 @@ def hosts() -> tuple[ByHand, ByHand, list[int]]:
     sites = small_sites()
     commit(sites.a, 5)
     host = ByHand(sites.b, sites.a)
-    sites.b.tell(START)
+    sites.b.send_command(START)
     sites.run_for(.5)
     host.rounds(2)
     commit(sites.a, 2)

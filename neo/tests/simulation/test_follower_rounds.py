@@ -28,7 +28,7 @@ def host(sites: TwoSites) -> ByHand:
     """Site b has begun to follow, and has not copied the one transaction of site a yet."""
     commit(sites.a)
     host = ByHand(sites.b, sites.a)
-    sites.b.tell(START)
+    sites.b.send_command(START)
     sites.run_for(.5)
     host.rounds(1)
     host.said.clear()
@@ -58,7 +58,7 @@ def test_only_a_standby_of_this_cluster_is_refused_for_that(sites: TwoSites, hos
     with pytest.raises(RequestRefused, match='is not the cluster that was replicated'):
         host.follower._round()
     back = ByHand(sites.a, sites.b)
-    sites.a.tell(START)
+    sites.a.send_command(START)
     sites.run_for(.5)
     with pytest.raises(RequestRefused, match='is a standby of this one'):
         back.follower._round()

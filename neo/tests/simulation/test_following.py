@@ -175,8 +175,8 @@ def test_two_that_are_told_at_once_say_that_they_follow_each_other(sites: TwoSit
         for host in site.hosts:
             host.keeping = 2.0
         write(site)
-    a.tell(START)
-    b.tell(START)
+    a.send_command(START)
+    b.send_command(START)
     sites.run_for(10)
     found = [following(site) for site in (a, b)]
     assert None in found or all('is a standby of this one' in (it['trouble'] or '') for it in found)
