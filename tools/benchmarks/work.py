@@ -20,7 +20,8 @@ from pathlib import Path
 from random import Random
 from statistics import mean
 
-sys.path[0] = str(Path(__file__).resolve().parents[1])      # tools, for this package
+sys.path.pop(0)
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))    # tools, for this package
 sys.path.insert(0, os.environ.get('NEO_BENCH_ROOT') or str(Path(__file__).resolve().parents[2]))
 
 import ZODB
