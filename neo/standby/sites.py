@@ -29,7 +29,7 @@ class Core(Client):
         self.history, self.heard = None, 0
 
     def give_up(self, error: Exception) -> None:
-        self.id, self.cluster_id, self.term = None, None, 0
+        self.id, self.cluster_id, self.term = None, None, 0     # type: ignore[assignment]
         super().give_up(error)
 
     def ready(self) -> Any:
