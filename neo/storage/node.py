@@ -85,6 +85,13 @@ class Storage(StorageBase):
         self.compared = digests.Compared(self)
         self.throttle, self.scans = Throttle(), Throttle(SCAN, background_share)
 
+        self._timers = {
+            SPACE: self.space.refresh, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
+            BLIND: self.blind.timer, UNCLAIMED: self.reservations.expire,
+            SILENCE: self.silence.check, digests.COMPARED: self.compared.timer}
+        self._slices = {PREPARE: self.preparing.slice, LEFTOVERS: self.cleanup.slice,
+                        PACK: self.packing.slice}
+
     def _release(self, client, ttids):
         serve_clients.end_transactions(self, client, ttids)
         serve_clients.tell(self)
@@ -260,12 +267,8 @@ class Storage(StorageBase):
         return (seen.free, seen.size) if seen is not None and seen.size else (None, None)
 
     def slice(self, name, amount):
-        if name == PREPARE:
-            self.preparing.slice(amount)
-        elif name == LEFTOVERS:
-            self.cleanup.slice(amount)
-        elif name == PACK:
-            self.packing.slice(amount)
+        if name in self._slices:
+            self._slices[name](amount)
         elif name == BLIND:
             if self.blind.slice(amount):
                 serve_clients.tell(self)
@@ -293,25 +296,13 @@ class Storage(StorageBase):
                 self.durable()
         elif name == CHECKPOINT:
             self.engine.checkpoint()
-        elif name == SPACE:
-            self.space.refresh()
-        elif name == LEFTOVERS:
-            self.cleanup.next_pass()
         elif name == RETIREMENT:
             self.writable -= self.retired
             self.retired = frozenset()
         elif name == FILL:
             self.filling.timer(self)
-        elif name == REPAIR:
-            self.repair.timer()
-        elif name == digests.COMPARED:
-            self.compared.timer()
-        elif name == BLIND:
-            self.blind.timer()
-        elif name == UNCLAIMED:
-            self.reservations.expire()
-        elif name == SILENCE:
-            self.silence.check()
+        elif name in self._timers:
+            self._timers[name]()
 
     handlers = handler_table(
         activity, backups, digests, links, masters, reads, serve_clients, serve_master, shrinking,

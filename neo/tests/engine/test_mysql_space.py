@@ -236,7 +236,7 @@ def test_probes_are_asked_for_and_not_logged(tmp_path: Any, caplog: Any) -> None
         database = small.server.new_database()
         small.leave(FULL)
         engine = MysqlEngine(database)
-        assert engine.space() is None and 'no ?probe=yes' in caplog.text
+        assert engine.space() is None and 'not have ?probe=yes' in caplog.text
         engine.close()
         database += '?probe=yes'
         engine = MysqlEngine(database)
