@@ -403,5 +403,5 @@ def test_another_cluster_of_the_same_name_is_not_followed(sites: TwoSites) -> No
         sites.a.world.machines[name].disk = others.a.world.machines[name].disk
     sites.a.sim.restart()
     sites.run_for(30)
-    assert 'another cluster' in following(sites.b)['trouble']
+    assert 'is not the cluster that was replicated' in following(sites.b)['trouble']
     assert described(sites.b).last_tid == sites.a.tids[-1]
