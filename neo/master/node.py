@@ -18,7 +18,7 @@ A part is given what it needs when it is made.  Where something concerns several
 it: here, and in the handlers of packets.
 """
 from functools import partial
-from typing import Any
+from typing import cast
 
 from ..cluster import vitals as own_vitals
 from ..cluster.ids import tid_text
@@ -132,7 +132,7 @@ class Master(Node):
         self.election = Election(self, members, tables, self.candidate, start_requests,
                                  self.creation, self.redirection, self.stand)
 
-        self.serving: Any = None        # Serving, while it does
+        self.serving = cast(Serving, None)      # None unless it serves
         self.truncations: list[truncation.Order] = []       # not answered yet
 
         # How it ends.
@@ -428,7 +428,7 @@ class Master(Node):
     def end_term(self):
         """Nothing that has begun in it leads to anything any more: what is in finish is settled
         later.  Clients are closed, and come back by themselves."""
-        serving, self.serving = self.serving, None
+        serving, self.serving = self.serving, cast(Serving, None)
         if serving is not None:
             self.handle_late(commands.add, serving.commands.take_parked())
             serving.give_up()
