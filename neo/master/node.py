@@ -310,7 +310,9 @@ class Master(Node):
             return
         if self.tables.history != self.serving.history:
             # Who leads goes on to lead, to answer the order.
-            self.begin_again('truncating to %s' % tid_text(self.tables.cuts[-1].tid), self.stand)
+            tid = self.tables.cuts[-1].tid
+            self.begin_again('truncating to %s' % tid_text(tid) if tid else 'emptying the cluster',
+                             self.stand)
         else:
             self.announcements.table_changed()
             self.storages.clear_full_flags()

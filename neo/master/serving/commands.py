@@ -105,8 +105,8 @@ def check_text(table: PartitionTable, rows: list[int]) -> str:
     """Describe what a check of these partitions does."""
     alone = [row for row in rows if len(table.readable[row]) == 1]
     text = '%s: %s. To see what cannot be repaired: neoctl print summary' % (
-        rows_text(rows), 'records are checked' if alone == rows
-        else 'copies are compared, and wrong ones are repaired')
+        rows_text(rows), 'checking the records' if alone == rows
+        else 'comparing the copies, and repairing those that differ')
     if alone:
         text += ('. Only one copy of %s can be read: it is scanned for corrupt records, not'
                  ' compared' % rows_text(alone))

@@ -106,6 +106,6 @@ class Creation:
         members.set_added(storages, True)
         members.name_masters()
         masters = members.enlist_masters()
-        self._node.log('a new cluster is created, with %s', ', '.join(members.known))
+        self._node.log('created a new cluster with %s', ', '.join(members.known))
         homes = {id: members.storages[id].data.topology for id in storages}
         return balance.first(term, self._partitions, self._replicas, homes, masters)

@@ -44,7 +44,7 @@ def test_all_rows_are_compared_up_to_what_was_told():
     desk = Checked()
     desk.check()
     assert desk.admin.take(Check.Answer)[0].message.startswith(
-        'partitions 0-1: copies are compared')
+        'partitions 0-1: comparing the copies')
     end = RecordPosition(desk.told + 1, None)
     for row in (0, 1):
         for metadata in (True, False):

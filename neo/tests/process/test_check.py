@@ -64,7 +64,7 @@ def test_check(kind):
         cluster.start()
         cluster.wait_running()
         said, status = cluster.ctl('check', ':')
-        assert status == 0 and said.startswith('partitions 0-11: copies are compared')
+        assert status == 0 and said.startswith('partitions 0-11: comparing the copies')
         cluster.wait_log(cluster.master, 'the check of 12 partitions has finished')
         assert 'copies are wrong or in doubt' in cluster.master.log()
         wait_for(lambda: equal(cluster), 'all is repaired')
