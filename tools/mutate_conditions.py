@@ -101,7 +101,6 @@ class Condition(ast.expr):
 
 
 class Module:
-    """An entry of the list."""
 
     def __init__(self, root: Path, entry: dict[str, Any]) -> None:
         self.file: str = entry['file']

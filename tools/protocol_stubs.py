@@ -44,7 +44,6 @@ def pages() -> dict[str, str]:
 
 
 def annotation(declared: types.Type) -> str:
-    """Return the Python annotation for this Type."""
     if declared.kind == 'Struct':
         return declared.detail.__name__
     if declared.kind == 'Optional':

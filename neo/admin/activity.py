@@ -119,7 +119,6 @@ class Activity:
         return [sample for sample in self._samples if sample.time > self._answered - seconds]
 
     def now(self) -> Data | None:
-        """Return the current figures, or None if they are unknown."""
         if self.latest is None or not self._last(RATES_OVER):
             return None
         lately, longer = self._last(RATES_OVER), self._last(QUANTILES_OVER)

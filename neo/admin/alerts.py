@@ -38,7 +38,6 @@ class Event:
     about_disk: bool = False
 
     def is_due(self, now: float) -> bool:
-        """Return whether an alert is due."""
         if self.active and self.expected:
             return False
         over = min(OVER * 2 ** (self.times - 1), MOST_OVER)

@@ -40,7 +40,6 @@ def live(description: DescribeCluster.Answer, activity: Activity, query: dict[st
 
 
 def ready(description: DescribeCluster.Answer, activity: Activity, query: dict[str, str]) -> Answer:
-    """Report whether the cluster is serving."""
     status, reason = health.check(description)
     return plain(reason if status == health.CRITICAL else None)
 

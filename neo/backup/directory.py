@@ -62,7 +62,6 @@ class Directory:
 
     # -- contents -----------------------------------------------------------------------------
     def refresh(self) -> None:
-        """Detect files that were added, removed or changed."""
         # First, because a writer adds an extent after the files that it counts.
         extents = set(filter(None, map(Extent.parse, os.listdir(self.path))))
         if extents != self.extents:
@@ -154,7 +153,6 @@ class Directory:
                 self.path, self.damaged[summary.name]))
 
     def record_extent(self) -> None:
-        """Record how far the current branch goes."""
         current = self.current
         if current is not None and not current.problem:
             self._add_extent(Extent(current.copy, current.number, current.last))

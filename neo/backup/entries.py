@@ -58,7 +58,6 @@ def _remove(path: str) -> None:
 
 
 class Assembly:
-    """One transaction, from its entries."""
 
     _blob: StreamedBlob                 # the last one
 

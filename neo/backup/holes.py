@@ -26,7 +26,6 @@ class Holes:
         self._last_removed = 0, 0       # tid, oid
 
     def see(self, metadata: StoredMetadata) -> None:
-        """Account for the next transaction."""
         tid = metadata.tid
         while self._cuts and self._cuts[-1] <= tid:
             if self._cuts.pop() < tid:

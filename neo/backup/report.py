@@ -41,13 +41,11 @@ def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
 
 
 def problems(directory: Directory) -> list[str]:
-    """Return the problems of the files that were read."""
     return [*[text for _, text in sorted(directory.damaged.items())],
             *[branch.problem for branch in directory.branches if branch.problem]]
 
 
 def other_remedy(directory: Directory) -> str:
-    """Return the alternative to replacing the damaged files."""
     current = directory.current
     harmed = {branch.copy for branch in directory.branches if branch.problem}
     if current is None or not harmed or current.copy in harmed:

@@ -122,7 +122,6 @@ class CacheFile:
         self._ended.set()
 
     def wait(self) -> None:
-        """Wait briefly for the cache to be loaded."""
         if not self._ended.is_set():
             self._loaded.wait(OPENING)
 

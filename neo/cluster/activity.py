@@ -10,7 +10,6 @@ NONE = Durations((0,) * (len(BOUNDS) + 1), 0)
 
 
 class Histogram:
-    """Counts operations by duration."""
 
     __slots__ = 'counts', 'seconds'
 

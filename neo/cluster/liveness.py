@@ -52,7 +52,6 @@ def _watch_peer(node: Node, peer: Peer) -> None:
 
 
 def heard(node: Node, peer: Peer) -> None:
-    """Record a sign of life."""
     peer.heard, peer.pinged = node.now, False
     if peer.silent:
         peer.silent = False

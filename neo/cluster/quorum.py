@@ -28,6 +28,5 @@ def half(voters: Collection[str]) -> Quorum:
 
 
 def agree(ids: Collection[str], quorum: Quorum) -> bool:
-    """Return whether these nodes make up the quorum."""
     voters, needed = quorum
     return len(set(ids).intersection(voters)) >= needed

@@ -5,7 +5,6 @@ from .node import Node, Peer, handles
 
 
 def vitals_of(node: Node) -> Vitals | None:
-    """Return the node's vitals, or None if it has no meter."""
     meter = node.meter
     if meter is None:
         return None

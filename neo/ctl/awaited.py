@@ -37,7 +37,6 @@ class Awaited:
 
 
 class Dropped(Awaited):
-    """A storage that leaves the cluster."""
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
@@ -81,7 +80,6 @@ class Drained(Awaited):
 
 
 class FreeToStop(Awaited):
-    """A master that is to become safe to stop."""
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
@@ -95,7 +93,6 @@ class FreeToStop(Awaited):
 
 
 class Primary(Awaited):
-    """A master that is to become the primary."""
 
     is_quick = True
 

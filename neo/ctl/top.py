@@ -23,7 +23,6 @@ WAITED = ('`failed` conflicts could not be resolved. `waited` is how long commit
 
 
 def conflicts(answer: DescribeConflicts.Answer) -> Data:
-    """Return the conflicts as JSON data."""
     rows = [(it.oid, {'class': it.class_name or None, 'conflicts': it.met, 'failed': it.failed,
                       'seconds': it.microseconds / 1e6}) for it in answer.conflicts]
     return {'since': utc(answer.since),

@@ -41,7 +41,6 @@ class Acknowledged:
         self._timelines = {timeline: self._current}
 
     def add(self, partitions: Iterable[int], tid: int) -> None:
-        """Record a commit."""
         current = self._current
         for partition in partitions:
             current[partition] = tid
@@ -71,7 +70,6 @@ class Acknowledged:
             self._node.set_timer(SHARE, self._node.now + limits.SHARE_ACKNOWLEDGED)
 
     def share(self) -> None:
-        """Send the record to all peer masters."""
         self._will_share = False
         for fellow in self._members.fellows.reached():
             self.send_to(fellow.peer)

@@ -78,7 +78,6 @@ class Activity:
 
 
 class Question(Context):
-    """The context of TellActivity."""
 
     __slots__ = '_asked_by', '_counts'
 

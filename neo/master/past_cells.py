@@ -12,7 +12,6 @@ BEFORE_ALL = TableKey(0, 0)
 
 
 class PastCells:
-    """The cell history of one term."""
 
     def __init__(self) -> None:
         # {cell: key of the last table in which it could not be read, or not be written}

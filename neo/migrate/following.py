@@ -175,7 +175,6 @@ class Following:
                                        self._source.name))
 
     def _is_packed(self, tid: int) -> bool:
-        """Return whether the source was packed beyond this tid."""
         following = next(self._source.tids(tid), None)
         return following is not None and next(self._source.transactions(following)).status == 'p'
 

@@ -26,7 +26,6 @@ def is_tls(beginning: bytes) -> bool:
 
 
 def foreign(beginning: bytes) -> ProtocolError:
-    """Describe the peer that sent this foreign preamble."""
     if is_tls(beginning):
         return ProtocolError('the other side uses TLS, but this side does not: set `ca`, `cert` and'
                              ' `key`, and remove `tls = accept`')

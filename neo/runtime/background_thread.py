@@ -128,7 +128,6 @@ class Background(Reading):
             LOGGER.exception('a listener of the client has failed')
 
     def _has_news(self) -> bool:
-        """Return whether this thread has something to deliver."""
         return bool(self._lines or (self._news is not None and self._news()))
 
     # -- its end ----------------------------------------------------------------------------

@@ -23,7 +23,6 @@ UNDER_WAY = 0, errno.EINPROGRESS, errno.EINTR
 
 
 class Attempt:
-    """An attempt to connect to each of `candidates` in turn."""
 
     def __init__(self, address: Address, candidates: Candidates, reason: str | None) -> None:
         self.address = address

@@ -62,7 +62,6 @@ class Secrets:
         self._problem = ''
 
     def reload(self, log: Callable[[int, str], None]) -> None:
-        """Reload the file."""
         try:
             self._known, self._problem = read(self._path), ''
         except SecretError as error:

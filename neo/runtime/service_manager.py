@@ -37,7 +37,6 @@ class ServiceManager:
             self._send('WATCHDOG=1')
 
     def stopping(self) -> None:
-        """Report that the loop has stopped."""
         self._send('STOPPING=1')
 
     def _begin(self) -> None:

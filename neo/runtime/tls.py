@@ -88,7 +88,6 @@ class Certificates:
         return context
 
     def reload(self, log: Callable[[int, str], None]) -> None:
-        """Reload the files if they have changed."""
         try:
             seen = self._stat_files()
             if seen != self._seen:

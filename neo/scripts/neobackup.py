@@ -148,7 +148,6 @@ class Command:
         self.progress, self.stop = Progress(sys.stderr), Stop()
 
     def run(self, job: str) -> int:
-        """Run the job, and return the exit status."""
         key = self.options.encryption_key
         directory = Directory(self.options.directory, None if key is None else read_key(key))
         if job == 'a backup':

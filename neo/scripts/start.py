@@ -18,7 +18,6 @@ def _use_any_streams() -> None:
 
 
 def run(command: str) -> int:
-    """Run the command, and return its exit status."""
     _use_any_streams()
     # If SIGINT is ignored, as in a script's background job, it stays ignored.
     heeded = signal.getsignal(signal.SIGINT) is signal.default_int_handler

@@ -59,7 +59,6 @@ class Work(application.Work):
         return is_intact
 
     def _begin_again(self) -> Generator[Any, Any, None]:
-        """Begin the transaction again, with all its writes."""
         self.attempt.state = history.OPEN
         former, done = self.transaction, False
         assert former is not None

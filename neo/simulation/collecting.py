@@ -70,7 +70,6 @@ class Trees(Workload):
 
 
 class Collecting:
-    """Makes a client pack periodically."""
 
     def __init__(self, sim: Any, calm: Any, rnd: Random) -> None:
         self.sim, self.calm, self.rnd = sim, calm, rnd

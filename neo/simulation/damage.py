@@ -75,5 +75,4 @@ class Damage:
         return node is not None and node.id in ids
 
     def left(self) -> list[Place]:
-        """Return the records that are still corrupt."""
         return sorted(it for it in self._struck if self._disk(it[0]).is_broken(*it[1:]))

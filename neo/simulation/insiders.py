@@ -184,7 +184,6 @@ class Insiders:
                               lambda process: None)
 
     def _choose_false(self) -> list[str]:
-        """Return the names of the rogue machines."""
         rnd, sim = self.rnd, self.sim
         chosen = rnd.choice([['M'], ['M'], ['S'], ['S'], ['A'], ['M', 'S'], ['M', 'S', 'A']])
         return [rnd.choice([name for name in (*sim.master_names, *sim.storage_names, 'A1')

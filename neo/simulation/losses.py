@@ -30,7 +30,6 @@ class Loss:
 
 
 class Losses:
-    """Causes losses between `begin` and `end`."""
 
     def __init__(self, sim: Any, rnd: Random, checks: Checks) -> None:
         self.sim, self.rnd, self.checks = sim, rnd, checks
@@ -101,7 +100,6 @@ class Losses:
 
     # -- disks ----------------------------------------------------------------------------------
     def _disks(self) -> dict[str, Any]:
-        """Return the disks by storage id."""
         machines = [self.sim.world.machines[name] for name in self.sim.storage_names]
         for machine in machines:
             if machine.process is None:

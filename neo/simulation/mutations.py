@@ -118,7 +118,6 @@ class Mutations:
 
     # -- changes ------------------------------------------------------------------------------
     def changed(self, type: Any, value: Any) -> Any:
-        """Return a slightly different value."""
         rnd = self._rnd
         if type.kind == 'Optional':
             if value is None or rnd.random() < .2:

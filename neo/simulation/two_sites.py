@@ -64,7 +64,6 @@ class Site:
         return self.sim.do('C1' + self.name, thread)
 
     def send_command(self, request: Any) -> None:
-        """Start neoctl."""
         self._request, self._ended = request, None
         self.world.start('O1' + self.name)
 
@@ -106,7 +105,6 @@ class Site:
         return root, {oid: (tid or root[0], data) for oid, tid, data in listed}
 
     def verify(self) -> Thread:
-        """Verify that the visible state is consistent."""
         client = self.client
         yield client.sync()
         last, past = client.heard, client.past
@@ -274,7 +272,6 @@ class TwoSites:
 
     # -- a whole run ------------------------------------------------------------------------------
     def run(self, steps: int = 25) -> list[str]:
-        """Run the scenario, and return all violations."""
         rnd, self.a.writes = self._rnd, True
         kinds: list[Callable[[], Any]] = [
             self.cut_line, self._kill_node, self._kill_follower, self._reset, self._truncate,

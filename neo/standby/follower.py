@@ -34,7 +34,6 @@ ELSEWHERE = 'STARTING_BACKUP is for the site that will become the standby'
 
 
 class Host(Protocol):
-    """Where a follower runs."""
 
     def now(self) -> float: ...
 

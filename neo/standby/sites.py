@@ -38,7 +38,6 @@ class Core(Client):
 
 
 class State(NamedTuple):
-    """The state of a cluster."""
     cluster_id: bytes
     history: bytes
     table: PartitionTable

@@ -34,7 +34,6 @@ class ThreadHost:
         self._log = log
 
     def run(self) -> None:
-        """Run forever."""
         while True:
             try:
                 here, there = self._session(self._here), self._session(self._there)

@@ -20,7 +20,6 @@ class Activity:
         self.objects = self.bytes = 0
 
     def add(self, data: bytes, ahead: Collection[Loaded]) -> None:
-        """Count an object and its read-ahead."""
         self.objects += 1
         self.bytes += len(data)
         if ahead:

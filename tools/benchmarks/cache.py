@@ -46,7 +46,6 @@ Trace = list[Load | Commit]
 
 # -- the Zope ---------------------------------------------------------------------------------
 class Site:
-    """Sections of documents, and the visits to them."""
 
     def __init__(self, folder: str) -> None:
         subprocess.run([sys.executable, '-m', 'Zope2.utilities.mkwsgiinstance', '-d', folder,
@@ -118,7 +117,6 @@ class Site:
 
 
 def record(requests: int) -> Trace:
-    """Record the loads and commits that reach the storage."""
     trace: Trace = []
     with tempfile.TemporaryDirectory(prefix='bench-cache-') as folder:
         site = Site(folder)

@@ -152,7 +152,6 @@ def unsure(found: dict[str, list[float]]) -> list[str]:
 
 
 def check(options: Any) -> int:
-    """Run the check, and return the exit status."""
     kept = tomllib.loads(RATIOS.read_text()) if RATIOS.exists() else {}
     tempfile.tempdir = in_memory()
     if options.update:

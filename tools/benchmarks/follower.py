@@ -23,7 +23,6 @@ LOOK = .02                  # seconds between polls of the standby
 
 
 def write(masters: str, number: int, seconds: float, commits: Any) -> None:
-    """Commit small transactions continuously."""
     with closing(ZODB.DB(Storage(masters, 'test'))) as db:
         connection, count = db.open(), 0
         mine, end = connection.root()[number], time.monotonic() + seconds
@@ -78,7 +77,6 @@ def measure(upstream: Any, follower: Any, seconds: float) -> dict[str, float]:
 
 
 def follower_lag(quick: bool) -> dict[str, float]:
-    """Return {figure: value}."""
     with tempfile.TemporaryDirectory() as folder, LocalCluster(Path(folder, 'a'), 1) as upstream:
         follower = LocalCluster(Path(folder, 'b'), 1, name='second')
         follower.admin = follower.daemon(

@@ -40,7 +40,6 @@ class Commits:
         self._driver.close()
 
     def run(self, total: int) -> None:
-        """Run until this many commits are done."""
         client, driver = self._client, self._driver
         for _ in range(AT_ONCE):
             self._go_on(self._write(total), None)

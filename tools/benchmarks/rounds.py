@@ -69,7 +69,6 @@ class Servers:
 
 
 class Medians(list[float]):
-    """The median of each figure over these `rounds`."""
 
     def __init__(self, rounds: list[list[float]]) -> None:
         super().__init__(statistics.median(figures) for figures in zip(*rounds))
@@ -78,7 +77,6 @@ class Medians(list[float]):
 
 def measure(workload: Workload, kinds: list[type[Peer]], servers: Servers,
             options: Any) -> dict[str, Medians]:
-    """Return {peer name: figures}."""
     rounds = options.rounds or (1 if options.quick or options.profile else workload.rounds)
     found: dict[str, list[list[float]]] = {kind.name: [] for kind in kinds}
     for number in range(rounds):
@@ -132,7 +130,6 @@ def figure(value: float) -> str:
 
 
 def show(workload: Workload, found: dict[str, Medians], kinds: list[type[Peer]]) -> None:
-    """Print the figures."""
     (first, ours), *others = [(kind.name, found[kind.name]) for kind in kinds]
     for number, (title, unit) in enumerate(workload.figures):
         line = '%-40s %s %8s %-9s' % (title, first, figure(ours[number]), unit)

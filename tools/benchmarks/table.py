@@ -21,7 +21,6 @@ def number(value: float) -> str:
 
 def rows(workload: Workload, found: dict[str, Medians],
          kinds: list[type[Peer]]) -> Iterator[str]:
-    """Return the table rows in Markdown."""
     ours = found[kinds[0].name]
     for column, (title, unit) in enumerate(workload.figures):
         if 'p99' in title:

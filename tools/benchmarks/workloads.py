@@ -38,7 +38,6 @@ def made_once(peer: Peer, work: str, *args: Any) -> str:
 
 
 def oids(peer: Peer, scale: Scale) -> str:
-    """Return the path of a list of oids."""
     return made_once(peer, 'fill', scale(5000))
 
 

@@ -102,7 +102,6 @@ def oids(amount: int) -> Pool:
 
 
 class Take(Operation):
-    """Result: an id."""
 
     __slots__ = 'pool',
 

@@ -128,7 +128,6 @@ class Slow:
         self._unlogged = 0              # how many were not logged since
 
     def drain(self) -> tuple[SlowOperation, ...]:
-        """Return and forget the latest slow operations."""
         latest = tuple(self._latest)
         self._latest.clear()
         return latest
@@ -165,7 +164,6 @@ class Slow:
             as_label(description), where[:MAX_NAME]))
 
     def read(self, client: 'Client', load: LoadObject, seconds: float) -> None:
-        """Record a slow read."""
         _, _, encoding, _, data, _ = load.result
         where = 'in a batch' if load.peer is None else 'from %s' % load.peer.id
         if load.tried:

@@ -11,7 +11,6 @@ if TYPE_CHECKING:
 
 
 class WhenReady(PrimaryRequest):
-    """Ends when the cluster can be used."""
 
     __slots__ = ()
 

@@ -12,7 +12,6 @@ LATE, RETRY = 'late', 'retry'   # timers
 
 
 class Operations:
-    """The unfinished operations of a client."""
 
     def __init__(self) -> None:
         # Ordered sets: all operations, and those to resume when something changes.
@@ -22,7 +21,6 @@ class Operations:
         self._logged: float | None = None         # when waiting was last logged
 
     def attempt(self, client: 'Client', operation: Operation) -> Operation:
-        """Start a new operation."""
         operation.resume(client)
         if not operation.done:
             self.wait_for(client, operation)
@@ -58,7 +56,6 @@ class Operations:
             client.set_timer(RETRY, client.now + limits.RECONNECT_DELAY)
 
     def retry(self, client: 'Client') -> None:
-        """Handle the RETRY timer."""
         self._retrying = False
         self.resume_stalled(client)
 

@@ -17,7 +17,6 @@ METADATA = 'p', b'', b'pack', b''
 
 
 def is_of_pack(metadata: StoredMetadata) -> bool:
-    """Return whether a pack wrote this transaction."""
     return (metadata.status, metadata.description) == (METADATA[0], METADATA[2])
 
 
@@ -60,7 +59,6 @@ class Change:
             raise
 
     def abort(self) -> None:
-        """Abort the transaction, unless it has ended."""
         with suppress(NEOStorageError):         # disconnected: storages forget it by themselves
             self._session.call(Client.abort_begun, self._beginning)
 

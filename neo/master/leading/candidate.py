@@ -119,7 +119,6 @@ class Candidate:
                 and not self.is_elected())
 
     def end_term(self) -> None:
-        """Abandon everything that was requested in this term."""
         self.ballot = None
         self._tables.abandon()
         self._members.end_term()

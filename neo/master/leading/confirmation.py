@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
 
 class ConfirmationRound(Context):
-    """The context of the ConfirmTerms of one round."""
 
     __slots__ = 'voters', 'confirmed', 'then'
 
@@ -78,7 +77,6 @@ class Confirmation:
             self._begin()
 
     def give_up(self) -> None:
-        """Drop all requests at the end of the term."""
         if self._round is not None:
             self._round.then = []
         self._round, self._waiting = None, []

@@ -56,7 +56,6 @@ class PeerMasters:
         return self._all.get(Address(*address)) if address else None
 
     def number_of(self, address: Address) -> int:
-        """Return the position of an address in the list."""
         return self.listed.index(address)
 
     def reached(self) -> list[PeerMaster]:
@@ -70,7 +69,6 @@ class PeerMasters:
                     and self.number_of(fellow.address) < self.number])
 
     def missing(self) -> str:
-        """Describe the peer masters that cannot be reached."""
         return ', '.join('the master at %s (%s)' % (
             readable(fellow.address), fellow.trouble or 'not contacted yet')
             for fellow in self if fellow.peer is None)

@@ -24,7 +24,6 @@ class RedirectedClients:
         self._visits: dict[bytes, Visits] = {}      # by identity, the least recent first
 
     def note(self, client: Peer, packet: Identify, primary: Peer) -> None:
-        """Record that a client is being sent to the primary."""
         now = self._node.now
         before = self._visits.pop(packet.identity, None)
         first = before.first if before is not None and before.primary is primary and (

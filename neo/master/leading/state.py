@@ -115,7 +115,6 @@ class State:
         self._changed = False
 
     def as_stored(self) -> dict[str, Any]:
-        """Return the dictionary for the store."""
         return {name: getattr(self, name) for name in self.NAMES} | {
             'table': stored(self.table), 'in_force': stored(self.in_force)}
 

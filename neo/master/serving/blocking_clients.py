@@ -142,7 +142,6 @@ class BlockingClients:
 
 
 class IdleQuestion(Context):
-    """The context of EndIdle."""
 
     __slots__ = '_asked_by', '_packet', '_what'
 

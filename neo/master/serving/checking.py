@@ -416,7 +416,6 @@ class Checking:
                                ' %s', self._count, self._result())
 
     def _result(self) -> str:
-        """Describe the result of the operator's check."""
         if self._found:
             text = '%d copies are wrong or in doubt' % self._found
         elif self._in_part:
@@ -475,7 +474,6 @@ class Checking:
             self._tables.write(table.condemned(cells))
 
     def _report_doubts(self, rows: Collection[int]) -> None:
-        """Report to the operator which copies cannot be trusted."""
         for id, peer in self._members.storages.items():
             there = {row for row in rows if row in self.doubtful
                      and id in self._tables.in_force.readable[row]}
@@ -492,7 +490,6 @@ class Checking:
                 self._unread[task.row, id, task.start, task.last] = task.reference
 
     def resume(self) -> None:
-        """Continue the comparisons that were waiting."""
         self._queue_unread()
         self._on_change()
 

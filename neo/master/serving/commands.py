@@ -102,7 +102,6 @@ def check(master: 'Master', peer: Peer, packet: Check, request_id: int) -> None:
 
 
 def check_text(table: PartitionTable, rows: list[int]) -> str:
-    """Describe what a check of these partitions does."""
     alone = [row for row in rows if len(table.readable[row]) == 1]
     text = '%s: %s. To see what cannot be repaired: neoctl print summary' % (
         rows_text(rows), 'checking the records' if alone == rows

@@ -24,7 +24,6 @@ class Outcomes:
         self._asked = 0                 # questions to storages that are not answered
 
     def __bool__(self) -> bool:
-        """Return whether any client is waiting."""
         return bool(self._waiting or self._asked)
 
     def wait(self, ttid: int, peer: Peer, request_id: int) -> None:
@@ -32,7 +31,6 @@ class Outcomes:
         self._waiting.setdefault(ttid, []).append((peer, request_id))
 
     def known(self, ttid: int, tid: int | None) -> None:
-        """Answer the clients that wait for this transaction."""
         for peer, request_id in self._waiting.pop(ttid, ()):
             self._node.answer(peer, request_id, WhatBecameOf.Answer(ttid, tid))
 

@@ -166,7 +166,6 @@ class Packing:
                     node.answer(peer, request_id, OrderPack.Answer(removed))
 
     def left(self, peer: Peer) -> None:
-        """Forget a storage that has disconnected."""
         self._progress.pop(peer, None)
         self._first.pop(peer, None)
         self.advance()

@@ -108,7 +108,6 @@ class Serving:
             self.taken(peer, rows, undos)
 
     def table_changed(self) -> None:
-        """Notify the parts of a newly committed table."""
         self.confirmation.renew()
         self.replication.table_changed()
         self.packing.table_changed()
@@ -120,7 +119,6 @@ class Serving:
         voting_masters.settle(self._master, self._master.members, self._master.tables)
 
     def lost(self, peer: Peer) -> None:
-        """Notify the parts of a lost storage or client."""
         if peer.kind == NodeKind.STORAGE:
             self.replication.left(peer)
             self.packing.left(peer)

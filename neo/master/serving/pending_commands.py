@@ -11,7 +11,6 @@ from ..tables import Tables
 
 
 class PendingCommands:
-    """The pending commands of one term."""
 
     def __init__(self, node: Node, tables: Tables) -> None:
         self._node, self._tables = node, tables

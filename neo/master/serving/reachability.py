@@ -141,7 +141,6 @@ class Reachability:
             self._node.set_timer(REACH, self._node.now)
 
     def review(self) -> None:
-        """Draw the conclusions from all reports."""
         if self._is_over:
             return
         self._expire()

@@ -86,7 +86,6 @@ class Replication:
             del self._ready[cell]
 
     def storages(self) -> list[Peer]:
-        """Return the storages that are catching up."""
         return [peer for peer, cells in self._cells.items() if cells]
 
     def table_changed(self) -> None:
@@ -207,7 +206,6 @@ class Replication:
         self._moved[peer] = self._node.now
 
     def is_advancing(self) -> bool:
-        """Return whether replication is in progress and advancing."""
         now = self._node.now
         return any(now - self._moved[peer] < limits.FILL_STUCK for peer in self.storages())
 

@@ -29,7 +29,6 @@ NOBODY = 'no admin node with `upstream-cluster` and `upstream-masters` is runnin
 
 
 class Standby:
-    """The standby state of one term."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  packing: Packing, truncation: Truncation, commands: PendingCommands) -> None:

@@ -80,7 +80,6 @@ class Finishing(Context):
 
 
 class Dropping(Context):
-    """The context of DropLocked."""
 
     __slots__ = 'transaction',
 
@@ -153,7 +152,6 @@ class Transactions:
         self.parked[packet.ttid] = peer, packet, request_id
 
     def are_parked(self, peer: Peer) -> bool:
-        """Return whether a transaction of this client is parked."""
         return peer in self._objects
 
     def take_parked(self) -> list[tuple[Peer, Finish, int]]:

@@ -96,7 +96,6 @@ class Creation:
         return ''
 
     def _create(self, term: int) -> PartitionTable:
-        """Create the cluster from all connected storages."""
         members = self._members
         self._cluster.create()
         members.forget()

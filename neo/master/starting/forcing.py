@@ -86,7 +86,6 @@ class Forcing:
         return self._acknowledged.in_timeline_of(table, self._tables.history_of(table))
 
     def answer_dry_run(self, states: States) -> None:
-        """Answer a dry run with what would be lost."""
         try:
             losses = Plan(self._members, self._tables, states, self._expected()).text()
         except Refused as refusal:
@@ -189,7 +188,6 @@ class Plan:
         return [id for id, tid in copies.items() if tid >= (self.tid or 0)]
 
     def text(self) -> str:
-        """Describe what the forced start loses."""
         texts = []
         if self.away:
             texts.append('%s %s left out: transactions that are only there are lost' % (

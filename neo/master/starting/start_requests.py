@@ -41,7 +41,6 @@ class StartRequests:
             self._node.refuse(order.peer, order.request_id, ErrorCode.NOT_READY, reason)
 
     def answer_dry_run(self, losses: str) -> None:
-        """Answer the dry run."""
         order, self.forced = self.forced, None
         if order is not None and order.peer.connection in self._node.peers:
             self._node.answer(order.peer, order.request_id, PlanForcedStart.Answer(losses))
@@ -58,7 +57,6 @@ class StartRequests:
                 ' and lose what is missing: neoctl start --force' % self._status.reason)
 
     def answer(self) -> None:
-        """Answer all requests, now that the cluster is running."""
         if self.forced is not None and self.forced.is_question:
             self.refuse_forced('there is nothing to force: the cluster is RUNNING')
         order, self.forced = self.forced, None

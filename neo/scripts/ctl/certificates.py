@@ -82,7 +82,6 @@ def checked(name: str) -> str:
 
 
 def host(text: str) -> x509.GeneralName:
-    """Parse a host name or address by which peers connect."""
     try:
         address = ip_address(text)
     except ValueError:
@@ -102,7 +101,6 @@ def host(text: str) -> x509.GeneralName:
 
 
 def command(what: str, directory: Path) -> str:
-    """Return a `neoctl cert` command to suggest."""
     elsewhere = [] if directory == Path(CERTIFICATES) else ['--dir', str(directory)]
     return '`%s`' % join(['neoctl', 'cert', *what.split(), *elsewhere])
 
@@ -386,7 +384,6 @@ def date(certificate: x509.Certificate) -> str:
 
 # -- files ------------------------------------------------------------------------------------
 def files(directory: Path, name: str) -> tuple[Path, Path]:
-    """Return the paths of the certificate and its key."""
     return directory / (name + '.crt'), directory / (name + '.key')
 
 

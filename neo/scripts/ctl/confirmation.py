@@ -3,7 +3,6 @@ import sys
 
 
 def is_terminal() -> bool:
-    """Return whether an operator can be asked interactively."""
     return all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
 
 

@@ -118,7 +118,6 @@ def _classes(usage: Usage, has_growth: bool, has_former: bool) -> Data:
 
 
 class Steps:
-    """Shows the progress of each of `number` scans."""
 
     def __init__(self, line: Line, number: int) -> None:
         self._line, self._number = line, number

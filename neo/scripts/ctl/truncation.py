@@ -81,14 +81,12 @@ class Survey:
 
 
 def as_options(tls: dict[str, str | None]) -> list[str]:
-    """Return the credentials as command-line options."""
     return [part for name, file in tls.items() if file
             for part in ('--' + name.replace('_', '-'), file)]
 
 
 def is_confirmed(description: DescribeCluster.Answer, tid: int, timeout: float,
              tls: dict[str, str | None]) -> bool:
-    """Show what will be removed, and ask for confirmation."""
     cluster = description.cluster
     try:
         found = Survey(description, tid, timeout, tls, COUNTED)

@@ -139,7 +139,6 @@ def _run(command: list[str], text: str) -> None:
 
 # -- startup of an admin node ---------------------------------------------------------------------
 def check(options: Namespace) -> None:
-    """Raise UsageError if the alert options are inconsistent."""
     for needed, keys in [('alert-email', ('smtp', 'alert-from')),
                          ('smtp', ('smtp-tls', 'smtp-ca', 'smtp-user', 'smtp-password-file'))]:
         for key in keys:

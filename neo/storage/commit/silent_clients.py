@@ -18,7 +18,6 @@ CHECKS = 4                      # per LOCK_PATIENCE
 
 
 class Question(Context):
-    """The context of DoesWait."""
 
     def __init__(self, silence: 'Silence', txn: Transaction) -> None:
         self._silence, self._txn = silence, txn

@@ -43,7 +43,6 @@ class Reserve:
             os.unlink(self.path)
 
     def release_all(self) -> None:
-        """Give the whole reserve back to the file system."""
         self._resize(0)
 
     # -- promises -------------------------------------------------------------------------

@@ -26,7 +26,6 @@ _state = attrgetter('st_size', 'st_mtime_ns')
 
 
 def left_behind(path: str) -> list[str]:
-    """Return the files that were set aside for this database."""
     return sorted(name for kind in (RESCUED, OVERWRITTEN)
                   for name in glob.glob(glob.escape(path + kind) + '*[0-9]'))
 

@@ -19,7 +19,6 @@ class UndoChains:
         return self._ends.get(oid, {})
 
     def followed(self, oid: int, passed: list[int], end: int) -> None:
-        """Remember that the `passed` revisions lead to `end`."""
         if len(passed) < SHORT:
             return
         if self._count > OF_ALL:

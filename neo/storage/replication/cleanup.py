@@ -38,7 +38,6 @@ class Cleanup:
             self.begin()
 
     def begin(self) -> None:
-        """Start over from the first transaction."""
         self._next_tid, self._open = 0, None
         self.stop()
         if self._state.leftovers and self._node.phase == ClusterState.RUNNING:

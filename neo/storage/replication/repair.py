@@ -242,7 +242,6 @@ class Repair:
 
 
 def _is_collected(revision: Outline) -> bool:
-    """Return whether a pack has found the object unreachable."""
     return not revision.has_data and revision.encoding == Encoding.COLLECTED
 
 

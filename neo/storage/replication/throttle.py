@@ -11,7 +11,6 @@ SEND, SCAN = 'send', 'scan'     # timers
 
 
 def pause_after(seconds: float, share: float = FILL_SHARE) -> float:
-    """Return the pause after a chunk that took so long."""
     return min(seconds * (1 / share - 1), FILL_BUSY)
 
 

@@ -145,7 +145,6 @@ class Import(Operation):
 
 
 class ImportQueue:
-    """The unfinished imports, in order."""
 
     def __init__(self) -> None:
         self.queue: list[Import] = []

@@ -155,7 +155,6 @@ class Transaction:
         return self.route(client, oid, None, ObjectSerial(oid, serial), RECORD_OVERHEAD)
 
     def _without_room(self, client: 'Client') -> list[Part]:
-        """Return the parts whose send window is full."""
         window = client.amounts.store_window
         return [part for part in self.parts.values() if part.unacked + part.size > window]
 

@@ -31,6 +31,5 @@ class Routing:
 
 
 def _outdated(table: PartitionTable) -> frozenset[str]:
-    """Return the storages that have an out-of-date cell."""
     return frozenset(id for readable, writable in zip(table.readable, table.writable)
                      if len(writable) > len(readable) for id in writable if id not in readable)

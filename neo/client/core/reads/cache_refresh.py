@@ -24,7 +24,6 @@ class AsOf(NamedTuple):
 
 
 class Changed(NamedTuple):
-    """The objects that have changed since a cache was saved."""
     past: tuple[Any, ...]               # of the client
     last: int                           # tid up to which this is known
     oids: Collection[int]

@@ -20,7 +20,6 @@ ELSEWHERE = frozenset([ErrorCode.NOT_READY, ErrorCode.NOT_HERE, ErrorCode.BROKEN
 
 
 class Discard(Context):
-    """Discards the answer to a withdrawn request."""
 
     __slots__ = ()
 
@@ -143,7 +142,6 @@ class Read(Operation):
         return True
 
     def take(self, client: 'Client', answer: Any) -> None:
-        """Complete the read with this answer."""
         self.succeed(client, answer.values())
 
     def refused(self, client: 'Client', peer: Peer, error: Error) -> None:

@@ -13,7 +13,6 @@ if TYPE_CHECKING:
 
 
 class MeasureStorage(Read):
-    """One part of a Measurement."""
 
     __slots__ = 'whole', 'storage'
     internal = True

@@ -93,7 +93,6 @@ class Ahead:
             self.send_queued(client)
 
     def send_queued(self, client: 'Client') -> None:
-        """Send the queued prefetches for which the window has room."""
         while self.later and len(self.coming) + limits.PREFETCHED_AT_ONCE <= limits.AHEAD_WINDOW:
             self.fetch(client, *self.later.popleft(), True)
 
