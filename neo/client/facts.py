@@ -4,8 +4,7 @@ from typing import Any
 from ..cluster.facts import Facts
 from ..cluster.ids import tid_text
 from .core.client import Client
-from .core.facts import Adopt, ReadFacts
-from .core.pack_requests import KeepGarbage
+from .core.primary_requests import Adopt, KeepGarbage, ReadFacts
 from .exception import RequestRefused
 from .packing.deletions import METADATA, is_of_pack
 

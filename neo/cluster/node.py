@@ -12,7 +12,8 @@ as neo.cluster.turn does it.  While something is in `node.background`, it gives 
 broken: it must be stopped with the effects of that turn undone.
 """
 import logging
-from collections import deque
+from collections import Counter, deque
+from collections.abc import Iterable
 from typing import Any
 
 from ..protocol import limits
@@ -20,7 +21,7 @@ from ..protocol.errors import ProtocolError
 from ..protocol.packets import ClusterStateChanged, Error, Identify, MastersKnown, Ping
 from ..protocol.types import ErrorCode, NodeKind, Protection
 from ..protocol.versions import PRESENT
-from . import events, liveness, places, roles
+from . import events, liveness, roles
 from .complaints import Complaints
 from .context import Context
 
@@ -333,7 +334,7 @@ class Node:
 
     def keep_waiting(self, peer, packet, request_id):
         """`peer` has said who it is with this Identify, which is answered later."""
-        if len(self.waiting) >= limits.MAX_CLIENTS and not places.make_room(
+        if len(self.waiting) >= limits.MAX_CLIENTS and not make_room(
                 self, [waiting for waiting, _, _ in self.waiting.values()], peer):
             raise Refused(ErrorCode.NOT_READY, '%d clients are already waiting, which is the limit'
                           % limits.MAX_CLIENTS)
@@ -514,3 +515,16 @@ class Node:
         self.strangers.pop(connection, None)
         self.waiting.pop(connection, None)
         return self.peers.pop(connection, None)
+
+
+def make_room(node: Node, peers: Iterable[Peer], newcomer: Peer) -> bool:
+    """Close the newest connection of the host that has the most `peers`.  Return False instead if
+    the newcomer's host would then have more than that host."""
+    there = list(peers)
+    counts = Counter([peer.host for peer in there])
+    host, count = counts.most_common(1)[0]
+    if count <= counts[newcomer.host] + 1:
+        return False
+    last = next(peer for peer in reversed(there) if peer.host == host)
+    node.drop(last, 'the connection limit is reached, and its host has %d connections' % count)
+    return True

@@ -1,9 +1,8 @@
 """Who comes to the master: it is accepted, refused, or kept waiting until the cluster runs."""
 from typing import Any
 
-from ..cluster.node import Peer, Refused
+from ..cluster.node import Peer, Refused, make_room
 from ..cluster.partition_table import FORGETS, would_forget
-from ..cluster.places import make_room
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, ErrorCode, NodeKind

@@ -3,7 +3,7 @@
     cluster, members, storages            which cluster this is, who is there, and who belongs to it
     admission, disconnections, suspicion  who comes, goes, or says nothing
     status, announcements                 what is told to whom
-    activity, vitals                      figures for the status page
+    activity                              figures for the status page
     conflicts                             on which objects clients conflict
     acknowledged                          which commits the databases must hold
     backups                               when the last one was made
@@ -20,17 +20,16 @@ it: here, and in the handlers of packets.
 from functools import partial
 from typing import cast
 
-from ..cluster import vitals as own_vitals
+from ..cluster import vitals
 from ..cluster.ids import tid_text
 from ..cluster.node import Node, handler_table
 from ..cluster.quorum import agree, half
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import ClusterState, NodeKind
-from . import (acknowledged, activity, admission, backups, conflicts, disconnections, outdating,
-               vitals)
+from . import acknowledged, activity, admission, backups, conflicts, disconnections, outdating
 from .acknowledged import SHARE, Acknowledged
-from .activity import Activity
+from .activity import Activity, AllVitals
 from .announcements import Announcements
 from .backups import Backups
 from .cluster import Cluster
@@ -41,8 +40,7 @@ from .leading.election import CANVASS, Election
 from .leading.hand_over import HAND_OVER, HandOver
 from .leading.links import Links
 from .leading.peer_masters import PeerMasters
-from .leading.redirected_clients import RedirectedClients
-from .leading.redirection import Redirection
+from .leading.redirection import RedirectedClients, Redirection
 from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
@@ -60,7 +58,6 @@ from .stopping import STOP, Stopping
 from .storages import Storages
 from .suspicion import Suspicion
 from .tables import PENDING, Tables
-from .vitals import AllVitals
 
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
 STOPPING = ClusterState.STOPPING
@@ -448,5 +445,5 @@ class Master(Node):
     handlers = handler_table(
         acknowledged,
         activity, backups, candidate, commits, confirmation, conflicts, facts, replication, standby,
-        forcing, hand_over, commands, outcomes, outdating, own_vitals, packing, reachability,
+        forcing, hand_over, commands, outcomes, outdating, packing, reachability,
         reports, retiring, truncation, vitals, voter)

@@ -6,7 +6,10 @@ that its sender is there.  Nothing is taken on trust:
 a length is checked before any memory is taken, what arrays announce before they are made, types
 before a node sees them.
 """
+import zlib
+from collections.abc import Sequence
 from struct import Struct
+from typing import Any
 
 import msgpack
 
@@ -198,3 +201,23 @@ class Decoder:
             # An idle connection does not keep the memory of the largest frame it has seen.
             buffer.clear()
             self._start = 0
+
+
+def deflated(answer: Any) -> list[bytes]:
+    """Compress the answer, for a slow link, into parts that fit in a field of another one."""
+    frame = encode(answer, 1)[HEADER_SIZE:]
+    data = zlib.compress(frame, 1 if len(frame) <= limits.MAX_DEFLATED else 0)
+    return [data[start:start + limits.MAX_OBJECT]
+            for start in range(0, len(data), limits.MAX_OBJECT)]
+
+
+def inflated(parts: Sequence[bytes]) -> Any:
+    """Decompress and validate an answer.  Raise ProtocolError if it is invalid."""
+    reader = zlib.decompressobj()
+    try:
+        frame = reader.decompress(b''.join(parts), limits.MAX_FRAME)
+    except zlib.error as error:
+        raise ProtocolError('a compressed answer is corrupt: %s' % error) from None
+    if not reader.eof:
+        raise ProtocolError('a compressed answer is incomplete, or too long')
+    return decode(frame)[0]

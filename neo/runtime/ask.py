@@ -1,8 +1,7 @@
 """One question to an admin node, or to several, as a plain call."""
 import random
 
-from ..ctl.choice import Choice
-from ..ctl.node import Ctl
+from ..ctl.node import Choice, Ctl
 from . import clock
 from .driver import Driver
 

@@ -19,11 +19,11 @@ from .. import __version__
 from ..backup import report
 from ..backup.backup import Backup
 from ..backup.branches import Branch, Span, choose
+from ..backup.copying import SHARE
 from ..backup.errors import BackupError, Damaged
 from ..backup.directory import Directory
 from ..backup.merging import read_merged
 from ..backup.objects import ObjectRestore
-from ..backup.pace import SHARE
 from ..backup.restore import BackupSide, ClusterSide, FileSide, Restore
 from ..backup.seals import read_key
 from ..backup.source import Source

@@ -4,15 +4,15 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from ..client.core.client import Client
-from ..client.core.facts import Adopt, ReadFacts
 from ..client.core.operation import Operation
+from ..client.core.primary_requests import Adopt, ReadFacts
 from ..client.core.reads.scans import Chunk, RecordsChunk, TransactionsChunk
 from ..client.exception import RequestRefused, TransactionFailed
 from ..client.iteration import merged
 from ..cluster.facts import Facts
 from ..cluster.node import Peer
 from ..cluster.partition_table import PartitionTable
-from ..protocol.deflation import inflated
+from ..protocol.codec import inflated
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import CopyHistory, ListRecords, ListTransactions
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, Pack, StoredMetadata, StoredRecord

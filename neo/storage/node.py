@@ -7,7 +7,7 @@ from ..protocol.packets import Identify, Load
 from ..protocol.types import ClusterState, NodeKind
 from . import (activity, backups, masters, reads, serve_clients, serve_master, shrinking,
                truncation, undo)
-from .activity import Activity
+from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT, StorageBase
 from .commit.preparing import PREPARE, Preparing
 from .commit.reservations import UNCLAIMED, Reservations
@@ -28,7 +28,6 @@ from .replication.replicator import FILL, Filling
 from .replication.sources import Sources
 from .replication.throttle import SCAN, Throttle
 from .replication.watermarks import Cells
-from .stopwatch import Stopwatch
 
 CHECKPOINT = 'checkpoint'       # timer
 RETIREMENT = 'retirement'       # timer

@@ -1,7 +1,7 @@
 """What a storage lets clients read, and other storages copy: never something of which others may
 not know yet."""
 from ..cluster.node import Refused, handles
-from ..protocol.deflation import deflated
+from ..protocol.codec import deflated
 from ..protocol.packets import (CopyHistory, ListObjects, ListRecords, ListTransactions, Load,
                                 LoadSome, Measure, ObjectHistory, RowsTold)
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, NodeKind, RecordPosition,

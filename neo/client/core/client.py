@@ -14,7 +14,7 @@ from ...protocol.packets import ListObjects, ListRecords, ListTransactions, Obje
 from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
-from . import id_blocks, sync
+from . import id_blocks
 from .commit.finish import Finishing
 from .commit.import_batch import Import
 from .commit.states import FINISHING, VOTED
@@ -22,7 +22,7 @@ from .commit.transaction_waits import Begin
 from .metrics import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
-from .pack_requests import PackRequest
+from .primary_requests import PackRequest, Synchronization, WhenReady
 from .reads import cache_refresh, loads, measurement, scans, undo_reads
 
 
@@ -30,11 +30,11 @@ class Client(ClientNode):
 
     # -- reads ------------------------------------------------------------------------------
     def when_ready(self):
-        return self.attempt(sync.WhenReady())
+        return self.attempt(WhenReady())
 
     def sync(self):
         """Result: the last tid anybody has heard of; invalidations up to it have come."""
-        return self.attempt(sync.Synchronization())
+        return self.attempt(Synchronization())
 
     def forget(self, oid, tid):
         """The data of this revision are broken."""

@@ -1,15 +1,18 @@
 """The connections of a client to storages: one to each that the primary has announced."""
 import logging
 from collections import deque
+from typing import TYPE_CHECKING
 
 from ...cluster.addresses import readable
 from ...cluster.context import Context
 from ...cluster.discovery import BackOff
 from ...cluster.node import check_announced
 from ...protocol import limits
-from ...protocol.packets import Abort, Ping
-from ...protocol.types import NodeKind, NodeState
-from .unreachable import UnreachableReport
+from ...protocol.packets import Abort, CannotReach, Ping
+from ...protocol.types import NodeKind, NodeState, Unreached
+
+if TYPE_CHECKING:
+    from .client import Client
 
 TIMER = 'link '                 # … and the id of a storage
 
@@ -255,3 +258,34 @@ class Links:
             client.storage_lost(link.id, reason)
         if link.running:
             client.set_timer(TIMER + link.id, client.now + link.back_off.next())
+
+
+class UnreachableReport:
+    """Reports to the primary the storages that have been unreachable for UNREACHABLE_AFTER."""
+
+    def __init__(self) -> None:
+        self._failing_since: dict[str, float] = {}      # by storage id
+        self.reported: dict[str, str] = {}              # storage id -> reason
+
+    def connecting(self, client: 'Client', id: str) -> None:
+        self._failing_since.setdefault(id, client.now)
+
+    def failed(self, client: 'Client', id: str, reason: str) -> None:
+        if client.now - self._failing_since.get(id, client.now) >= limits.UNREACHABLE_AFTER:
+            self.report(client, id, reason)
+
+    def report(self, client: 'Client', id: str, reason: str) -> None:
+        if self.reported.get(id) != reason:
+            self.reported[id] = reason
+            self._send(client)
+
+    def withdraw(self, client: 'Client', id: str) -> None:
+        """Withdraw the report: the storage answers again, or the primary knows that it is down."""
+        self._failing_since.pop(id, None)
+        if self.reported.pop(id, None) is not None:
+            self._send(client)
+
+    def _send(self, client: 'Client') -> None:
+        client.report(CannotReach(tuple([
+            Unreached(id, reason[:limits.MAX_FAILURE])
+            for id, reason in self.reported.items()][:limits.MAX_NODES]), client.read_only))

@@ -12,7 +12,7 @@ from ...protocol.limits import CONFLICTS_KEPT, CONFLICTS_TOLD, MAX_NAME, SLOW_OF
 from ...protocol.packets import ConflictsMet, ReportBackup, TellActivity
 from ...protocol.types import MAX_ID, Conflicts, NodeKind, SlowOperation, Spent, as_label
 from .commit.transactions import Transaction
-from .pack_requests import PrimaryRequest
+from .primary_requests import PrimaryRequest
 from .reads.loads import LoadObject
 
 if TYPE_CHECKING:

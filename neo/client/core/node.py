@@ -3,13 +3,12 @@
 Each part keeps its own state, and receives the client with each call:
 
     primary.py, links.py            the connections to the primary and to the storages
-    unreachable.py                  the storages that cannot be reached, as reported to the primary
     operation.py, wait_timeout.py   an application's requests, and how long they may wait
     id_blocks.py                    ids allocated in advance
     reads/                          loads, scans, failover, read-ahead and the cache
     commit/                         transactions and imports, from begin to finish, and retries
-    invalidations.py, sync.py       the order in which ZODB learns of commits; waiting for them
-    pack_requests.py, facts.py      other requests to the primary
+    invalidations.py                the order in which ZODB learns of commits
+    primary_requests.py             packs, syncs and other requests to the primary
     metrics.py                      reports of activity, backups, conflicts and slow operations
     inherited_state.py              what a client takes over from the one that it replaces
 
@@ -21,7 +20,7 @@ from ...cluster.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind, TableKey
-from . import id_blocks, links, metrics, pack_requests, primary
+from . import id_blocks, links, metrics, primary, primary_requests
 from .commit import finish, idle, outages, promises, retry, transactions
 from .commit.batching import Batching
 from .commit.finish import Finishing, Outcomes
@@ -48,7 +47,8 @@ class ClientNode(Node):
     """`masters` are (host, port), `name` is what the operator reads of this process."""
 
     kind = NodeKind.CLIENT
-    handlers = handler_table(primary, promises, transactions, finish, idle, pack_requests, metrics)
+    handlers = handler_table(primary, promises, transactions, finish, idle, primary_requests,
+                             metrics)
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='', around=0,
@@ -107,7 +107,7 @@ class ClientNode(Node):
         self.seek.know(legacy.masters)
         self.outcomes.inherit(legacy)
         if legacy.keeps_garbage:
-            self.keeping = pack_requests.KeepGarbage(False)
+            self.keeping = primary_requests.KeepGarbage(False)
 
     @property
     def past(self):

@@ -7,7 +7,7 @@ from ..access import Access, Session
 from ..core.client import Client
 from ..core.commit.transactions import Transaction
 from ..core.operation import Operation
-from ..core.pack_requests import REVERTED
+from ..core.primary_requests import REVERTED
 from ..exception import NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..history import wait_for
 

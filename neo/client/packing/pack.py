@@ -6,7 +6,7 @@ from contextlib import closing, suppress
 from ...cluster.ids import tid_at, tid_text
 from ...runtime.locks import reentrant_lock
 from ..core.client import Client
-from ..core.pack_requests import KeepGarbage
+from ..core.primary_requests import KeepGarbage
 from ..exception import BrokenData, NEOStorageError, RequestRefused
 from ..iteration import chunks
 from . import references

@@ -20,7 +20,7 @@ from ...protocol.types import CellState, CheckedRow, ClusterState, ErrorCode, No
 from ..announcements import ordered
 from . import departing_cells
 from .checking import Task
-from .dropped_storages import dismiss
+from .retiring import dismiss
 
 if TYPE_CHECKING:
     from ..node import Master

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from ...cluster.node import Peer
 from ...protocol.types import ClusterState, NodeKind, TableKey
-from ..leading import voting_masters
+from ..leading.election import settle_voters
 from ..leading.confirmation import Confirmation
 from ..past_cells import BEFORE_ALL
 from . import commands
@@ -13,7 +13,6 @@ from .checking import CHECK, MEND, Checking
 from .clock import Clock
 from .commits import Commits
 from .departing_cells import Departures
-from .dropped_storages import DroppedStorages
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
 from .oids import Oids
@@ -22,7 +21,7 @@ from .packing import PACK, Packing
 from .pending_commands import PendingCommands
 from .reachability import REACH, Reachability
 from .replication import FILL, Replication
-from .retiring import Retiring
+from .retiring import DroppedStorages, Retiring
 from .standby import Standby
 from .transactions import Finishing, Transactions
 from .truncation import Truncation
@@ -116,7 +115,7 @@ class Serving:
         self.settle_masters()
 
     def settle_masters(self) -> None:
-        voting_masters.settle(self._master, self._master.members, self._master.tables)
+        settle_voters(self._master, self._master.members, self._master.tables)
 
     def lost(self, peer: Peer) -> None:
         if peer.kind == NodeKind.STORAGE:

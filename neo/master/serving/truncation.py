@@ -4,7 +4,7 @@
     command    a table that starts a new timeline; once it is committed, no node can bypass it
     recover    in another term: in-doubt transactions are resolved as usual
     remove     each storage of a previous timeline removes what is above, durably, before it serves
-               (starting/removal.py)
+               (starting/verification.py)
 """
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, NamedTuple

@@ -4,7 +4,7 @@
                transactions, are out of date
     find       was a transaction that is only locked there unlocked elsewhere?
     resolve    keep what was acknowledged, or is everywhere; drop the rest, everywhere
-    remove     what was truncated, where it is still there (removal.py)
+    remove     what was truncated, or left out by a forced start (serving/truncation.py)
     serve      unlock what was kept
 
 If a needed storage is lost, recovery restarts and cancels these steps.
@@ -17,15 +17,15 @@ from ...cluster import timelines
 from ...cluster.formatting import ranges, rows_text
 from ...cluster.ids import node_order, tid_text
 from ...cluster.node import Node, Peer
-from ...protocol.packets import Error, FindTransactions, Settle, Unlock
-from ...protocol.types import ClusterState, RowTid, Span, Unfinished
+from ...cluster.timelines import as_of_now, binding, is_removed, missed
+from ...protocol.packets import Error, FindTransactions, RemoveAbove, Settle, Unlock
+from ...protocol.types import ClusterState, Cut, RowTid, Span, Unfinished
 from ..acknowledged import Acknowledged
 from ..members import Members
 from ..round import Obedience, Poll, Round
 from ..status import Status
 from ..tables import Cell, Tables
 from . import in_doubt
-from .removal import removal, remove, there
 from .start_requests import StartRequests
 
 # Nodes left out by a forced start may have given more oids, whose objects clients still hold.
@@ -181,3 +181,24 @@ class Verification:
         if packet:
             node.ask(peer, packet, Obedience())
         return True
+
+
+def removal(cuts: tuple[Cut, ...], peer: Peer) -> RemoveAbove | None:
+    """Return the request that brings this storage to the current timeline, or None."""
+    span = missed(cuts, peer.data.grant.history)
+    return RemoveAbove(cuts[-1].history, *span) if span else None
+
+
+def remove(node: Node, tables: Tables, answers: dict[Peer, Any],
+           then: Callable[[dict[Peer, Any]], None]) -> None:
+    """Truncate the storages that gave these `answers` to Settle, and call `then` with the updated
+    answers."""
+    questions = {peer: removal(tables.in_force.cuts, peer) for peer in answers}
+    Round(node, tables, {peer: packet for peer, packet in questions.items() if packet},
+          lambda removed: then({**answers, **removed}))
+
+
+def there(cuts: tuple[Cut, ...], history: bytes, tids: Iterable[int]) -> list[int]:
+    """Map tids to the current timeline, omitting those that were removed."""
+    now, kept = [as_of_now(cuts, history, tid) for tid in tids], binding(cuts)
+    return [tid for tid in now if not is_removed(kept, tid)]

@@ -2,7 +2,8 @@
 
 All files are in one directory: ca.crt and ca.key for the CA, NAME.crt and NAME.key for a node or
 client.  Certificates that were renewed while still valid are kept in former.pem, so that revoking
-their name covers them.  Anyone who has ca.key can issue certificates.
+their name covers them.  Anyone who has ca.key can issue certificates.  The revocation list (CRL)
+follows the certificate in ca.crt, so that nodes get it with a file that they read anyway.
 """
 import os
 import re
@@ -29,7 +30,6 @@ from ...cluster.roles import (ADMIN, CLIENT, MASTER, NODE, NODES, READER, STORAG
 from ...ctl.commands import CERTIFICATES
 from ...ctl.show import aligned, count, without_end
 from ..conf_file import UsageError
-from .revocation import revoked, signed_list
 
 if not hasattr(x509.Certificate, 'not_valid_after_utc'):
     raise ImportError('cryptography is older than 42')
@@ -45,6 +45,7 @@ MAX_NAME = 64                           # characters of a common name in X.509
 LABEL = '[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?'
 HOST = re.compile(r'(%s\.)*(?![0-9]+$)%s' % (LABEL, LABEL))
 PRIVATE, PUBLIC = 0o600, 0o644          # modes of files
+LIST = re.compile(rb'-----BEGIN X509 CRL-----.*?-----END X509 CRL-----\n?', re.S)
 
 
 # -- arguments --------------------------------------------------------------------------------
@@ -443,3 +444,23 @@ def like(path: Path, descriptor: int, mode: int) -> None:
         os.fchown(descriptor, previous.st_uid, previous.st_gid)
     # The group may read a private key if the operator allowed that; other users never.
     os.fchmod(descriptor, S_IMODE(previous.st_mode) & (0o640 if mode == PRIVATE else 0o666))
+
+
+def revoked(path: Path) -> set[int]:
+    """Return the serial numbers that this ca.crt revokes."""
+    return {entry.serial_number for text in LIST.findall(path.read_bytes())
+            for entry in x509.load_pem_x509_crl(text)}
+
+
+def signed_list(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey,
+                serials: Iterable[int], now: datetime) -> bytes:
+    """Return a CRL to append to the CA certificate, valid for as long as that certificate."""
+    builder = x509.CertificateRevocationListBuilder(
+        issuer_name=certificate.subject, last_update=certificate.not_valid_before_utc,
+        next_update=certificate.not_valid_after_utc)
+    builder = builder.add_extension(x509.CRLNumber(int(now.timestamp())), False).add_extension(
+        x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), False)
+    for number in sorted(serials):
+        builder = builder.add_revoked_certificate(x509.RevokedCertificateBuilder(
+            serial_number=number, revocation_date=now.astimezone(timezone.utc)).build())
+    return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)

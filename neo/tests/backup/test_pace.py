@@ -1,7 +1,8 @@
 """When a backup pauses."""
+from ...backup.copying import LONGEST, Pace
+
 import pytest
 
-from ...backup.pace import LONGEST, Pace
 
 
 def pauses(share: float, tid: int, commits: bool, step: float = 0.025) -> list[float]:

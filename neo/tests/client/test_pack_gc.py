@@ -1,7 +1,7 @@
 """A client with `pack-gc false` tells the cluster."""
 import pytest
 
-from ...client.core.pack_requests import KEEP, KeepGarbage
+from ...client.core.primary_requests import KEEP, KeepGarbage
 from ...client.exception import ClusterUnavailable, RequestRefused
 from ...protocol.packets import SetPackGc
 from ...protocol.types import ErrorCode

@@ -1,7 +1,7 @@
 """What daemons say of their processes is collected for who asks."""
 from typing import Any
 
-from neo.master.vitals import PAUSE
+from neo.master.activity import PAUSE
 from neo.protocol.packets import DescribeVitals, TellVitals
 from neo.protocol.types import Vitals
 

@@ -2,8 +2,8 @@
 import zlib
 
 import pytest
+from neo.protocol.codec import deflated, inflated
 
-from neo.protocol.deflation import deflated, inflated
 from neo.protocol.errors import ProtocolError
 from neo.protocol.packets import ListRecords
 from neo.protocol.types import StoredRecord

@@ -14,8 +14,7 @@ import pytest
 from neo.runtime.secret import Secrets
 from neo.runtime.tls import Certificates
 from neo.scripts import neoctl
-from neo.scripts.ctl.certificates import CLIENT, NODE, init, issue, listed, read_certificate
-from neo.scripts.ctl.revocation import LIST
+from neo.scripts.ctl.certificates import CLIENT, LIST, NODE, init, issue, listed, read_certificate
 
 from ..pages import text
 from ..process.test_operations import commands, pattern

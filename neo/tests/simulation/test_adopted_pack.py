@@ -2,8 +2,8 @@
 from typing import Any
 
 import pytest
+from neo.client.core.primary_requests import Adopt
 
-from neo.client.core.facts import Adopt
 from neo.cluster.facts import Facts
 from neo.protocol.versions import NEO_2_1, OLDEST
 from neo.simulation.simulation import Simulation

@@ -4,8 +4,8 @@ from random import Random
 from typing import Any
 
 import pytest
+from neo.client.core.primary_requests import KeepGarbage
 
-from neo.client.core.pack_requests import KeepGarbage
 from neo.protocol.types import MAX_ID
 from neo.simulation.collecting import Trees, collect, cut_off_after, lacking
 from neo.simulation.packs import put_back

@@ -1,10 +1,13 @@
-"""Requests to the primary about packs: to pack, and to disable garbage collection."""
+"""Requests to the primary: packs, syncs, and the facts of a history (neo/cluster/facts.py)."""
 import logging
 from typing import TYPE_CHECKING, Any
 
+from ...cluster.facts import Facts
 from ...cluster.ids import tid_text
 from ...cluster.node import Peer, handles
-from ...protocol.packets import Error, OrderPack, PackAdvanced, SetPackGc
+from ...protocol.errors import ProtocolError
+from ...protocol.packets import (AdoptFacts, Error, MayBeAhead, NextOid, OrderPack, PackAdvanced,
+                                 SetPackGc, Sync)
 from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ..exception import RequestRefused, exception_for
 from .operation import Operation
@@ -134,3 +137,72 @@ def advanced(client: 'Client', peer: Peer, packet: PackAdvanced, request_id: int
     for operation in client.operations.unfinished:
         if isinstance(operation, PackRequest):
             operation.part, operation.removed = packet.done / 1000, packet.removed
+
+
+class WhenReady(PrimaryRequest):
+
+    __slots__ = ()
+
+    def send(self, client: 'Client') -> None:
+        self.succeed(client)
+
+
+class Synchronization(PrimaryRequest):
+    """Result: the last acknowledged tid; the client has received all invalidations up to it."""
+
+    __slots__ = ()
+
+    def send(self, client: 'Client') -> None:
+        client.ask(client.primary, Sync(), self)
+
+    def answered(self, client: 'Client', peer: Peer, answer: Sync.Answer) -> None:
+        if answer.last_tid > client.heard:
+            client.operations.stall(self)
+            raise ProtocolError('the last transaction is %#x according to a sync, but %#x according'
+                                ' to invalidations'
+                                % (answer.last_tid, client.heard))
+        if client.told.are_held:
+            client.operations.stall(self)       # ZODB would not have them yet
+        else:
+            self.succeed(client, answer.last_tid)
+
+    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+        client.operations.stall(self)
+        client.operations.retry_soon(client)
+
+
+class ReadFacts(PrimaryRequest):
+    """Result: the Facts of the cluster.  A primary of NEO 2.1 does not report `next_oid`."""
+
+    __slots__ = ()
+
+    def send(self, client: 'Client') -> None:
+        if client.primary.knows(NextOid):
+            client.ask(client.primary, NextOid(), self)
+        else:
+            self.succeed(client, Facts.of_table(client.table))
+
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+        self.succeed(client, Facts.of_table(client.table, answer.next_oid))
+
+
+class Adopt(PrimaryRequest):
+    """Have the cluster adopt the pack and the oids of these Facts, or note whether it is
+    `restoring`.  Result: False if its primary is older than NEO 2.2, and cannot do that."""
+
+    __slots__ = 'facts', 'restoring'
+
+    def __init__(self, facts: Facts, restoring: bool | None = None) -> None:
+        super().__init__()
+        self.facts, self.restoring = facts, restoring
+
+    def send(self, client: 'Client') -> None:
+        if client.primary.knows(AdoptFacts):
+            client.send(client.primary, MayBeAhead())   # another cluster has given out these oids
+            client.ask(client.primary, AdoptFacts(
+                self.facts.packed, self.facts.collected, self.facts.next_oid, self.restoring), self)
+        else:
+            self.succeed(client, False)
+
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+        self.succeed(client, True)
