@@ -7,6 +7,7 @@ from ..client.exception import NEOStorageError, RequestRefused
 from ..protocol.types import NO_PACK
 
 PAUSE = 3.0                     # seconds between two orders, on average
+EXCUSED = 'is running', 'was reverted'      # in refusals that may occur while nothing is wrong
 
 
 class Packer:
@@ -47,7 +48,7 @@ class Packer:
             yield client.order_pack(self.last, collected if self.collects else 0)
             counts['packs'] += 1
         except RequestRefused as error:
-            if 'is running' not in str(error) and 'was reverted' not in str(error):
+            if not any(text in str(error) for text in EXCUSED):
                 self.calm.failed(None, began, error)
             counts['packs refused'] += 1
         except NEOStorageError as error:

@@ -207,7 +207,7 @@ def order_pack(master: 'Master', peer: Peer, packet: OrderPack, request_id: int)
     # they found before a truncation; for an older client, the timeline is unknown.
     cuts = binding(master.tables.cuts) if peer.version >= NEO_2_1 else master.tables.cuts
     if packet.collected > last_told or is_removed(cuts, packet.collected):
-        raise Refused(ErrorCode.REFUSED, 'the cluster has been truncated since the pack began')
+        raise refused('the cluster was reverted to an earlier state after the pack began')
     if master.truncations:
         raise Refused(ErrorCode.NOT_READY, 'the cluster is being truncated')
     master.serving.packing.order(peer, request_id, packet)

@@ -104,7 +104,7 @@ def test_what_is_broken_in_one_of_two_copies_is_not_lost():
         storage.reply(Settle, 0)
     for storage in alone.storage, other:
         storage.reply(RemoveAbove, 0)
-    assert 'broken' not in alone.admin.take(ForceStart.Answer)[0].message
+    assert 'corrupt' not in alone.admin.take(ForceStart.Answer)[0].message
 
 
 def test_an_older_copy_takes_all_rows_back():

@@ -96,7 +96,7 @@ def test_another_one_is_refused(desk):
         lock(storage)
     last = desk.talk.node.serving.transactions.last_told
     for tid, collected, text in ((last, last, 'is running'), (last + 1, last, 'the last'),
-                                 (desk.told, last + 1, 'has been truncated')):
+                                 (desk.told, last + 1, 'was reverted')):
         desk.order(tid, collected, other)
         error, _ = other.take(Error)
         assert error.error == ErrorCode.REFUSED and text in error.message

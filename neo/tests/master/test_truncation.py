@@ -8,6 +8,7 @@ from neo.protocol.packets import (Check, Digest, Error, FindLast, FindTransactio
 from neo.protocol.types import (MAX_TID, NO_PACK, CheckedRow, ClusterState, Cut, ErrorCode,
                                 Imported, NodeKind, RowTid, Span, Table, Unfinished)
 from neo.protocol.versions import NEO_2_0, PRESENT
+from neo.simulation.packs import EXCUSED
 
 from .conversation import (CLUSTER, Conversation, Party, begin, finish, grant, lock, running, table,
                            write)
@@ -117,7 +118,9 @@ def test_what_was_found_in_the_former_history_is_not_packed():
     assert talk.node.serving.transactions.last_told > tids[1]
     talk.step(events.Speaks(client.connection, NEO_2_0))
     client.say(OrderPack(tids[0], tids[1]))
-    assert 'has been truncated' in client.take(Error)[0].message
+    refusal = client.take(Error)[0].message
+    assert any(text in refusal for text in EXCUSED)         # the simulation recognizes it
+    assert 'was reverted' in refusal
 
 
 def test_a_cut_beside_the_former_release_is_the_same_on_each_disk():

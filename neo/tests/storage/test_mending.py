@@ -315,7 +315,7 @@ def test_what_was_not_named_is_packed_and_forgotten_once_it_is_whole(script: Any
     script.m.say(FoundEqual((1, 2)))
     script.slices()
     assert [it.tid for it in script.engine.history(2, 99, 9)] == [15]
-    assert 'broken' not in conditions(script)[-1][0]
+    assert 'corrupt' not in conditions(script)[-1][0]
 
 
 def test_what_is_still_to_be_packed_is_not_compared(script: Any) -> None:
