@@ -1,6 +1,4 @@
 """Current and past throughput and latency, derived from the primary's counters."""
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from itertools import zip_longest

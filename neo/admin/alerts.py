@@ -27,7 +27,6 @@ Key = tuple[str, str]
 
 @dataclass
 class Event:
-    """A current or past problem."""
     text: str
     changed: float              # when it appeared or disappeared
     active: bool = True

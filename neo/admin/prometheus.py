@@ -53,8 +53,7 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
     found = summary.summary(description)
     level, _ = health.check(description)
     lose = found['may_lose'] or {'storages': -1, 'machines': -1}
-    yield 'neo_status', '0: healthy, 1: needs attention, 2: not serving', [
-        ({}, level)]
+    yield 'neo_status', '0: healthy, 1: needs attention, 2: not serving', [({}, level)]
     yield 'neo_running', '1 while the cluster is RUNNING', [
         ({}, int(description.state == ClusterState.RUNNING))]
     yield 'neo_may_lose', 'Storages or machines that can fail safely; -1: not serving', [
@@ -83,8 +82,7 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
 
 def counters(activity: DescribeActivity.Answer) -> Iterator[tuple[str, str, Samples]]:
     yield 'neo_conflicts_total', 'Conflicts, including resolved ones', [({}, activity.conflicts)]
-    yield 'neo_written_bytes_total', 'Bytes committed by clients', [
-        ({}, activity.written)]
+    yield 'neo_written_bytes_total', 'Bytes committed by clients', [({}, activity.written)]
     yield 'neo_storage_read_objects_total', 'Objects that clients read from the storage', [
         ({'node': it.storage}, it.objects) for it in activity.storages]
     yield 'neo_storage_read_bytes_total', 'Bytes that clients read from the storage', [
@@ -95,7 +93,6 @@ def histograms(activity: DescribeActivity.Answer) -> Iterator[
         tuple[str, str, list[tuple[dict[str, str], Durations]]]]:
     yield 'neo_commit_duration_seconds', 'Commit latency, as seen by clients', [
         ({}, activity.commits)]
-    yield 'neo_read_duration_seconds', 'Read latency on a client cache miss', [
-        ({}, activity.reads)]
+    yield 'neo_read_duration_seconds', 'Read latency on a client cache miss', [({}, activity.reads)]
     yield 'neo_storage_commit_duration_seconds', 'Time for the storage to make a commit durable', [
         ({'node': it.storage}, it.commits) for it in activity.storages]

@@ -35,7 +35,6 @@ def plain(problem: str | None, well: str = 'ok') -> Answer:
 
 
 def live(description: DescribeCluster.Answer, activity: Activity, query: dict[str, str]) -> Answer:
-    """Report that this process responds."""
     return plain(None)
 
 
@@ -70,7 +69,6 @@ def status(description: DescribeCluster.Answer, activity: Activity,
 
 def history(description: DescribeCluster.Answer, activity: Activity,
             query: dict[str, str]) -> Answer:
-    """Return the data for the page's charts."""
     return as_json(activity.history())
 
 

@@ -162,8 +162,7 @@ class Backup:
             if error.errno not in FULL_DISK:
                 raise
             self._notify('%s: %s. The backup is complete, but its extent was not recorded. Free'
-                      ' some disk space'
-                      % (self._directory.path, error.strerror))
+                      ' some disk space' % (self._directory.path, error.strerror))
 
     def _report(self, state: State) -> None:
         self._record_extent()

@@ -39,8 +39,7 @@ class Branch:
         self.problem = None
         if not self.files or self.last < extent.last:
             self.problem = 'branch %d is incomplete %s: a file is damaged or missing' % (
-                self.number,
-                'after ' + tid_text(self.last) if self.last else 'from its start')
+                self.number, 'after ' + tid_text(self.last) if self.last else 'from its start')
 
     def _inherit(self, origin: Summary, earlier: Mapping[int, 'Branch']) -> bool:
         parent = earlier.get(origin.parent)

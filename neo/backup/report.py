@@ -55,7 +55,6 @@ def other_remedy(directory: Directory) -> str:
 
 
 def read_all(directory: Directory, progress: Progress) -> None:
-    """Read every file, so that the directory knows all damaged ones."""
     files = sorted(directory.intact.items())
     progress.start('checking', 0, directory.size(directory.intact), True)
     position = count = 0

@@ -55,8 +55,7 @@ class Source:
     @property
     def heard(self) -> int:
         """The last tid that the client knows without asking."""
-        heard: int = self._access.session.core.heard
-        return heard
+        return self._access.session.core.heard
 
     def read_state(self) -> State:
         """Return the current state.  The primary sends a table before it answers a later sync, so
@@ -70,8 +69,7 @@ class Source:
 
     def metadata(self, tid: int) -> StoredMetadata | None:
         """Return the metadata of a transaction, or None.  Packs never remove it."""
-        found: StoredMetadata | None = self._access.run(Client.transaction_info, tid)
-        return found
+        return self._access.run(Client.transaction_info, tid)
 
     def transactions(self, start: int, stop: int) -> Iterator[
             tuple[StoredMetadata, Iterator[Entry]]]:

@@ -145,7 +145,6 @@ class CacheFile:
             self._thread.join(LEAVING)
 
     def _is_elsewhere(self) -> bool:
-        """Return whether there is another thread to wait for."""
         return self._thread is not threading.current_thread() and self._thread.is_alive()
 
     def _serve(self, closed: Once, loaded: Once, ended: Once) -> None:
@@ -221,8 +220,7 @@ class CacheFile:
             raise
         except (OSError, Unusable, NEOStorageError) as error:
             self._log(logging.WARNING, 'starting with %d cached objects; could not load all of %s:'
-                                       ' %s' % (
-                len(self._access.core.cache), path, reason(error)))
+                                       ' %s' % (len(self._access.core.cache), path, reason(error)))
         else:
             self._log(logging.INFO, 'starting with %d cached objects, from %s' % (
                 len(self._access.core.cache), path))

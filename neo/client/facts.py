@@ -12,7 +12,6 @@ TOO_OLD = 'its primary master runs an older release. Upgrade it, and run the sam
 
 
 class ClusterFacts:
-    """`storage` is a client of the cluster."""
 
     def __init__(self, storage: Any) -> None:
         self._access, self._history = storage._access, storage._history
@@ -22,8 +21,7 @@ class ClusterFacts:
         return self._access.run(lambda core: core.attempt(operation(*arguments)))
 
     def read(self) -> Facts:
-        facts: Facts = self._run(ReadFacts)
-        return facts
+        return self._run(ReadFacts)
 
     def _packed_elsewhere(self, after: int) -> int:
         """Return the last transaction above `after` that was imported as packed; 0 if none."""

@@ -28,8 +28,7 @@ def fitted(past: Any) -> tuple[Any, list[str]]:
         if len(text) > LONGEST:
             short = cut(text)
             past = past._replace(**{name: short})
-            lost.append('its %s has %d bytes, truncated to %d' % (
-                name, len(text), len(short)))
+            lost.append('its %s has %d bytes, truncated to %d' % (name, len(text), len(short)))
     if len(past.extension) > LONGEST:           # a part of a pickle would mean nothing
         lost.append('its extension has %d bytes, and was not copied' % len(past.extension))
         past = past._replace(extension=b'')

@@ -13,12 +13,10 @@ from .partition_table import newer_features
 
 
 def oldest_reader(obstacles: Mapping[str, int]) -> int:
-    """Return the oldest release that knows all of these features."""
     return max(obstacles.values(), default=OLDEST)
 
 
 def stored(table: Table | None) -> Any:
-    """Return the table as it is written to a disk."""
     return None if table is None else Table.as_version(oldest_reader(newer_features(table)), table)
 
 

@@ -120,7 +120,6 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
 
 
 def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
-    """Return what stopping this node now would interrupt, or None."""
     nodes = {info.id: info for info in description.nodes}
     if id not in nodes and description.primary is None:
         return _why_not(description)

@@ -162,7 +162,6 @@ def leaving(description: DescribeCluster.Answer) -> list[Data]:
 
 
 def drained(description: DescribeCluster.Answer) -> list[Data]:
-    """Return the drained storages, with the partitions that they still hold."""
     if description.table is None:
         return []
     table = PartitionTable.unpack(description.table)
@@ -206,7 +205,6 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
 
 
 def backup(description: DescribeCluster.Answer) -> Data | None:
-    """Return the last backup, or None if none is known or expected."""
     if description.backup is None:
         return None
     found, age, most = description.backup

@@ -58,7 +58,6 @@ class Dropped(Awaited):
 
 
 class Drained(Awaited):
-    """A storage that gives up its partitions and stays in the cluster."""
 
     def __init__(self, id: str) -> None:
         super().__init__(id)
@@ -66,8 +65,7 @@ class Drained(Awaited):
                      ' use it again: neoctl drain --cancel %s' % (id, id, id))
         self.pending = ('%s is still being drained, in the background. Check the progress with'
                         ' `neoctl print summary`. To keep its partitions, run `neoctl drain'
-                        ' --cancel %s`'
-                        % (id, id))
+                        ' --cancel %s`' % (id, id))
 
     def is_due(self, answer: Any) -> bool:
         return self.id in answer.leaving

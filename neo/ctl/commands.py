@@ -20,7 +20,6 @@ MOST_DAYS = 10000               # with which the time of a pack is one at all
 CERTIFICATES = 'certificates'   # the folder of `neoctl cert`
 AUTHORITY_LIFETIME, LIFETIME, MOST_LIFETIME = 20 * 365, 2 * 365, 36500   # days of a certificate
 STATES = 'RUNNING|STOPPING|STARTING_BACKUP|STOPPING_BACKUP'      # that can be set
-LATER = '%s is not available in this version'
 BOOLEANS = ConfigParser.BOOLEAN_STATES
 KINDS = [kind.name.lower() for kind in LETTERS]
 # That a command may name; all others are about storages.
@@ -155,10 +154,6 @@ def _start(options):
     return message(ForceStart()) if options.force else order(ClusterState.RUNNING)
 
 
-def _stop(options):
-    return order(ClusterState.STOPPING)
-
-
 def _set_cluster(options):
     if options.state != ClusterState.STARTING_BACKUP and (options.dry_run or options.yes):
         raise Misused('set cluster: -n and -y are for STARTING_BACKUP')
@@ -274,10 +269,8 @@ class Misused(Exception):
     """What was typed makes no sense."""
 
 
-def _later(name):
-    def refuse(options):
-        raise NotAvailable(LATER % name)
-    return refuse
+def _flush_log(options):
+    raise NotAvailable('flush_log is not available in this version')
 
 
 class NotAvailable(Exception):
@@ -318,8 +311,9 @@ def add_commands(parser, parent):
     _add_changes(commands, add)
     _add_pack(commands, add)
     _add_cert(group('cert', 'create, revoke and list TLS certificates. Needs no cluster'))
-    add(commands, 'flush_log', _later('flush_log'))     # known, so that the refusal says why
-    add(commands, 'stop', _stop, 'finish running commits, then stop all nodes')
+    add(commands, 'flush_log', _flush_log)      # known, so that the refusal says why
+    add(commands, 'stop', lambda options: order(ClusterState.STOPPING),
+        'finish running commits, then stop all nodes')
     sub = add(commands, 'may-stop', _may_stop, 'exit with 0 if this node can safely be stopped now,'
               ' otherwise with 1 and the reason')
     sub.add_argument('node', type=node, metavar='NODE')

@@ -46,7 +46,6 @@ SHELLS = 'bash', 'zsh', 'fish'
 
 
 def script(shell: str, parser: argparse.ArgumentParser) -> str:
-    """Return the output of `neoctl --completion SHELL`."""
     if shell == 'fish':
         return FISH
     found = list(commands(parser))

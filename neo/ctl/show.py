@@ -152,8 +152,7 @@ def summary_lines(description):
                                       else 'no ' + noun for noun in ('storage', 'machine'))
     rows = found.pop('lacking')
     extra = [('lacking', 'copies of %s: %srun `neoctl tweak`' % (
-        rows_text(rows), '' if enough else 'add a storage, then '))] * bool(
-        rows)
+        rows_text(rows), '' if enough else 'add a storage, then '))] * bool(rows)
     extra += [(name, text(one)) for name, text in (
         ('leaving', leaving_text), ('drained', drained_text), ('kept', kept_text),
         ('filling', filling_text)) for one in found.pop(name)]

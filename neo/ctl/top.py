@@ -31,7 +31,6 @@ def conflicts(answer: DescribeConflicts.Answer) -> Data:
 
 
 def lines(found: Data, limit: int) -> list[str]:
-    """Render the report, with at most `limit` lines in each table."""
     parts: list[list[str]] = []
     if 'classes' in found:
         parts += _classes(found, limit)

@@ -23,7 +23,7 @@ def send_signal(descriptor: int, number: int) -> None:
 
 
 def _system_call(*arguments: int) -> int:
-    result: int = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
+    result = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
     if result < 0:
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code))

@@ -90,7 +90,7 @@ def _admit_storage(master: Any, peer: Peer, packet: Identify, request_id: int) -
     cluster.check_history(packet, tables.cuts)
     members.check_storage(packet)
     if packet.cluster_id is not None and cluster.id is None:
-        cluster.adopt(packet)
+        cluster.follow(packet)
     namesake = members.namesake(packet)
     if namesake is not None:
         master.part(namesake, 'its id belongs to an existing storage')

@@ -174,8 +174,7 @@ def condition_of(peer: Peer) -> str:
     if broken:
         oid, tid = next(reversed(broken))
         words.append('clients have found %d corrupt record%s here, the last of object %#x at'
-                     ' %#x' % (
-            len(broken), 's' * (len(broken) > 1), oid, tid))
+                     ' %#x' % (len(broken), 's' * (len(broken) > 1), oid, tid))
     if peer.data.doubtful:
         rows = sorted(peer.data.doubtful)
         words.append('%s: copies differ or are corrupt, and the correct one is unknown. To choose'

@@ -51,13 +51,8 @@ class Cluster:
                 *packet.address, packet.cluster_id.hex(), level=logging.WARNING)
         raise Refused(ErrorCode.NOT_READY, message + ' than the storages that connected first')
 
-    def adopt(self, packet):
-        """It is the cluster of the storage that identifies itself so."""
-        self.id, self.history = packet.cluster_id, packet.history
-        self.rivals = False
-
     def follow(self, known):
-        """It is the cluster of this State or WriteTable."""
+        """It is the cluster of this State, WriteTable, or Identify of a storage."""
         self.id, self.history = known.cluster_id, known.history
         self.rivals = False
 

@@ -60,6 +60,5 @@ def leave_behind(master: 'Master', peer: Peer) -> None:
                            else '%s is gone' % name)
     elif cells:
         master.log('continuing without %s; its copies are out of date (%d'
-                   ' partitions)', name, len(cells),
-                   level=logging.WARNING)
+                   ' partitions)', name, len(cells), level=logging.WARNING)
         master.tables.outdate(cells)

@@ -23,14 +23,12 @@ from .tables import Cell, Tables
 if TYPE_CHECKING:
     from .node import Master
 
-RUNNING = ClusterState.RUNNING
-
 
 # -- full -----------------------------------------------------------------------------------------
 @handles(DiskFull, sender=NodeKind.STORAGE)
 def disk_is_full(master: 'Master', peer: Peer, packet: DiskFull, request_id: int) -> None:
     """Mark its cells out of date, except the only copies: for those it refuses writes."""
-    if master.phase != RUNNING:
+    if master.phase != ClusterState.RUNNING:
         return                          # stale; the next refused write repeats the report
     table, storages = master.tables.newest, master.members.storages
     cells = [(row, id) for row, id in table.cells_of([peer.id])
@@ -51,7 +49,7 @@ def do_without(node: Node, members: Members, tables: Tables, packet: Finish,
     have voted, and will replicate it.  Raises Refused if other cells did not vote, or if no copy
     would remain."""
     table = tables.in_force.outdated(missing)
-    if node.phase != RUNNING or not table.operational(members.storages) or (
+    if node.phase != ClusterState.RUNNING or not table.operational(members.storages) or (
             any(tables.past.was_readable(*cell, packet.table) for cell in missing)):
         (_, id), reason = next(iter(missing.items()))
         raise Refused(ErrorCode.RETRY, '%s %s' % (id, reason))

@@ -20,7 +20,6 @@ class PastCells:
         self._new: set[Cell] = set()    # never readable since they were added
 
     def changed(self, former: PartitionTable, table: PartitionTable) -> None:
-        """Record that `table` is committed, and replaces `former`."""
         for known, before, now in ((self._unreadable, former.readable, table.readable),
                                    (self._absent, former.writable, table.writable)):
             for row, (old, new) in enumerate(zip(before, now)):

@@ -68,7 +68,6 @@ class Status:
             node.set_timer(REMIND, node.now + self._reminding)
 
     def check_runs(self) -> None:
-        """Refuse an operator's command unless the cluster is running."""
         if self._node.phase != RUNNING:
             raise Refused(ErrorCode.NOT_READY, 'the cluster must be RUNNING; it is %s%s' % (
                 self._node.phase.name, self.reason and ': ' + self.reason))

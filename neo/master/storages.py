@@ -18,17 +18,14 @@ class Storages:
                       key=node_order)
 
     def belongs(self, id: str) -> bool:
-        """Return whether this storage was added to the cluster."""
         return self._members.is_added(id) or id in self._tables.storages()
 
     def check(self, id: str) -> None:
-        """Raise Refused if this storage does not belong to the cluster."""
         if not self.belongs(id):
             raise refused('%s is waiting to be added: it does not belong to the cluster yet' if (
                 id in self._members.storages) else 'there is no storage %s in the cluster', id)
 
     def staying(self, leaving: Container[str]) -> list[str]:
-        """Return the ids of the cluster's storages, except those in `leaving`."""
         return [id for id in self.all() if self.belongs(id) and id not in leaving]
 
     def takers(self, leaving: Container[str]) -> dict[str, str]:

@@ -36,7 +36,6 @@ def difference_of_blobs(ours: dict[int, Any], theirs: dict[int, Any]) -> str | N
 
 
 def difference(ours: Past, theirs: Past) -> str | None:
-    """Describe how two versions of a transaction differ, or return None."""
     for name in 'status', 'user', 'description', 'extension':
         if getattr(ours, name) != getattr(theirs, name):
             return '%s %r instead of %r' % (name, getattr(theirs, name), getattr(ours, name))

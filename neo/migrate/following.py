@@ -68,8 +68,7 @@ class Following:
         if self._retry():
             raise MigrationError('%s is still being written to, so %s may be missing the latest'
                                  ' transactions. Stop all applications, then run the same command'
-                                 ' again' % (
-                                     self._source.name, self._destination.name))
+                                 ' again' % (self._source.name, self._destination.name))
         if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
             raise self._changed()
 

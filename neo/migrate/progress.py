@@ -62,9 +62,9 @@ class Line:
     def show(self, line, last=False):
         if self._terminal:
             line = fitting(line, self._stream)
-            # The rest of a longer line is wiped.
-            self._stream.write('\r' + line.ljust(len(self._shown)) + ('\n' if last else ''))
-            self._shown = '' if last else line
+            # The rest of a longer line is wiped.  It is noted first: an interrupt may come now.
+            before, self._shown = self._shown, '' if last else line
+            self._stream.write('\r' + line.ljust(len(before)) + ('\n' if last else ''))
         else:
             self._stream.write(line + '\n')
         self._stream.flush()

@@ -21,7 +21,6 @@ def preamble(versions: tuple[int, int] = VERSIONS) -> bytes:
 
 
 def is_tls(beginning: bytes) -> bool:
-    """Return whether the data begins like a TLS handshake or alert."""
     return beginning[:1] in (b'\x16', b'\x15')
 
 

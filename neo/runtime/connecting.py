@@ -75,7 +75,6 @@ class Attempt:
 
 
 class Question:
-    """A pending name lookup."""
 
     def __init__(self, address: Address) -> None:
         self.address = address

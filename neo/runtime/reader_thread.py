@@ -125,7 +125,6 @@ class Reading(Guarded):
             self._hand_over()
 
     def _hand_over(self) -> None:
-        """Make a sleeping thread the reader, since there is none."""
         for other in self._waiters.values():
             if other.wakeup is not None:
                 self._give_reading(other)

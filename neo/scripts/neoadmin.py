@@ -41,8 +41,7 @@ def listen(options, node, loop):
 
 def main(arguments=None):
     return run_daemon(ADMIN, 'Run a NEO admin node, which serves neoctl and the status page.',
-                      arguments,
-                      check, make, listen)
+                      arguments, check, make, listen)
 
 
 if __name__ == '__main__':

@@ -79,8 +79,7 @@ def time_to_keep(text: str) -> int:
     if not text.endswith(('h', 'd', 'w')) or not text[:-1].strip().lstrip('0').isdigit():
         raise ValueError('%r is not a period in hours, days or weeks, such as 26h, 90d or 8w'
                          % text)
-    seconds: int = period(text)
-    return seconds
+    return period(text)
 
 
 def parser() -> Parser:

@@ -62,8 +62,7 @@ def parser():
                                  ('--admin-port', ADMIN_PORT, 'admin')):
         result.add_argument(option, type=number(1, 65535), metavar='N', help='port of the %s'
                             ' (default: %d if it is free and there is no COMMAND, otherwise any'
-                            ' free port)' % (
-                                whose, usual))
+                            ' free port)' % (whose, usual))
     result.add_argument('--tls', action='store_true', help='use TLS, with certificates generated in'
                         ' DIR/certificates')
     result.add_argument('--self-test', action='store_true',

@@ -62,8 +62,7 @@ def make(options, address):
 
 def main(arguments=None):
     return run_daemon(STORAGE, 'Run a NEO storage, which stores objects and their history.',
-                      arguments,
-                      check, make)
+                      arguments, check, make)
 
 
 if __name__ == '__main__':

@@ -3,22 +3,27 @@
 Whatever they send, all other clients are served and all oracles hold.  Some seeds have no other
 faults; in those, no process may exit and the primary may not change.
 """
-from __future__ import annotations
-
+import gc
+import sys
 from random import Random
 from time import perf_counter, process_time
+from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any
 
 from ..admin.node import Admin
+from ..cluster.node import Node
 from ..master.node import Master
+from ..protocol.limits import MiB
 from ..storage.node import Storage
-from .memory import check_memory
+from .process import Process
 from .run import Run
 from .strangers import Strangers
 
 SLOW = 2.0                      # CPU seconds that one event may take
 SOON = .2                       # seconds
 QUIET = .4                      # of the seeds
+MOST = 64 * MiB                 # for an honest node, excluding its database
+SKIPPED = type, ModuleType, CodeType, BuiltinFunctionType, Process, Random
 
 
 def timed(node: type[Any], slow: list[str]) -> type[Any]:
@@ -94,3 +99,26 @@ class Besieged(Run):
             if len(world.reigns) > 1:
                 world.violation('the primary was deposed: %s' % world.reigns)
         super()._end()
+
+
+def check_memory(world: Any) -> None:
+    for process in world.processes():
+        if not process.lies:
+            size = held(process.node)
+            if size > MOST:
+                world.fault('%s keeps %d MiB' % (process.label, size / MiB))
+
+
+def held(node: Node) -> int:
+    """Return the bytes that the node holds, excluding its database."""
+    seen = {id(getattr(node, 'engine', None))}
+    size, found = 0, [node]
+    while found:
+        thing = found.pop()
+        if id(thing) in seen or isinstance(thing, SKIPPED):
+            continue
+        seen.add(id(thing))
+        size += sys.getsizeof(thing)
+        found.extend(thing.__closure__ or () if isinstance(thing, FunctionType)
+                     else gc.get_referents(thing))
+    return size

@@ -104,7 +104,6 @@ class Collecting:
             self._next()
 
     def _leave(self, is_over: Callable[[Application], bool] = lambda application: True) -> None:
-        """Stop the threads of these packs."""
         for one in [one for one in self._running if is_over(one[0])]:
             self._running.remove(one)
             one[1].close()
@@ -266,7 +265,6 @@ class Orders(Packer):
 
 
 class TreeCollector(Collector):
-    """A collector that ignores objects outside the trees."""
 
     deleted_at_once = 2             # so that it can be interrupted within one tree
 

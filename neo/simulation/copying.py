@@ -65,7 +65,6 @@ class Copies(Workload):
 
 
 class Copied:
-    """One transaction, and what its client knows of it."""
 
     def __init__(self, work: Any, tid: int, records: Records) -> None:
         self.work, self.tid, self.records = work, tid, records

@@ -29,9 +29,8 @@ from ..protocol.types import MAX_TID, ClusterState, NodeKind
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
 from .application import record_of
-from .besieged import timed
+from .besieged import check_memory, timed
 from .choices import choose_cluster
-from .memory import check_memory
 from .mutations import Mutations, Seen
 from .process import Process
 from .simulation import Simulation
@@ -59,7 +58,6 @@ ROUTES = {(sender, receiver): _for(sender, receiver)
 
 
 class FalseNode(Process):
-    """Runs a real node, and corrupts what it sends."""
 
     lies = True
 
@@ -269,12 +267,10 @@ class Insiders:
             self.world.scheduler.after(self.rnd.expovariate(.5), self._strike)
 
     def _order(self) -> None:
-        """Send a random operator command, sensible or not."""
         if self.active:
             if self.world.machines['O1'].process is None:
-                packet = self.mutations.packet(
+                self._request = self.mutations.packet(
                     self.rnd.choice(ROUTES[NodeKind.CTL, NodeKind.ADMIN]))
-                self._request = packet
                 self.world.start('O1')
             self.world.scheduler.after(self.rnd.expovariate(1), self._order)
 

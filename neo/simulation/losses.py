@@ -20,7 +20,6 @@ CHANCE = .7                     # for each partition with a reference copy
 
 
 class Loss:
-    """One lost record, `place`, of a partition."""
 
     def __init__(self, row: int, place: tuple[int, int], record: Any,
                  cells: Collection[str]) -> None:
@@ -115,7 +114,6 @@ class Losses:
         return [id for id in ids if id in disks and not disks[id].is_there(*loss.place)]
 
     def _is_right(self, row: int, id: str) -> bool:
-        """Return whether this copy is correct, as the operator would know."""
         return not any(self._lacking(loss, [id]) for loss in [*self._open.values(), *self._over]
                        if loss.row == row)
 

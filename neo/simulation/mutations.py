@@ -1,6 +1,4 @@
 """Well-formed but wrong packets, made by slightly changing real network traffic."""
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any
@@ -46,7 +44,6 @@ class Seen:
 
 
 class Mutations:
-    """Generates values of any protocol Type, and mutates existing ones."""
 
     def __init__(self, rnd: Random, seen: Seen) -> None:
         self._rnd = rnd

@@ -22,7 +22,6 @@ class SavedCaches:
         self._rest = rnd.choice([.1, 1, 3])
 
     def keep(self, application: Any) -> Generator[Any, Any, None]:
-        """Save the cache periodically, as another thread of the application."""
         while not self._is_over():
             if self._left:
                 try:

@@ -171,7 +171,6 @@ class Line:
 
 
 class Liar:
-    """One misbehaving process, which the network treats as a Process."""
 
     lies = True
     dead = False
@@ -254,7 +253,6 @@ class Liar:
         line.send(packet)
 
     def _master(self) -> Line | None:
-        """Return the connection from which it got its id."""
         return next((line for line in self.lines.values() if line.receiver == MASTER
                      and line.answer is not None and line.kind == CLIENT), None)
 

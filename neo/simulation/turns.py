@@ -1,6 +1,4 @@
 """Runs blocking code, such as the packs of neo.client, in a simulation without threads."""
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from queue import SimpleQueue
 from threading import Thread

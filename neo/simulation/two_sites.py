@@ -34,7 +34,6 @@ MOST_OBJECTS = 12
 
 
 class Site:
-    """A cluster with its application, its operator, and its followers."""
 
     def __init__(self, sim: Any, name: str, rnd: Random) -> None:
         self.sim, self.name, self._rnd, self.world = sim, name, rnd, sim.world
@@ -74,7 +73,6 @@ class Site:
         return self._ended.result, self._ended.failure
 
     def order(self, request: Any) -> str:
-        """Repeat the command until it succeeds."""
         for _ in range(20):
             answer, failure = self.ask(request)
             if answer is not None:

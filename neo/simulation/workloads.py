@@ -4,8 +4,7 @@ must hold in every state they ever had.
 `setup` and `transact` are generators run by `Application`.
 """
 from ..client.exception import NEOStorageError, NoObject, NoRevision
-from .application import (GaveUp, history_of, iterate, load, load_latest, prepare_undo,
-                          referring)
+from .application import GaveUp, history_of, iterate, load, load_latest, prepare_undo, referring
 
 
 class Workload:
@@ -250,13 +249,10 @@ class Blobs(Workload):
             yield from work.commit()
 
 
-class Uploads(Workload):
+class Uploads(Blobs):
     """Blobs that come slowly: tables change meanwhile, more than once."""
 
     kind = 'upload'
-
-    def initial(self):
-        return [[]] * 3
 
     def transact(self, work, rnd):
         oid = rnd.choice(self.oids)

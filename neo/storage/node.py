@@ -5,8 +5,7 @@ from ..cluster.partition_table import FORGETS, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify, Load
 from ..protocol.types import ClusterState, NodeKind
-from . import (activity, backups, masters, reads, serve_clients, serve_master, shrinking,
-               truncation, undo)
+from . import activity, masters, reads, serve_clients, serve_master, shrinking, undo
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT, StorageBase
 from .commit.preparing import PREPARE, Preparing
@@ -304,5 +303,5 @@ class Storage(StorageBase):
             self._timers[name]()
 
     handlers = handler_table(
-        activity, backups, digests, links, masters, reads, serve_clients, serve_master, shrinking,
-        truncation, undo, vitals)
+        activity, digests, links, masters, reads, serve_clients, serve_master, shrinking, undo,
+        vitals)

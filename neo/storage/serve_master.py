@@ -4,23 +4,26 @@ import logging
 from ..cluster.discovery import FINAL
 from ..cluster.ids import LETTERS, tid_text, without_chunks
 from ..cluster.moves import changes_text
-from ..cluster.node import Refused, handles
+from ..cluster.node import Peer, Refused, handles
 from ..cluster.partition_table import PartitionTable
 from ..cluster.quorum import grants_term
 from ..cluster.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
 from ..protocol.errors import ProtocolError
-from ..protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Drain, DropLocked,
-                                Error, Fill, FindTransactions, Identify, Leave, Lock, NodesChanged,
-                                RemoveAbove, RequestTerm, ReserveOids, Settle, TableChanged,
-                                TableInForce, Unlock, WhatBecameOf, WriteTable)
-from ..protocol.types import (MAX_OID, MAX_TID, ClusterState, ErrorCode, NodeKind, NodeState,
-                              RowTid, TableKey)
-from . import backups, serve_clients, truncation
+from ..protocol.packets import (BackupKept, Canvass, ClusterStateChanged, ConfirmTerm, Drain,
+                                DropLocked, Error, Fill, FindLast, FindTransactions, Identify,
+                                KeepBackup, Leave, Lock, NodesChanged, RemoveAbove, RequestTerm,
+                                ReserveOids, Settle, TableChanged, TableInForce, Unlock,
+                                WhatBecameOf, WriteTable)
+from ..protocol.types import (MAX_OID, MAX_TID, Backup, ClusterState, ErrorCode, NodeKind,
+                              NodeState, RowTid, TableKey)
+from . import serve_clients, truncation
+from .base import StorageBase
 from .commit import validation
 from .commit.transaction import LOCKED, RESERVED, VOTED
 
 MASTER = NodeKind.MASTER
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
+BACKUP = 'backup'       # (tid, milliseconds since 1970); outside State: older releases ignore it
 
 
 # -- joining --------------------------------------------------------------------------------
@@ -82,7 +85,7 @@ def request_term(node, peer, packet, request_id):
         state.put(term=packet.term, candidate=packet.candidate)
         node.obey(peer, packet.term)
         node.log('following %s as primary, in term %d', peer, packet.term)
-        backups.report(node, peer)
+        report_backup(node, peer)
         serve_clients.admit_waiting(node)
     else:
         node.log('refused %s term %d: this storage has promised term %d to another master', peer,
@@ -237,6 +240,12 @@ def find_transactions(node, peer, packet, request_id):
         span.ttid for span in packet.transactions
         if span.ttid not in locked and (
             span.tid in told or node.query(engine.find, span.first, span.tid))]))
+
+
+@handles(FindLast, sender=MASTER)
+def find_last(node, peer, packet, request_id):
+    obeyed(node, peer)
+    node.answer(peer, request_id, FindLast.Answer(node.query(node.engine.last_tid, packet.upto)))
 
 
 @handles(RemoveAbove, sender=MASTER, phase=RECOVERING)
@@ -430,3 +439,18 @@ def what_became_of(node, peer, packet, request_id):
         # A client may have begun again what is in the history.
         tid = node.query(node.engine.tid_of, packet.ttid)
     node.answer(peer, request_id, WhatBecameOf.Answer(packet.ttid, tid))
+
+
+def report_backup(node: StorageBase, master: Peer) -> None:
+    """Send the last backup, kept for later primaries, to a master that was granted a term."""
+    kept = node.engine.get(BACKUP)
+    if kept is not None:
+        tid, milliseconds = kept
+        node.send(master, BackupKept(Backup(tid, milliseconds / 1000)))
+
+
+@handles(KeepBackup, sender=MASTER, phase=RUNNING)
+def keep_backup(node: StorageBase, peer: Peer, packet: KeepBackup, request_id: int) -> None:
+    node.engine.put(BACKUP, (packet.backup.tid, int(packet.backup.time * 1000)))
+    node.durable()
+    node.answer(peer, request_id, KeepBackup.Answer())

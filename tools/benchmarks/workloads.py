@@ -11,6 +11,7 @@ from typing import Any
 
 from .pack import commits
 from .peers import NEO, NEO2, NEOTLS, NEONotAhead, Peer
+from .redundancy import until_complete
 
 Scale = Callable[[int], int]
 Run = Callable[..., list[float]]
@@ -73,7 +74,6 @@ def concurrent(peer: Peer, scale: Scale) -> list[float]:
 
 
 def connections(peer: Peer, scale: Scale) -> list[float]:
-    """Connect many clients at once, while one commits."""
     count, processes = scale(500), 4
     seconds, meanwhile = commits(peer, lambda: together(peer, processes, 'connect', count))
     return [processes * count / seconds, meanwhile]
@@ -81,7 +81,6 @@ def connections(peer: Peer, scale: Scale) -> list[float]:
 
 # -- reads --------------------------------------------------------------------------------------
 def reads(work: str) -> Run:
-    """Return a workload in which one process reads these objects."""
     return lambda peer, scale: [peer.ask(work, oids(peer, scale))]
 
 
@@ -130,11 +129,7 @@ def catch_up(peer: NEO, scale: Scale) -> list[float]:
     storage = cluster.storages[-1]
     storage.kill()
     peer.ask('fill', objects)
-    cluster.start([storage])
-    storage.wait_up()
-    start = time.perf_counter()
-    cluster.wait_complete()
-    return [objects * 1024 / 1e6 / (time.perf_counter() - start)]
+    return [objects * 1024 / 1e6 / until_complete(cluster, storage)]
 
 
 def blobs(size: int, count: int) -> Run:

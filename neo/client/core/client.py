@@ -23,7 +23,7 @@ from .metrics import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
 from .primary_requests import PackRequest, Synchronization, WhenReady
-from .reads import cache_refresh, loads, measurement, scans, undo_reads
+from .reads import cache_refresh, loads, measurement, scans
 
 
 class Client(ClientNode):
@@ -142,12 +142,12 @@ class Client(ClientNode):
         """Result: `[Undone]` for these objects, which transaction `tid` has written, without parts
         of blobs; or Regroup.  Errors: NoRevision."""
         rows = sorted({oid % self.table.partitions for oid in oids})
-        return self.attempt(undo_reads.Preparation(tid, tuple(rows), tuple(oids)))
+        return self.attempt(scans.Preparation(tid, tuple(rows), tuple(oids)))
 
     def find_earlier(self, rows, before, count):
         """Result: a tid, so that from there to `before` there are about `count` transactions of
         these rows, or None: there are none; or Regroup."""
-        return self.attempt(undo_reads.Earlier(rows, before, count))
+        return self.attempt(scans.Earlier(rows, before, count))
 
     def list_objects(self, rows, start, before, background=False):
         """Result: `(StoredRecords, next)`, or Regroup."""

@@ -126,8 +126,7 @@ class KeepGarbage(PrimaryRequest):
             logged = str(self.error)
             if logged != self.logged:
                 client.log('pack-gc false is not in effect: packs by other clients may remove'
-                           ' unreferenced objects: %s',
-                           logged, level=logging.WARNING)
+                           ' unreferenced objects: %s', logged, level=logging.WARNING)
             client.set_timer(KEEP, client.now + AGAIN,
                              lambda client: client.attempt(KeepGarbage(False, logged)))
 
@@ -159,8 +158,7 @@ class Synchronization(PrimaryRequest):
         if answer.last_tid > client.heard:
             client.operations.stall(self)
             raise ProtocolError('the last transaction is %#x according to a sync, but %#x according'
-                                ' to invalidations'
-                                % (answer.last_tid, client.heard))
+                                ' to invalidations' % (answer.last_tid, client.heard))
         if client.told.are_held:
             client.operations.stall(self)       # ZODB would not have them yet
         else:

@@ -82,7 +82,6 @@ class Operations:
             self._check_soon(client)
 
     def _log_waiting(self, client: 'Client', waiting: dict[Operation, float | None]) -> None:
-        """Log the operation that has waited longest, at a limited rate."""
         if not waiting:
             self._logged = None
         elif self._logged is None or client.now - self._logged >= limits.WAITING_SAID:

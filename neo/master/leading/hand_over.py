@@ -170,7 +170,6 @@ class HandOver(Context):
         self._try_next()
 
     def _try_next(self) -> None:
-        """Continue without the master that was asked."""
         self._due = None
         if self.begun:
             self._ask_next()

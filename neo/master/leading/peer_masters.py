@@ -59,7 +59,6 @@ class PeerMasters:
         return self.listed.index(address)
 
     def reached(self) -> list[PeerMaster]:
-        """Return the peer masters that can be sent requests."""
         return [fellow for fellow in self if fellow.peer is not None]
 
     def before(self) -> int:

@@ -18,7 +18,6 @@ class Redirection:
         self._members, self._voter = members, voter
 
     def text(self) -> str:
-        """Return the message that names the primary, which is another master."""
         primary = self._voter.primary
         assert primary is not None
         return 'the primary is %s' % self._members.describe(primary.id)

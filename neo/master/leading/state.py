@@ -124,7 +124,6 @@ class State:
 
     @property
     def going_back(self) -> str:
-        """Describe whether a downgrade is possible."""
         return downgrade_text('state file', self.obstacles)
 
     def takes(self, packet: WriteTable) -> bool:

@@ -40,7 +40,6 @@ class Voter:
 
     @property
     def primary(self) -> Peer | None:
-        """Return the elected leader, or None."""
         return self.leader if self._until == FOREVER else None
 
     def check_leads(self, peer: Peer) -> None:
@@ -122,8 +121,7 @@ def write_table(master: 'Master', peer: Peer, packet: WriteTable, request_id: in
     key = TableKey(table.term, table.ptid)
     if table.term != state.term:
         raise Refused(ErrorCode.REFUSED, 'the partition table is from term %d, but term %d was'
-                      ' promised'
-                      % (table.term, state.term))
+                      ' promised' % (table.term, state.term))
     if not state.takes(packet):
         raise Refused(ErrorCode.REFUSED, 'this master belongs to another cluster, or has a newer'
                       ' partition table')

@@ -74,7 +74,6 @@ class AddressChecks:
                 if probe.failure is not None}
 
     def has_failed(self, target: Peer) -> bool:
-        """Return whether all storages that have tried failed to reach this one."""
         return bool(self.failures(target)) and not any(
             probe.reached for probe in self._probes[target].values())
 

@@ -7,8 +7,6 @@ was last active, so it is asked, and aborts the transaction itself (neo/client/c
 an active one is never aborted.  A client of NEO 2.0 cannot be asked: it is reported, and
 disconnected only if it blocks others.
 """
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 from typing import Any

@@ -240,7 +240,6 @@ class Checking:
             self._count - self._left, self._count) or ''
 
     def order(self, tasks: list[Task]) -> None:
-        """Start an operator's check."""
         self._forget_references(tasks)
         self._said.update({task.row: self._transactions.last_told for task in tasks
                            if task.reference is not None})
@@ -494,7 +493,6 @@ class Checking:
         self._on_change()
 
     def _queue_unread(self) -> None:
-        """Queue the postponed comparisons that have become possible."""
         table = self._tables.in_force
         tasks: dict[tuple[int, int, int], str | None] = {}
         for row, id, first, last in list(self._unread):

@@ -25,8 +25,7 @@ class Clock:
         ahead = time_of(last_tid) - self.time() if last_tid else 0.0
         if ahead > CLOCK_TOLERANCE:
             node.log('the last transaction is %.0f s ahead of the clock: new tids continue from'
-                     ' there',
-                     ahead, level=logging.WARNING)
+                     ' there', ahead, level=logging.WARNING)
 
     def time(self) -> float:
         return self._node.now + self._offset

@@ -178,8 +178,7 @@ def tweak(master: 'Master', peer: Peer, packet: Tweak, request_id: int) -> None:
     words = [moves or 'there is nothing to change'] if moves or not taken else []
     if taken:
         words.append('Out-of-date copies on %s will be removed once the remaining copies have been'
-                     ' verified' % ', '.join(
-            sorted({id for _, id in taken}, key=node_order)))
+                     ' verified' % ', '.join(sorted({id for _, id in taken}, key=node_order)))
     if away:
         words.append('Not available, and left as %s: %s' % (
             'it is' if len(away) == 1 else 'they are', ', '.join(away)))
@@ -276,8 +275,8 @@ def kill(master: 'Master', peer: Peer, packet: KillNode, request_id: int) -> Non
         raise refused('%s is a master: stop it on its machine', id)
     if node is None:
         raise refused('%s is not running', id)
+    name = master.members.describe(id)
     if node.kind == NodeKind.CLIENT:
-        name = master.members.describe(id)
         ordered(master, peer, '%s is disconnected', name)
         master.part(node, 'it was disconnected by the operator')
         master.answer(peer, request_id, KillNode.Answer(
@@ -287,7 +286,6 @@ def kill(master: 'Master', peer: Peer, packet: KillNode, request_id: int) -> Non
     if node.kind == NodeKind.STORAGE:
         master.status.check_runs()
         master.serving.last_copies.check(id, 'killed')
-    name = master.members.describe(id)
     ordered(master, peer, 'asking %s to exit', name)
     if node is not peer:
         dismiss(master, node, 'it was killed by the operator')

@@ -72,5 +72,4 @@ class Departures:
         self._read.pop(row, None)
 
     def were_read(self, row: int, cells: dict[str, Any]) -> bool:
-        """Return whether one of these remaining `cells` was verified."""
         return any(cells.get(id) in READABLE for id in self._read.get(row, ()))

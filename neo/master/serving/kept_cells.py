@@ -40,7 +40,6 @@ class KeptCells:
         self._due = self._others
 
     def may_go(self) -> bool:
-        """Return whether some of the kept cells may be removable now."""
         return self._due or self._routed is not None and self._routed < self.oldest()
 
     def begin(self) -> None:

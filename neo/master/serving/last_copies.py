@@ -115,7 +115,6 @@ class LastCopies:
                           rows_text(rows), self._advice(id, rows))
 
     def _advice(self, id: str, rows: Collection[int]) -> str:
-        """Describe how the operator can get other copies of these partitions."""
         table = self._tables.newest
         others = self._storages.takers({*table.leaving, id}).keys()
         if all(table.rows[row].keys() & others for row in rows):

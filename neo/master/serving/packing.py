@@ -129,7 +129,6 @@ class Packing:
 
     # -- its end --------------------------------------------------------------------------------
     def is_over(self) -> bool:
-        """Return whether all connected storages have finished packing."""
         table = self._tables.in_force
         if self._due or self._tables.newest.last_pack != table.last_pack:
             return False

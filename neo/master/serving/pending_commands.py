@@ -48,7 +48,6 @@ class PendingCommands:
         self._tables.write(table, in_force)
 
     def give_up(self) -> None:
-        """Refuse all pending commands at the end of the term."""
         waiting, self._waiting = self._waiting, {}
         for peer, request_id in waiting:
             if peer.connection in self._node.peers:

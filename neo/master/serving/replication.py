@@ -48,7 +48,6 @@ class Cell:
 
 
 class Replication:
-    """Directs the replication of one term."""
 
     def __init__(self, node: Node, tables: Tables, transactions: Transactions, oids: Oids,
                  checking: Checking, departures: Departures, kept_cells: KeptCells,
@@ -210,7 +209,6 @@ class Replication:
         return any(now - self._moved[peer] < limits.FILL_STUCK for peer in self.storages())
 
     def progress(self) -> tuple[Progress, ...]:
-        """Return the progress of each storage that has reported any."""
         return tuple(Progress(peer.id, packet.bytes, left(packet.done, self._node.now - began))
                      for peer, (packet, began) in self._progress.items() if self._cells.get(peer))
 

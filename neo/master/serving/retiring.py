@@ -131,8 +131,7 @@ class Retiring:
             raise refused('%s %s of an older release: a running storage can be %s once all'
                           ' masters and storages are upgraded. Until then, neoctl tweak NODE copies'
                           ' its partitions%s', ','
-                          ' '.join(former), 'is' if len(former) == 1 else 'are',
-                          order, or_else)
+                          ' '.join(former), 'is' if len(former) == 1 else 'are', order, or_else)
 
     def _check_room(self, table: PartitionTable, ids: list[str], drains: bool) -> None:
         """Refuse if too few storages remain for the copies, suggesting only remedies that work."""
@@ -196,15 +195,14 @@ def retire(master: 'Master', peer: Peer, packet: Retire, request_id: int) -> Non
     for id in ids:
         master.storages.check(id)
     if packet.cancel:
-        keep(master, peer, packet, request_id)
+        keep(master, peer, ids, request_id)
     else:
         master.serving.retiring.order(peer, request_id, ids, packet.drained)
 
 
-def keep(master: 'Master', peer: Peer, packet: Retire, request_id: int) -> None:
+def keep(master: 'Master', peer: Peer, ids: list[str], request_id: int) -> None:
     """Cancel the drop or drain of these storages."""
     serving, before = master.serving, master.tables.newest
-    ids = sorted(set(packet.nodes), key=node_order)
     for id in ids:
         if id not in before.leaving:
             raise refused('%s is neither drained nor being dropped', id)

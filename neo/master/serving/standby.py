@@ -143,7 +143,6 @@ class Standby:
         self._truncation.answer_later(Order(peer, request_id, cut, SetClusterState.Answer(text)))
 
     def give_up(self) -> None:
-        """Refuse a pending start at the end of the term."""
         self._refuse_start(ErrorCode.NOT_READY, 'the cluster has stopped serving: repeat the'
                            ' command')
 
@@ -224,8 +223,7 @@ class Standby:
             raise Refused(ErrorCode.NOT_READY, 'this cluster was packed meanwhile')
         if packet.last_pack is None and 0 < kept < table.packed:    # a follower of NEO 2.1
             raise refused('this cluster was packed beyond %s, to which it would have to be'
-                          ' truncated',
-                          tid_text(kept))
+                          ' truncated', tid_text(kept))
         if (pack != NO_PACK or kept < last) and not self._packing.is_over():
             raise Refused(ErrorCode.NOT_READY, 'a pack is running here: neoctl print pack')
 

@@ -43,7 +43,6 @@ class Truncation:
         self._transactions, self._packing, self._orders = transactions, packing, orders
 
     def check(self, tid: int) -> None:
-        """Raise Refused if the cluster cannot be truncated to `tid`."""
         last_told, table = self._transactions.last_told, self._tables.newest
         if table.follows:
             raise Refused(ErrorCode.READ_ONLY, read_only_text(table))

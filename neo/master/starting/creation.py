@@ -1,6 +1,4 @@
 """The creation of a new cluster (docs/design/masters.md)."""
-from __future__ import annotations
-
 import logging
 from typing import Any
 

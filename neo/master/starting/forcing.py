@@ -159,8 +159,7 @@ class Plan:
         if self.tid is not None and self.tid < packed_so_far(table.last_pack):
             raise _refused('the connected copies would truncate it to %s, but partitions were'
                            ' packed up to %s: the revisions that were current in between are'
-                           ' gone' % (
-                               tid_text(self.tid), tid_text(packed_so_far(table.last_pack))))
+                           ' gone' % (tid_text(self.tid), tid_text(packed_so_far(table.last_pack))))
         self.away = [id for id in table.storages() if id not in states]
         self.rows = [self._row(cells, older.get(row, ()), states)
                      for row, cells in enumerate(table.rows)]

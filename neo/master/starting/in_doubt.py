@@ -28,7 +28,6 @@ class Missing(NamedTuple):
 
 
 def locked_by(state: Grant) -> dict[int, Unfinished]:
-    """Return the transactions that are locked on a storage, by ttid."""
     return {it.ttid: it for it in state.unfinished if it.tid is not None}
 
 

@@ -11,7 +11,6 @@ SHOWN = 3                       # missing items that a message names
 
 
 def absent_text(members: Members, tables: Tables, ids: Set[str]) -> str:
-    """Describe which other nodes are needed to elect one of these."""
     needed, number, others = tables.lacking(ids)
     words = [members.describe(id) for id in needed]
     if others:

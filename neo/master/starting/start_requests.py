@@ -8,7 +8,6 @@ from ..status import Status
 
 
 class ForcedStart:
-    """A `neoctl start --force` command, or its dry run."""
 
     def __init__(self, peer: Peer, request_id: int, is_question: bool) -> None:
         self.peer, self.request_id, self.is_question = peer, request_id, is_question

@@ -77,8 +77,7 @@ def checked(name: str) -> str:
     if (not 0 < len(name) <= MAX_NAME or not name.isprintable() or '/' in name
             or name[0] in '.-' or name != name.strip()):
         raise UsageError('%r is not a valid certificate name: use 1 to %d printable characters'
-                         ' without /, not beginning with . or -' % (
-                             name, MAX_NAME))
+                         ' without /, not beginning with . or -' % (name, MAX_NAME))
     return name
 
 
@@ -290,7 +289,6 @@ class Entry(NamedTuple):
 
 
 def listed(directory: Path, now: datetime) -> list[Entry]:
-    """List the certificates, the CA first."""
     try:
         names = [name[:-4] for name in os.listdir(directory) if name.endswith('.crt')]
     except FileNotFoundError:

@@ -5,36 +5,25 @@ from collections.abc import Callable
 from typing import TextIO
 
 from ...ctl.awaited import Awaited, Abandoned
-from ...migrate.progress import fitting
+from ...migrate import progress
 from ...protocol.packets import DescribeCluster
 from ...runtime.ask import TIMEOUT, NoAnswer
 
 FIRST, LAST = .05, 2.0          # seconds between two polls, increasing
-IN_LOG = 10.0                   # seconds between two lines in a file or pipe
 
 
-class Line:
-    """A progress line: rewritten in place on a terminal, otherwise printed periodically."""
+class Line(progress.Line):
+    """A status line that a log gets only once the wait has lasted for a while."""
 
     def __init__(self, stream: TextIO, clock: Callable[[], float] = time.monotonic) -> None:
-        self._stream, self._clock = stream, clock
-        self._width, self._last, self._next = 0, '', clock() + IN_LOG
-
-    def show(self, text: str) -> None:
-        if self._stream.isatty():
-            text = fitting(text, self._stream)
-            before, self._width = self._width, len(text)    # first: an interrupt may come now
-            self._stream.write('\r' + text.ljust(before))
-        elif text != self._last and self._clock() >= self._next:
-            self._stream.write(text + '\n')
-            self._last, self._next = text, self._clock() + IN_LOG
-        self._stream.flush()
+        super().__init__(stream, clock)
+        self._status_at = clock()
 
     def end(self) -> None:
         """Finish the line, so that other output starts below it."""
-        if self._width:
+        if self._shown:
             self._stream.write('\n')
-            self._width = 0
+            self._shown = ''
 
 
 def wait(ask: Callable[[DescribeCluster], DescribeCluster.Answer], awaited: Awaited,
@@ -62,7 +51,7 @@ def wait(ask: Callable[[DescribeCluster], DescribeCluster.Answer], awaited: Awai
             left = LAST if until is None else until - time.monotonic()
             if left <= 0:
                 raise NoAnswer('timed out: %s. %s' % (text, awaited.pending))
-            line.show(text)
+            line.status(text)
             time.sleep(min(pause, left))
             pause = min(LAST, 1.5 * pause)
     except KeyboardInterrupt:

@@ -101,8 +101,7 @@ def watch(ask: Callable[[DescribeCluster], DescribeCluster.Answer], until: float
     first request fails: later, the admin node may come back."""
     lines, problem = lines_of(ask(DescribeCluster())), ''
     terminal = sys.stdout.isatty() and os.environ.get('TERM') != 'dumb'
-    with suppress(KeyboardInterrupt), Screen(sys.stdout) if terminal else Log(
-            sys.stdout) as view:
+    with suppress(KeyboardInterrupt), Screen(sys.stdout) if terminal else Log(sys.stdout) as view:
         while True:
             view.show([utc(time.time()), problem, *map(printable, lines)])
             left = INTERVAL if until is None else until - time.monotonic()

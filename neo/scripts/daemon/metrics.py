@@ -22,7 +22,6 @@ Figures = Iterator[tuple[str, str, float]]      # name, help, value; a counter's
 
 
 def listen(options: Namespace, node: Node, loop: Loop) -> None:
-    """Serve the endpoints of a master or a storage."""
     if options.http is not None:
         node.log('metrics on http://%s/metrics', serve(options, loop, partial(answer, node)))
 

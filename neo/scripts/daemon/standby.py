@@ -12,7 +12,6 @@ FILES = 'ca', 'cert', 'key', 'secret_file'
 
 
 def check(options: Namespace) -> None:
-    """Raise UsageError if the upstream options are inconsistent."""
     given = [key for key in options.given if key.startswith('upstream-')]
     if given and not (options.upstream_cluster and options.upstream_masters):
         raise UsageError('a standby needs both upstream-cluster and upstream-masters')

@@ -44,7 +44,6 @@ class Silence:
         self._blocking: frozenset[Transaction] = frozenset()    # at the last check
 
     def watch(self) -> None:
-        """Check periodically, for as long as any transaction waits."""
         if self._due is None:
             silent = any(map(self._is_silent, self._node.clients.values()))
             self._due = self._node.now + (WATCH_INTERVAL if silent else LOCK_PATIENCE / CHECKS)

@@ -186,8 +186,7 @@ def lock(node, txn, packet):
     rows = packet.rows if len(packet.rows) < 10 else set(packet.rows)
     for oid in txn.writes:
         if oid % partitions not in rows:
-            raise refused('transaction %#x also wrote to partition %d', txn.ttid,
-                          oid % partitions)
+            raise refused('transaction %#x also wrote to partition %d', txn.ttid, oid % partitions)
     for row in rows:
         if row >= partitions:
             raise refused('there is no partition %d', row)

@@ -292,7 +292,6 @@ class ProbedReserve(ServerReserve):
 
 
 class ReportedDisk:
-    """A Disk of another machine."""
 
     def __init__(self, server: Server, found: tuple[int, int]) -> None:
         self._server, self._found, self._at = server, found, time.monotonic()

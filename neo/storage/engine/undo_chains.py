@@ -29,7 +29,6 @@ class UndoChains:
         self._count += len(ends) - known
 
     def removed(self, keys: Iterable[tuple[int, int]]) -> None:
-        """Forget the chains of these removed `(oid, tid)` revisions."""
         for oid, _ in keys if self._ends else ():
             self._count -= len(self._ends.pop(oid, ()))
 

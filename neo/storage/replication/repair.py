@@ -246,7 +246,6 @@ def _is_collected(revision: Outline) -> bool:
 
 
 def _of(place: Place, answer: Any) -> Any:
-    """Return the answer's record or metadata at this place, or None."""
     if place[1] is None:
         return answer.transactions[0] if answer.transactions else None
     first = answer.records[0] if answer.records else None

@@ -63,7 +63,6 @@ class Sources:
         self._links.stop(self._node)
 
     def describe(self, partitions: Iterable[int]) -> str:
-        """Explain why these have no source."""
         if not self._space.may_replicate():
             return 'no space on this disk'
         node = self._node

@@ -10,9 +10,8 @@ import pytest
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64, z64
 
-from neo.backup.facts import facts_at
 from neo.backup.directory import Directory
-from neo.backup.restore import BackupSide, ClusterSide, Restore
+from neo.backup.restore import BackupSide, ClusterSide, Restore, facts_at
 from neo.backup.source import Source
 from neo.client.undo import tid_of
 from neo.cluster.facts import Facts

@@ -1,7 +1,8 @@
 """The line that neoctl shows while it waits."""
 import io
 
-from ...scripts.ctl.waiting import IN_LOG, Line
+from ...migrate.progress import IN_LOG
+from ...scripts.ctl.waiting import Line
 
 
 class Terminal(io.StringIO):
@@ -16,7 +17,7 @@ def test_on_a_terminal() -> None:
     line = Line(stream)
     line.end()                          # nothing was shown
     for text in '12 rows', '9 rows', '10 rows':
-        line.show(text)
+        line.status(text)
     line.end()
     line.end()
     assert stream.getvalue() == '\r12 rows\r9 rows \r10 rows\n'
@@ -28,6 +29,6 @@ def test_in_a_log() -> None:
     stream = io.StringIO()
     line = Line(stream, lambda: now)
     for now, text in enumerate(['12 rows'] * 25 + ['9 rows'] * 5 + ['8 rows'] * 20):
-        line.show(text)
+        line.status(text)
     line.end()
     assert IN_LOG == 10 and stream.getvalue() == '12 rows\n9 rows\n8 rows\n'

@@ -183,7 +183,6 @@ def following(error: Exception) -> Exception:
 
 
 def _fault(batch: Batch) -> str | None:
-    """Return why the batch cannot be imported, or None."""
     last = 0
     for tid, *_, records in batch:
         if not last < tid < MAX_ID:

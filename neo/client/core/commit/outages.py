@@ -108,7 +108,6 @@ def _set_timer(client: 'Client', transaction: 'Transaction') -> None:
 
 
 def deadline_passed(client: 'Client', transaction: 'Transaction') -> None:
-    """Handle the timer: give up on the parts whose deadline has passed."""
     for part in list(transaction.parts.values()):
         if part.until is not None and part.until <= client.now:
             part.until = None

@@ -67,7 +67,6 @@ class BeginAgain(Begin):
 
 
 def _fault(client: 'Client', previous: Transaction) -> str | None:
-    """Return why a retry would not be the same transaction, or None."""
     if not isinstance(previous.error, StoreAgain):
         return 'it had already ended'
     if previous.error.era != client.outcomes.era:

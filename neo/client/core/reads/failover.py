@@ -109,7 +109,6 @@ class Read(Operation):
         return peer.id not in candidates or self.is_elsewhere(client, peer, candidates)
 
     def is_elsewhere(self, client: 'Client', peer: Peer, candidates: Sequence[str]) -> bool:
-        """Return whether one of these storages can be asked instead."""
         reach, tried = client.links.reach, self.tried or ()
         return any(id != peer.id and id not in tried and reach(id) is not None
                    for id in candidates)

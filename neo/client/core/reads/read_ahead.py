@@ -153,7 +153,6 @@ class Fetch(Operation):
         client.ask(peer, LoadSome(tuple(self.oids), self.before, around), self)
 
     def wait(self, client: 'Client', load: LoadObject) -> LoadObject:
-        """Make `load`, of one of these objects, wait for this fetch."""
         self.waiting.append(load)
         client.operations.wait_for(client, load)
         return load

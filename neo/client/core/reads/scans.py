@@ -1,10 +1,11 @@
-"""Scans read many partitions at once, page by page: the history, or all objects."""
+"""Scans read many partitions at once, page by page: the history, all objects, or an undo's."""
 from collections.abc import Sequence
 from itertools import islice
 from operator import attrgetter, lt
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ....cluster.node import Peer
+from ....protocol.packets import FindEarlier, PrepareUndo
 from ....protocol.types import MAX_ID
 from .failover import Read
 
@@ -131,3 +132,42 @@ def _within(places: Sequence[Any], start: Any, stop: Any) -> bool:
 
 def _ascending(values: Sequence[Any]) -> bool:
     return all(map(lt, values, islice(values, 1, None)))
+
+
+class Preparation(RowsRead):
+    """Result: `[Undone]`, or Regroup."""
+
+    __slots__ = ()
+
+    def __init__(self, tid: int, partitions: tuple[int, ...], oids: tuple[int, ...]) -> None:
+        super().__init__(PrepareUndo(tid, oids), partitions)
+
+    def ids(self) -> tuple[int, ...]:
+        return self.packet.tid, *self.packet.oids
+
+    def makes_sense(self, answer: Any) -> bool:
+        tid, oids = self.packet.tid, set(self.packet.oids)
+        return answer.tid == tid and all(
+            undone.oid in oids and undone.current >= tid
+            and (undone.before is None or undone.before < tid) for undone in answer.objects)
+
+    def take(self, client: 'Client', answer: Any) -> None:
+        self.succeed(client, list(answer.objects))
+
+
+class Earlier(RowsRead):
+    """Result: a tid or None, or Regroup."""
+
+    __slots__ = ()
+
+    def __init__(self, partitions: tuple[int, ...], before: int, count: int) -> None:
+        super().__init__(FindEarlier(before, count), partitions)
+
+    def ids(self) -> tuple[int, ...]:
+        return self.packet.before,
+
+    def makes_sense(self, answer: Any) -> bool:
+        return answer.tid is None or answer.tid < self.packet.before
+
+    def take(self, client: 'Client', answer: Any) -> None:
+        self.succeed(client, answer.tid)
