@@ -37,3 +37,18 @@ def test_sdist_and_wheel(tmp_path: Path) -> None:
         wheel.extractall(tmp_path / 'installed')
     assert files(tmp_path / 'installed', 'neo') == (
         files(source, 'neo') - files(source, 'neo/tests', 'neo/simulation'))
+
+
+def test_releases_built_in_one_checkout_do_not_mix(tmp_path: Path) -> None:
+    """Upgrades and downgrades run `pip install .` in the same checkout.  NEO 2.1 installs whatever
+    is in build/lib, where a package of a later release would shadow its module of that name."""
+    source = tmp_path / 'source'
+    for name in 'neo/scripts/daemon/__init__.py', 'build/lib/neo/scripts/daemon.py':
+        (source / name).parent.mkdir(parents=True)
+        (source / name).touch()
+    for name in 'pyproject.toml', 'setup.py', 'README', 'COPYING', 'neo/__init__.py':
+        shutil.copy(ROOT / name, source / name)
+    with zipfile.ZipFile(build('wheel', source, tmp_path / 'wheel')) as wheel:
+        wheel.extractall(tmp_path / 'installed')
+    assert files(source, 'build') == {'build/lib/neo/scripts/daemon.py'}
+    assert files(tmp_path / 'installed', 'neo') == files(source, 'neo')
