@@ -437,8 +437,11 @@ def complete_client(parser, given):
     keys += [] if given.secret_file else ['ca', 'cert', 'key']
     keys += [] if given.ca or given.cert or given.key else ['secret-file']
     try:
-        texts = {'masters': BIND[MASTER],
-                 **read_section(given.file, given.section, 'admin', KEYS)[0]}
+        texts, section, _ = read_section(given.file, given.section, 'admin', KEYS)
+        texts.setdefault('masters', BIND[MASTER])
+        if given.cluster is None and 'cluster' not in texts:
+            raise UsageError('%s: neither [%s] nor [DEFAULT] sets `cluster`: check the file, or'
+                             ' specify -c' % (given.file, section))
         for option in OPTIONS:
             if option.key in keys and getattr(given, option.attribute) is None:
                 value = _convert(option, partial(understood, option.convert), texts.get(option.key),

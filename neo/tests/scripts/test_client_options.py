@@ -22,7 +22,8 @@ cert = backup.crt
 def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / 'neo.conf').write_text(CONF)
     (tmp_path / 'short.conf').write_text('[DEFAULT]\ncluster = main\nsecret-file = secret\n')
-    (tmp_path / 'bad.conf').write_text('[DEFAULT]\nmasters = h:99999\n')
+    (tmp_path / 'bad.conf').write_text('[DEFAULT]\ncluster = main\nmasters = h:99999\n')
+    (tmp_path / 'other.conf').write_text('[program:master]\ncommand = neomaster\n')
     (tmp_path / 'two.conf').write_text('[admin_1]\n[admin_2]\n')
     monkeypatch.chdir(tmp_path)
 
@@ -53,6 +54,7 @@ def test_the_omitted_side_is_the_cluster(typed: str, sides: tuple[str, str]) -> 
     ('-s Data.fs', 'required: -d/--destination, -c/--cluster'),
     ('-s Data.fs -f none.conf', 'none.conf: No such file'),
     ('-s Data.fs -f bad.conf', 'bad.conf: masters: '),
+    ('-s Data.fs -f other.conf', 'other.conf: neither [admin] nor [DEFAULT] sets `cluster`'),
     ('-s Data.fs -f two.conf', 'with --section: admin_1, admin_2'),
     ('-s Data.fs -f neo.conf --section other', '[other]'),
     ('-s Data.fs --section admin', 'needs a configuration file')])
