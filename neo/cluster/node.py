@@ -22,8 +22,8 @@ from ..protocol.packets import ClusterStateChanged, Error, Identify, MastersKnow
 from ..protocol.types import ErrorCode, NodeKind, Protection
 from ..protocol.versions import PRESENT
 from . import events, liveness, roles
-from .complaints import Complaints
 from .context import Context
+from .log_throttle import Complaints
 
 # What a master may say to who is not accepted yet: why not, and who else there is.
 BEFORE_IDENTIFIED = ClusterStateChanged, MastersKnown

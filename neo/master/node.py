@@ -47,6 +47,7 @@ from .members import Members
 from .serving import (commands, commits, facts, outcomes, packing, reachability, replication,
                       reports, retiring, standby, truncation)
 from .serving.parts import Serving
+from .silent_storages import Suspicion
 from .starting import forcing
 from .starting.creation import Creation
 from .starting.forcing import Forcing
@@ -56,7 +57,6 @@ from .starting.verification import Verification
 from .status import PRIMARY, REMIND, SERVING, Status
 from .stopping import STOP, Stopping
 from .storages import Storages
-from .suspicion import Suspicion
 from .tables import PENDING, Tables
 
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING

@@ -11,7 +11,7 @@ from math import inf
 
 from ..cluster import events
 from ..cluster.addresses import readable
-from ..cluster.complaints import Complaints
+from ..cluster.log_throttle import Complaints
 from ..cluster.turn import answered_at_once, carry_out, take_turn
 from ..protocol import limits
 from ..protocol.codec import encode

@@ -16,7 +16,7 @@ from ..cluster.quotes_and_comments import question, understood
 from ..protocol import limits
 from ..runtime.tls import ONLY, STAGES
 from ..storage.engine import ADAPTERS
-from .conf_file import UsageError, one_line, read_section
+from .conf_syntax import UsageError, one_line, read_section
 
 MASTER_PORT, ADMIN_PORT, PAGE_PORT = 10000, 9999, 9998
 MAIL_PORT = 25

@@ -30,7 +30,7 @@ from ..tables import Tables
 from .condemned_cells import Untouched, condemned
 from .departing_cells import Departures
 from .packing import Packing
-from .transactions import Transactions
+from .tids import Transactions
 
 CHECK = 'check'                 # timer
 MEND = 'mend'                   # timer

@@ -19,7 +19,7 @@ from ..storages import Storages
 from ..tables import Cell, Tables
 from .clock import Clock
 from .outcomes import Outcomes
-from .transactions import Finishing, Transactions
+from .tids import Finishing, Transactions
 
 if TYPE_CHECKING:
     from ..node import Master

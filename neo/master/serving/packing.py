@@ -25,7 +25,7 @@ from ..members import Members
 from ..past_cells import BEFORE_ALL
 from ..tables import Tables
 from .blocking_clients import BlockingClients
-from .transactions import Transactions
+from .tids import Transactions
 
 if TYPE_CHECKING:
     from ..node import Master

@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING
 
 from ...cluster.node import Peer
 from ...protocol.types import ClusterState, NodeKind, TableKey
-from ..leading.election import settle_voters
 from ..leading.confirmation import Confirmation
+from ..leading.election import settle_voters
 from ..past_cells import BEFORE_ALL
 from . import commands
 from .blocking_clients import IDLE, BlockingClients
@@ -23,7 +23,7 @@ from .reachability import REACH, Reachability
 from .replication import FILL, Replication
 from .retiring import DroppedStorages, Retiring
 from .standby import Standby
-from .transactions import Finishing, Transactions
+from .tids import Finishing, Transactions
 from .truncation import Truncation
 
 if TYPE_CHECKING:

@@ -187,7 +187,7 @@ class Reachability:
 
     def _cut_off_from(self, storage: Peer) -> dict[Peer, str]:
         """Return {client: reason} for the complaints that have stood while the storage answered
-        here.  A storage that is silent to all is a matter for suspicion.py."""
+        here.  A storage that is silent to all is a matter for silent_storages.py."""
         now, found = self._node.now, {}
         for client, complaints in self._complaints.items():
             complaint = complaints.get(storage.id)

@@ -25,7 +25,7 @@ from .checking import Checking
 from .departing_cells import Departures
 from .kept_cells import KeptCells
 from .oids import Oids
-from .transactions import Transactions
+from .tids import Transactions
 
 if TYPE_CHECKING:
     from ..node import Master

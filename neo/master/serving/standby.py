@@ -16,7 +16,7 @@ from ..members import Members
 from ..tables import Tables
 from .packing import Packing
 from .pending_commands import PendingCommands
-from .transactions import Transactions
+from .tids import Transactions
 from .truncation import Order, Truncation
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from ..announcements import ordered
 from ..members import Members
 from ..tables import Tables
 from .packing import Packing
-from .transactions import Transactions
+from .tids import Transactions
 
 if TYPE_CHECKING:
     from ..node import Master

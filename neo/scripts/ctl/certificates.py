@@ -29,7 +29,7 @@ from ...cluster.roles import (ADMIN, CLIENT, MASTER, NODE, NODES, READER, STORAG
                               with_article)
 from ...ctl.commands import CERTIFICATES
 from ...ctl.show import aligned, count, without_end
-from ..conf_file import UsageError
+from ..conf_syntax import UsageError
 
 if not hasattr(x509.Certificate, 'not_valid_after_utc'):
     raise ImportError('cryptography is older than 42')

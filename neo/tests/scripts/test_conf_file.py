@@ -5,7 +5,7 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ...scripts.conf_file import MARKS, UsageError
+from ...scripts.conf_syntax import MARKS, UsageError
 from ...scripts.options import DAEMONS, OPTIONS, read
 
 KEYS = [option.key for option in OPTIONS]

@@ -7,7 +7,7 @@ from neo.cluster.node import handles
 from neo.master.node import Master
 from neo.master.serving import commits
 from neo.master.serving.checking import Checking
-from neo.master.serving.transactions import Finishing, Transactions
+from neo.master.serving.tids import Finishing, Transactions
 from neo.master.starting.in_doubt import Locked
 from neo.master.starting.verification import Verification
 from neo.master.tables import Tables
