@@ -385,7 +385,7 @@ def _add_changes(commands, add):
                      help='id or name of a storage, or: all')
     sub = add(commands, 'tweak', _tweak, 'rebalance the partitions over the running storages, and'
               ' create missing copies. Storages that are down keep their partitions')
-    sub.add_argument('-n', action='store_true', dest='dry_run', help='only show what would change')
+    sub.add_argument('-n', '--dry-run', action='store_true', help='only show what would change')
     # As scripts of the former release empty a storage: the next tweak may give it rows again.
     sub.add_argument('nodes', nargs='*', type=node, metavar='NODE', help=argparse.SUPPRESS)
     sub = add(commands, 'drain', _drain, 'prepare a node for stopping, and wait until it is ready.'
