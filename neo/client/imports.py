@@ -10,7 +10,7 @@ from ..protocol.types import MAX_OID
 from .blobs.imports import Upload, blobs_of
 from .commits import checked_status, described
 from .core.client import Client
-from .core.commit.batching import are_enough
+from .core.commit.import_batch import are_enough
 from .core.commit.part import pointer
 from .core.commit.retry import TIMES
 from .core.operation import failed

@@ -6,7 +6,7 @@ from contextlib import suppress
 from ..runtime.forks import begin_anew, here
 from ..runtime.locks import reentrant_lock
 from .core.client import Client
-from .core.commit.batching import are_enough
+from .core.commit.import_batch import are_enough
 from .exception import ClientReplaced, NEOStorageError, TidRefused
 from .history import wait_for
 

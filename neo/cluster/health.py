@@ -133,8 +133,7 @@ def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
     running = {other for other, info in nodes.items() if info.state == NodeState.RUNNING}
     left = running - {id}
     alone = [partition for partition, cells in enumerate(table.readable)
-             if id in cells and not any(_is_intact(nodes, other,
-                                                   partition) for other in left & {*cells})]
+             if id in cells and all(partition in nodes[other].broken for other in left & {*cells})]
     if alone:
         return '%s has the only readable copy of %s' % (id, rows_text(alone))
     if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
@@ -157,7 +156,3 @@ def _serves(description: DescribeCluster.Answer) -> bool:
 def _why_not(description: DescribeCluster.Answer) -> str:
     return 'the cluster is %s%s' % (ClusterState(description.state).name,
                                     description.reason and ': ' + description.reason)
-
-
-def _is_intact(nodes: dict[str, NodeInfo], id: str, partition: int) -> bool:
-    return partition not in nodes[id].broken

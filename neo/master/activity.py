@@ -1,4 +1,4 @@
-"""What clients and storages have done, and the process figures of all daemons, for admin nodes.
+"""For admin nodes: what clients and storages have done, their conflicts, and process figures.
 
 Nodes are polled only when an admin node asks.  The figures of clients are only added up, so that
 the sum can be sent whatever they report.
@@ -10,11 +10,13 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from ..cluster.activity import INTERVAL, NONE, added, all_added
+from ..cluster.conflicts import ConflictTable
 from ..cluster.context import Context
 from ..cluster.node import Node, Peer, handles
 from ..cluster.vitals import vitals_of
-from ..protocol.limits import MAX_NAME, MAX_NODES, SLOW_OF_ALL
-from ..protocol.packets import DescribeActivity, DescribeVitals, Error, TellActivity, TellVitals
+from ..protocol.limits import CONFLICTS_KEPT, CONFLICT_HOURS, MAX_NAME, MAX_NODES, SLOW_OF_ALL
+from ..protocol.packets import (ConflictsMet, DescribeActivity, DescribeConflicts, DescribeVitals,
+                                Error, TellActivity, TellVitals)
 from ..protocol.types import NodeKind, SlowOperation, StorageActivity, Vitals
 from .members import Members
 
@@ -22,6 +24,7 @@ if TYPE_CHECKING:
     from .node import Master
 
 PAUSE = 1.0                     # seconds between two questions, however many admin nodes ask
+HOUR = 3600.0
 
 
 class Activity:
@@ -141,3 +144,52 @@ class AllVitals(Context):
 @handles(DescribeVitals, sender=NodeKind.ADMIN)
 def describe_vitals(master: Master, peer: Peer, packet: DescribeVitals, request_id: int) -> None:
     master.answer(peer, request_id, master.vitals.describe())
+
+
+class ConflictHistory:
+    """The conflicts that clients have reported since this master became primary, for the current
+    hour and the CONFLICT_HOURS before it."""
+
+    def __init__(self) -> None:
+        self._began: float | None = None
+        # Each with the start time of its hour.
+        self._hours: deque[tuple[float, ConflictTable]] = deque(maxlen=CONFLICT_HOURS + 1)
+
+    def begin(self, now: float) -> None:
+        """Note that clients are being served, possibly again."""
+        if self._began is None:
+            self._began = now
+
+    def forget(self) -> None:
+        """Drop the history: another master may receive the next reports."""
+        self._began = None
+        self._hours.clear()
+
+    def add(self, now: float, packet: ConflictsMet) -> None:
+        if not self._hours or self._hours[-1][0] < _hour_of(now):
+            self._hours.append((_hour_of(now), ConflictTable(CONFLICTS_KEPT)))
+        self._hours[-1][1].add(packet.conflicts)
+
+    def describe(self, now: float, since: float) -> DescribeConflicts.Answer:
+        first = max(_hour_of(since), _hour_of(now) - CONFLICT_HOURS * HOUR)
+        total = ConflictTable(CONFLICTS_KEPT)
+        for hour, table in self._hours:
+            if hour >= first:
+                total.add(table.most())
+        began = now if self._began is None else self._began
+        return DescribeConflicts.Answer(float(max(first, began)), total.most())
+
+
+def _hour_of(time: float) -> float:
+    return time - time % HOUR
+
+
+@handles(ConflictsMet, sender=NodeKind.CLIENT)
+def conflicts_met(master: Master, peer: Peer, packet: ConflictsMet, request_id: int) -> None:
+    master.conflicts.add(master.now, packet)
+
+
+@handles(DescribeConflicts, sender=NodeKind.ADMIN)
+def describe_conflicts(master: Master, peer: Peer, packet: DescribeConflicts,
+                       request_id: int) -> None:
+    master.answer(peer, request_id, master.conflicts.describe(master.now, packet.since))

@@ -3,8 +3,7 @@
     cluster, members, storages            which cluster this is, who is there, and who belongs to it
     admission, disconnections, suspicion  who comes, goes, or says nothing
     status, announcements                 what is told to whom
-    activity                              figures for the status page
-    conflicts                             on which objects clients conflict
+    activity                              figures for the status page, and conflicts
     acknowledged                          which commits the databases must hold
     backups                               when the last one was made
     tables, past_cells                    the partition tables on their way, in force, and before
@@ -27,13 +26,12 @@ from ..cluster.quorum import agree, half
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import ClusterState, NodeKind
-from . import acknowledged, activity, admission, backups, conflicts, disconnections, outdating
+from . import acknowledged, activity, admission, backups, disconnections, outdating
 from .acknowledged import SHARE, Acknowledged
-from .activity import Activity, AllVitals
+from .activity import Activity, AllVitals, ConflictHistory
 from .announcements import Announcements
 from .backups import Backups
 from .cluster import Cluster
-from .conflicts import ConflictHistory
 from .leading import candidate, confirmation, hand_over, voter
 from .leading.candidate import PATIENCE, Candidate
 from .leading.election import CANVASS, Election
@@ -444,6 +442,6 @@ class Master(Node):
 
     handlers = handler_table(
         acknowledged,
-        activity, backups, candidate, commits, confirmation, conflicts, facts, replication, standby,
+        activity, backups, candidate, commits, confirmation, facts, replication, standby,
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,
         reports, retiring, truncation, vitals, voter)

@@ -161,22 +161,19 @@ def show(options, command, answer):
 
 
 def run(options):
-    """Give the exit status."""
+    """Give the exit status; None is 0."""
     if options.command == 'watch' and getattr(options, 'json', False):
         raise Misused('watch: --json is not supported; use `print summary --json`')
     tls = tls_files(options)
     answers = Admins(admin_addresses(options), options.timeout, protection(**tls))
     options.timeout = options.timeout or TIMEOUT
     if options.command == 'pack':
-        pack(options, answers, tls)
-        return 0
+        return pack(options, answers, tls)
     if options.command == 'top':
-        show_top(options, answers, tls)
-        return 0
+        return show_top(options, answers, tls)
     if options.command == 'watch':
         from .ctl import watching
-        watching.watch(answers, answers.until)
-        return 0
+        return watching.watch(answers, answers.until)
     if names_nodes(options):
         named(options, answers(DescribeCluster()))
     command = options.make(options)

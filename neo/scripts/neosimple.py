@@ -21,8 +21,7 @@ from ..local.keeper import Keeper
 from ..local.ports import Port, preferred
 from ..local.process import ClusterError
 from ..protocol import limits
-from .options import (ADMIN_PORT, MASTER_PORT, Parser, UsageError, cluster_name, integer,
-                      typed)
+from .options import ADMIN_PORT, MASTER_PORT, Parser, UsageError, cluster_name, integer, typed
 
 SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 PR_SET_PDEATHSIG = 1
@@ -31,11 +30,7 @@ KINDS = {'neomaster': MASTER, 'neostorage': STORAGE, 'neoadmin': ADMIN}     # an
 
 
 class Interrupted(BaseException):
-    """A signal asks to stop."""
-
-    def __init__(self, number):
-        super().__init__(number)
-        self.number = number
+    """A signal asks to stop; its number is the argument."""
 
 
 def parser():
@@ -251,7 +246,7 @@ def main(arguments=None):
             return run(options, cluster)
         except Interrupted as e:
             # With a command, its end was not the one that was wanted.
-            return 128 + e.number if options.command else 0
+            return 128 + e.args[0] if options.command else 0
         except ClusterError as e:
             say(e)
             return 1

@@ -166,8 +166,7 @@ class Site:
         self.name: str = session.core.cluster
 
     def ask(self, packet: Any) -> tuple[Any, State]:
-        answer, state = self.session.run(Client.attempt, Request(packet))
-        return answer, state
+        return self.session.run(Client.attempt, Request(packet))
 
     def next_oid(self) -> int:
         return int(self.session.run(Client.attempt, ReadFacts()).next_oid)
@@ -194,6 +193,4 @@ class Site:
 
     def _merged(self, fetch: Fetch, position: Any, partitions: Any = None) -> Iterator[Any]:
         groups = [partitions] if partitions else self.session.call(Client.groups)
-        found: Iterator[Any] = merged(lambda *what: Coming(self.session, *what), groups, fetch,
-                                      position)
-        return found
+        return merged(lambda *what: Coming(self.session, *what), groups, fetch, position)

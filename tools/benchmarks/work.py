@@ -110,18 +110,22 @@ def relstorage_adapter(peer, address, options):
     return PostgreSQLAdapter("dbname='bench' user='bench' host='%s'" % address, options)
 
 
+def saved(path):
+    """What `made_once` has kept of an earlier work."""
+    return json.loads(Path(path).read_text())
+
+
 class Work:
     """One connection to the database of a peer."""
 
     def __init__(self, peer, address, work='commit'):
         self.peer, self.address = peer, address
         self.folder = self.db = None
+        options = {}
         if work.endswith('_blobs'):
             # Of this process alone: what is read comes from the server.
             self.folder = tempfile.TemporaryDirectory(prefix='bench-blobs-', dir='.')
             options = {'blob_dir': self.folder.name}
-        else:
-            options = {}
         self.storage = open_storage(peer, address, **options)
         self.manager = TransactionManager()
 
@@ -191,8 +195,7 @@ class Work:
 
     def read(self, path):
         """Objects per second, one by one, none of which this process has seen."""
-        with open(path) as file:
-            oids = json.load(file)
+        oids = saved(path)
         self.open(cache=len(oids) + 1000)
         get = self.connection.get
         start = time.perf_counter()
@@ -202,8 +205,7 @@ class Work:
 
     def read_parts(self, path, size, prefetch=False):
         """Seconds for each so many of them, none of which this process has seen."""
-        with open(path) as file:
-            oids = [p64(oid) for oid in json.load(file)]
+        oids = [p64(oid) for oid in saved(path)]
         self.open(cache=len(oids) + 1000)
         get, found = self.connection.get, []
         for number in range(0, len(oids), int(size)):
@@ -219,8 +221,7 @@ class Work:
     def read_together(self, path):
         """The same, beginning when a line is read.  When it has ended, by the clock of the machine.
         """
-        with open(path) as file:
-            oids = json.load(file)
+        oids = saved(path)
         self.open(cache=len(oids) + 1000)
         get = self.connection.get
         print('"ready"', flush=True)
@@ -231,8 +232,7 @@ class Work:
 
     def read_again(self, path):
         """Objects per second that are not in the connection of ZODB, but near it."""
-        with open(path) as file:
-            oids = json.load(file)
+        oids = saved(path)
         self.open(cache=len(oids) + 1000)
         objects = [self.connection.get(p64(oid)) for oid in oids]
         for _ in range(2):
@@ -244,8 +244,7 @@ class Work:
 
     def prefetch(self, path):
         """Objects per second that are named first, and then read."""
-        with open(path) as file:
-            oids = json.load(file)[:1000]
+        oids = saved(path)[:1000]
         self.open()
         start = time.perf_counter()
         self.connection.prefetch(map(p64, oids))
@@ -292,8 +291,7 @@ class Work:
 
     def read_random(self, path, count):
         """So many objects of the container, per second, from empty caches."""
-        with open(path) as file:
-            last = json.load(file) - 1
+        last = saved(path) - 1
         self.open()
         items, random = self.connection.root()['container'], Random(1)
         start = time.perf_counter()
@@ -318,15 +316,13 @@ class Work:
     def read_site(self, path, short, long):
         """Milliseconds that the loads of an average page take, from empty caches: of so many short
         ones, and of so many long ones."""
-        with open(path) as file:
-            pages = json.load(file)
+        pages = saved(path)
         return [1000 * mean([self.read_cold(list(map(p64, oids))) for oids in some])
                 for some in (pages[:len(SHORT)][:int(short)], pages[len(SHORT):][:int(long)])]
 
     def read_page_again(self, path, count):
         """Seconds that the loads of the first page take, each time from empty caches."""
-        with open(path) as file:
-            oids = list(map(p64, json.load(file)[0]))
+        oids = list(map(p64, saved(path)[0]))
         return [self.read_cold(oids) for _ in range(int(count))]
 
     def read_cold(self, oids):
@@ -435,8 +431,7 @@ class Work:
     def iterate(self):
         """MB/s of all transactions, with their data."""
         start, size = time.perf_counter(), 0
-        iterator = self.storage.iterator()
-        for transaction in iterator:
+        for transaction in self.storage.iterator():
             size += sum([len(record.data or b'') for record in transaction])
         return size / 1e6 / (time.perf_counter() - start)
 
@@ -454,24 +449,19 @@ class Work:
 
     def iterate_small(self, path):
         """Those of them per second that an iterator gives, with their data."""
-        with open(path) as file:
-            first, last = map(p64, json.load(file))
+        first, last = map(p64, saved(path))
         start, count = time.perf_counter(), 0
         for transaction in self.storage.iterator(first, last):
             count += len([record.data for record in transaction])
         return count / (time.perf_counter() - start)
 
-    def copy(self, path):
+    def copy(self, path, blob_dir=None):
         """Copy a FileStorage there."""
-        source = FileStorage(path, read_only=True)
-        self.storage.copyTransactionsFrom(source)
-        source.close()
-
-    def copy_blobs(self, path, blob_dir):
-        """The same with blobs."""
         source = FileStorage(path, blob_dir=blob_dir, read_only=True)
         self.storage.copyTransactionsFrom(source)
         source.close()
+
+    copy_blobs = copy       # under this name, the peer gets a blob directory
 
     def write_blobs(self, size, count):
         """MB/s, from the beginning of each commit to its end."""

@@ -22,9 +22,8 @@ from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind, TableKey
 from . import id_blocks, links, metrics, primary, primary_requests
 from .commit import finish, idle, outages, promises, retry, transactions
-from .commit.batching import Batching
 from .commit.finish import Finishing, Outcomes
-from .commit.import_batch import ImportQueue
+from .commit.import_batch import Batching, ImportQueue
 from .commit.promises import Promises
 from .commit.transactions import Transaction
 from .commit.write_routing import Routing

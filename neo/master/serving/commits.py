@@ -17,9 +17,8 @@ from ..members import Members
 from ..status import SERVING
 from ..storages import Storages
 from ..tables import Cell, Tables
-from .clock import Clock
 from .outcomes import Outcomes
-from .tids import Finishing, Transactions
+from .tids import Clock, Finishing, Transactions
 
 if TYPE_CHECKING:
     from ..node import Master

@@ -10,7 +10,6 @@ from ..past_cells import BEFORE_ALL
 from . import commands
 from .blocking_clients import IDLE, BlockingClients
 from .checking import CHECK, MEND, Checking
-from .clock import Clock
 from .commits import Commits
 from .departing_cells import Departures
 from .kept_cells import KeptCells
@@ -23,7 +22,7 @@ from .reachability import REACH, Reachability
 from .replication import FILL, Replication
 from .retiring import DroppedStorages, Retiring
 from .standby import Standby
-from .tids import Finishing, Transactions
+from .tids import Clock, Finishing, Transactions
 from .truncation import Truncation
 
 if TYPE_CHECKING:

@@ -1,7 +1,7 @@
 """Transactions that are restored one by one, on their way to the cluster."""
 import pytest
+from neo.client.core.commit.import_batch import are_enough
 
-from neo.client.core.commit.batching import are_enough
 from neo.client.exception import NEOStorageError, PrimaryLost, TransactionFailed
 from neo.protocol.limits import RESTORE_BATCH
 from neo.protocol.packets import Abort, Finish, HoldFinish, Vote, WhatBecameOf

@@ -2,7 +2,7 @@
 from typing import Any
 
 from neo.cluster.conflicts import ConflictTable
-from neo.master.conflicts import HOUR, ConflictHistory
+from neo.master.activity import HOUR, ConflictHistory
 from neo.protocol.packets import ConflictsMet, DescribeConflicts
 from neo.protocol.types import MAX_ID, Conflicts
 

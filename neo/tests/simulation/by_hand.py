@@ -4,8 +4,7 @@ from typing import Any
 
 from neo.protocol.packets import Sync
 from neo.simulation import two_sites
-from neo.simulation.following import Session, SimulatedHost
-from neo.simulation.two_sites import TwoSites
+from neo.simulation.two_sites import Session, SimulatedHost, TwoSites
 from neo.standby.follower import Follower
 from neo.standby.sites import Site, State
 

@@ -13,7 +13,7 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import StorageTransactionError
 from ZODB.utils import load_current, maxtid, newTid, p64, u64, z64
 
-from ...client.core.commit.batching import LARGE, WINDOW
+from ...client.core.commit.import_batch import LARGE, WINDOW
 from ...client.exception import NEOStorageError, Reentered, TidRefused
 from ...client.restoring import Restoring
 from ...protocol.limits import RESTORE_BATCH
