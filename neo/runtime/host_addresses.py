@@ -31,13 +31,12 @@ def lookup(address: Address, done: Callable[[Candidates, str | None], Any]) -> N
 
 
 def _lookup_name(address: Address, done: Callable[[Candidates, str | None], Any]) -> None:
-    candidates: Candidates
-    reason: str | None
     try:
-        candidates, reason = resolve(address, 0), None
+        candidates = resolve(address, 0)
     except (OSError, OverflowError, UnicodeError) as error:
-        candidates, reason = [], getattr(error, 'strerror', None) or str(error)
-    done(candidates, reason)
+        done([], getattr(error, 'strerror', None) or str(error))
+    else:
+        done(candidates, None)
 
 
 class Reached:

@@ -85,7 +85,7 @@ def read_section(file: str, section: str | None, default_section: str, known: Co
     _check_keys(file, 'DEFAULT', defaults, anywhere or known)
     for written in config.sections():
         for name in 'DEFAULT', default_section:
-            if written != section and written != name and _alike(written, name):
+            if written not in (section, name) and plain(written).casefold() == name.casefold():
                 raise UsageError('%s: write [%s] as [%s]' % (file, written, name))
     if section is None and not config.has_section(default_section):
         others = [name for name in config.sections() if name.startswith(default_section)]
@@ -101,10 +101,6 @@ def read_section(file: str, section: str | None, default_section: str, known: Co
     own = dict(config[section])
     _check_keys(file, section, [key for key in own if own[key] != defaults.get(key)], known)
     return {**defaults, **own}, section, own
-
-
-def _alike(one: str, other: str) -> bool:
-    return plain(one).casefold() == other.casefold()
 
 
 def _check_keys(file: str, section: str, keys: Collection[str], known: Collection[str]) -> None:
