@@ -165,7 +165,7 @@ class Slow:
 
     def read(self, client: 'Client', load: LoadObject, seconds: float) -> None:
         _, _, encoding, _, data, _ = load.result
-        where = 'in a batch' if load.peer is None else 'from %s' % load.peer.id
+        where = 'with others' if load.peer is None else 'from %s' % load.peer.id
         if load.tried:
             where += ', after %s' % ', '.join(sorted(load.tried))
         if load.peer is not None:
