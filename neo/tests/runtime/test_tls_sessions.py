@@ -18,6 +18,8 @@ from neo.scripts.ctl.certificates import NODE, init, issue
 
 from .test_tls import together
 
+# The wording depends on the version of OpenSSL.
+BAD_RECORD = 'TLS: decryption failed or bad record mac', 'TLS: record layer failure'
 DAMAGED = bytes([23, 3, 3, 0, 32]) + bytes(32)      # a record that cannot be decrypted
 
 
@@ -80,7 +82,7 @@ def test_the_first_fault_ends_the_session(folder: Path, established: bool) -> No
         server.open(client.seal(b''))
     opened, alert = server.open(DAMAGED)
     fault = server.fault
-    assert not opened and alert and fault == 'TLS: decryption failed or bad record mac'
+    assert not opened and alert and fault in BAD_RECORD
     assert server.seal(b'more') == b'' and server.fault == fault
     assert server.open(client.seal(b'more')) == (b'', b'') and server.fault == fault
 
@@ -169,7 +171,7 @@ def test_packets_before_a_damaged_record_are_delivered_first(link: Link, count: 
         assert fault is None
         more, fault = link.happened()
         events += more
-    assert len(events) == count and 'bad record mac' in str(fault)
+    assert len(events) == count and str(fault).endswith(BAD_RECORD)
     link.read()
     assert 'the other side refused' in str(link.client.fault)
 
