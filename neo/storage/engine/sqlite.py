@@ -292,7 +292,7 @@ class SqliteEngine(SqlEngine):
             return self._execute(statement).fetchall()
         finally:
             if self._files is not None:
-                self._files.written(self._locks.number)
+                self._files.written()
 
     def _size(self):
         return (self._execute('PRAGMA page_count').fetchone()[0]
@@ -409,7 +409,7 @@ def _version_of(path):
     """Return the number of the last journal entry in the file without its log, or None."""
     try:
         with closing(sqlite3.connect(_uri(path, 'ro&immutable=1'), uri=True)) as connection:
-            return connection.execute('SELECT MAX(number) FROM lock_journal').fetchone()[0]
+            return connection.execute('SELECT MAX(number) FROM lock_journal').fetchone()
     except sqlite3.Error:
         return None
 

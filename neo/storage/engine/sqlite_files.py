@@ -91,14 +91,13 @@ class Files:
         for file in filter(None, (self._file, self._log)):
             os.close(file.descriptor)
 
-    def written(self, version: object) -> None:
-        """Note that SQLite has committed `version`.  With a log, only a checkpoint changes the
-        file, and it copies the whole log."""
+    def written(self) -> None:
+        """Note what SQLite has written: with a log, only a checkpoint changes the file."""
         file, log = self._file, self._log
         if log is not None:
             log.written, found = log.size(), os.fstat(file.descriptor)
             if _state(found) != _state(file.seen):
-                file.seen, self._contents = found, version
+                file.seen, self._contents = found, self._version()
 
     def are_intact(self) -> bool:
         """Return whether a restart would find what is committed now."""
