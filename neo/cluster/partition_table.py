@@ -6,6 +6,7 @@ from ..protocol.limits import MAX_CUTS
 from ..protocol.types import NO_PACK, Cell, CellState, Pack, Table, TableKey
 from ..protocol.versions import NEO_2_1, NEO_2_2
 from .ids import node_order
+from .placement import Placement
 
 READABLE = frozenset([CellState.UP_TO_DATE, CellState.FEEDING])
 WRITABLE = READABLE | {CellState.OUT_OF_DATE}
@@ -59,7 +60,7 @@ class PartitionTable:
 
     __slots__ = ('term', 'ptid', 'key', 'replicas', 'rows', 'partitions', 'masters', 'cuts',
                  'packed', 'last_pack', 'leaving', 'collects', 'disputes', 'drained', 'readable',
-                 'writable', 'upstream', 'follows', 'restoring',
+                 'writable', 'upstream', 'follows', 'restoring', 'placement',
                  '_storages', '_readers', '_packed', '_out_of_date', '_corrupted')
 
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
@@ -74,6 +75,7 @@ class PartitionTable:
         self.upstream, self.follows = upstream, upstream is not None and upstream.ended is None
         self.restoring = restoring
         self.key, self.partitions = TableKey(term, ptid), len(rows)
+        self.placement = Placement(self.partitions)
         self.rows = [dict(sorted(row.items(), key=lambda cell: node_order(cell[0])))
                      for row in rows]
         self.disputes = tuple([it for it in disputes if it.row < self.partitions])

@@ -185,6 +185,10 @@ AROUND = 30
 AROUND_LOOKED = 16 * KiB
 # Objects that are asked for in one request, about 5 ms of a storage.
 LOADS_AT_ONCE = 1000
+# Bytes of the largest object that a reader sends: its other clients wait meanwhile.
+LARGEST_READ = MiB
+# Oids in one trail.
+TRAIL = 128
 # Objects that are asked for ahead and have not come.
 AHEAD_WINDOW = 10_000
 # Seconds, about a round trip: what is asked for ahead so soon after the last request or answer

@@ -10,13 +10,13 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_
                      UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
-                    Durations, EncodingType, ErrorCodeType, Filling, Imported, Label, Lag, List,
-                    Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo,
-                    NodeKindType, ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part,
-                    ProtectionType, Record, RecordPosition, Revision, RowCopy, RowTid, Rows,
+                    Durations, EncodingType, ErrorCodeType, Filling, Found, Imported, Label, Lag,
+                    List, Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId,
+                    NodeInfo, NodeKindType, ObjectSerial, Oid, Optional, Origin, Pack, Packing,
+                    Part, ProtectionType, Record, RecordPosition, Revision, RowCopy, RowTid, Rows,
                     Session, SlowOperation, Span, Spent, StorageActivity, StorageId, StoredMetadata,
-                    StoredRecord, Table, TableKey, Term, Text, Tid, Time, Ttid, Undone, Unfinished,
-                    Unreached, Upstream, Uuid, Vitals)
+                    StoredRecord, Table, TableKey, Term, Text, Tid, Time, Trail, Ttid, Undone,
+                    Unfinished, Unreached, Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -55,6 +55,8 @@ class Identify:
                                     # increases with each join
         last_tid: Tid               # for clients: the last transaction visible to them
         partitions: Count           # 0: the cluster has not been created
+        # From a storage with readers: the name of their abstract Unix socket, or empty if none.
+        readers: New(Optional(Label), None, since=3)
 
 
 @request(code=2, route='any -> any')
@@ -590,6 +592,29 @@ class LoadSome:
     class Answer:
         records: List(Loaded, LOADS_AT_ONCE)
         looked_at: Count
+
+
+@request(code=95, route='client -> storage', since=3)
+class ReadSnapshot:
+    """On a read connection: return the last revisions below `before` of `oid` and of the small
+    objects in `others`.  The primary must have announced `before` - 1 to the client.  Objects that
+    the reader cannot serve are omitted, and the client uses `Load` for them.
+
+    `trail` is what clients have loaded after the object `trail_of`."""
+    before: Tid
+    oid: Optional(Oid)
+    others: List(Oid, LOADS_AT_ONCE)
+    trail_of: Optional(Oid)
+
+    class Answer:
+        records: List(Found, LOADS_AT_ONCE + 1)     # `oid` comes first
+        trail: Trail
+
+
+@packet(code=96, route='client -> storage', since=3)
+class LeaveTrail:
+    """On a read connection: report the objects that a thread has loaded, in that order."""
+    trail: Trail
 
 
 @request(code=41, route='client -> storage')

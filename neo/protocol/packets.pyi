@@ -2,7 +2,7 @@
 from typing import Any, ClassVar, dataclass_transform
 
 from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, Copies, DiskShortage,
-                    Durations, Filling, Imported, Lag, Loaded, Member, Metadata, NodeInfo,
+                    Durations, Filling, Found, Imported, Lag, Loaded, Member, Metadata, NodeInfo,
                     ObjectSerial, Origin, Pack, Packing, Record, RecordPosition, Revision, RowCopy,
                     RowTid, SlowOperation, Span, Spent, StorageActivity, StoredMetadata,
                     StoredRecord, Table, TableKey, Type, Undone, Unfinished, Unreached, Upstream,
@@ -52,6 +52,7 @@ class Identify(_Packet):
         session: int
         last_tid: int
         partitions: int
+        readers: str | None = ...
 
 class Ping(_Packet):
     class Answer(_Packet): ...
@@ -339,6 +340,18 @@ class LoadSome(_Packet):
     class Answer(_Packet):
         records: tuple[Loaded, ...]
         looked_at: int
+
+class ReadSnapshot(_Packet):
+    before: int
+    oid: int | None
+    others: tuple[int, ...]
+    trail_of: int | None
+    class Answer(_Packet):
+        records: tuple[Found, ...]
+        trail: bytes
+
+class LeaveTrail(_Packet):
+    trail: bytes
 
 class ObjectHistory(_Packet):
     oid: int

@@ -185,6 +185,7 @@ VoterId = _id('VoterId', 'MS')
 Uuid = Type('Uuid', '(type({0}) is bytes and len({0}) == 16)', largest=HEADER + 16)
 Checksum = Type('Checksum', '(type({0}) is bytes and len({0}) == 16)', largest=HEADER + 16)
 Data = _sized('Data', 'bytes', limits.MAX_OBJECT)
+Trail = _sized('Trail', 'bytes', 8 * limits.TRAIL)      # oids of 8 bytes each, little-endian
 Bytes = _sized('Bytes', 'bytes', limits.MAX_METADATA)
 
 
@@ -472,6 +473,8 @@ StoredMetadata = Struct('StoredMetadata', """Stored transaction metadata.""",
 Loaded = Struct('Loaded', """The last revision of an object below some tid, as in the answer to
 Load.""", oid=Oid, tid=Tid, next_tid=Optional(Tid), encoding=EncodingType, checksum=Checksum,
                 data=Data)
+Found = Struct('Found', """The last revision of an object in a snapshot.""",
+               oid=Oid, tid=Tid, encoding=EncodingType, checksum=Checksum, data=Data)
 ObjectSerial = Struct('ObjectSerial', """An object, and the tid of one of its revisions.""",
                       oid=Oid, serial=Tid)
 Revision = Struct('Revision', """An entry in an object's history; `size` is the stored size in

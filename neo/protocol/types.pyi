@@ -58,6 +58,7 @@ VoterId: Type
 Uuid: Type
 Checksum: Type
 Data: Type
+Trail: Type
 Bytes: Type
 
 def as_label(value: Any) -> Any: ...
@@ -517,6 +518,19 @@ class Loaded(NamedTuple):
     def of_version(version: int, value: Any) -> Loaded: ...
     @staticmethod
     def as_version(version: int, value: Loaded) -> Any: ...
+
+class Found(NamedTuple):
+    oid: int
+    tid: int
+    encoding: int
+    checksum: bytes
+    data: bytes
+    @staticmethod
+    def of(value: Any) -> Found: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Found: ...
+    @staticmethod
+    def as_version(version: int, value: Found) -> Any: ...
 
 class ObjectSerial(NamedTuple):
     oid: int

@@ -103,6 +103,15 @@ class Links:
                 mute = mute or link.peer
         return mute
 
+    def for_reading(self, table, partition):
+        """Return the peer of the storage to read this partition from, or None.  Any thread may call
+        this without the lock."""
+        for id in table.readable[partition]:
+            link = self._links.get(id)
+            if link is not None and link.peer is not None and id not in self.mute:
+                return link.peer
+        return None
+
     def is_running(self, id):
         """Return whether the primary reports this storage as running, connected or not."""
         link = self._links.get(id)
