@@ -1,77 +1,30 @@
-"""Blobs of real clients: their folder, its limit, several processes, and what can go wrong."""
+"""The blob directory of real clients: its size limit, sharing between processes, and faults."""
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
 import threading
-from contextlib import suppress
-from functools import partial
-from itertools import count
 from pathlib import Path
 
 import pytest
 import transaction
 import ZODB
-from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob, BlobStorage
 from ZODB.Connection import TransactionMetaData
 from ZODB.MappingStorage import MappingStorage
-from ZODB.POSException import POSKeyError, ReadOnlyError
-from ZODB.utils import p64, z64
+from ZODB.utils import z64
 
 from ...client.blobs import directory as blob_dir
 from ...client.blobs.directory import BlobDir
-from ...client.blobs.imports import ForeignBlob, Upload
 from ...client.blobs.temporary_directory import (UNSHARED, ProcessDirectory, _file_system,
                                                  _is_local, places)
-from ...client.blobs.transfer import Blobs
 from ...client.exception import NEOStorageError
-from ...client.imports import Imports
-from ...protocol.limits import BLOB_CHUNK
-from ..alarms import before_line
 from ..daemons import Cluster, wait_for
 from ..forkserver import ROOT
 from ..full_disk import SmallDisk
 from ..rights import as_everybody
-from .test_interrupts import lose
-from .test_restoring import FIRST, restore
-
-LARGE = os.urandom(BLOB_CHUNK * 5 // 2)
-
-
-@pytest.fixture
-def cluster():
-    with Cluster() as cluster:
-        yield cluster
-
-
-def commit(storage, **blobs):
-    """Store them in the root; `{name: (oid, serial)}`."""
-    db = ZODB.DB(storage)
-    with db.transaction() as connection:
-        connection.root().update({name: Blob(data) for name, data in blobs.items()})
-    with db.transaction() as connection:
-        found = {name: connection.root()[name] for name in blobs}
-        for blob in found.values():
-            blob._p_activate()
-        return {name: (blob._p_oid, blob._p_serial) for name, blob in found.items()}
-
-
-def read(storage, place):
-    with storage.openCommittedBlobFile(*place) as file:
-        return file.read()
-
-
-def files(folder):
-    return [path for path in Path(folder).rglob('*.blob')]
-
-
-# -- the folder -----------------------------------------------------------------------------------
-@pytest.mark.parametrize('size', [0, 1, BLOB_CHUNK - 1, BLOB_CHUNK, BLOB_CHUNK + 1, len(LARGE)])
-def test_sizes(cluster, size):
-    place = commit(cluster.client(), blob=LARGE[:size])['blob']
-    assert read(cluster.client(), place) == LARGE[:size]
+from .blob_calls import LARGE, commit, files, read
 
 
 def test_a_shared_folder(cluster, tmp_path):
@@ -424,208 +377,3 @@ def test_a_disk_that_is_read_only_by_now(cluster, tmp_path):
         assert read(storage, place) == LARGE
     finally:
         disk.close()
-
-
-def test_many_threads_want_the_same(cluster, tmp_path):
-    place = commit(cluster.client(), blob=LARGE)['blob']
-    storage, found = cluster.client(blob_dir=tmp_path), []
-    threads = [threading.Thread(target=lambda: found.append(read(storage, place)))
-               for _ in range(8)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert found == [LARGE] * 8 and not os.listdir(storage.temporaryDirectory())
-
-
-def test_a_signal_handler_wants_the_same(cluster, tmp_path):
-    """At any line."""
-    place = commit(cluster.client(), blob=LARGE)['blob']
-    codes = Blobs.load.__code__, Blobs._fetch.__code__
-    for number in count(1):
-        storage = cluster.client(blob_dir=tmp_path / str(number))
-        with before_line(number, codes.__contains__, partial(read, storage, place)) as struck:
-            assert read(storage, place) == LARGE
-        if not struck:
-            break
-    assert number > 5
-
-
-def test_connections_that_are_lost_while_it_is_fetched(cluster, tmp_path):
-    """At any line: the next ones begin anew."""
-    place = commit(cluster.client(), blob=LARGE)['blob']
-    for number in count(1):
-        storage = cluster.client(blob_dir=tmp_path / str(number))
-        with before_line(number, Blobs._write.__code__.__eq__, partial(lose, storage)) as struck:
-            assert read(storage, place) == LARGE
-        if not struck:
-            break
-    assert number > 5
-
-
-# -- imports --------------------------------------------------------------------------------------
-def batches(path, *tids):
-    """One for each of these, with the file as a blob."""
-    blob = ForeignBlob(partial(open, path, 'rb'))
-    return [[(tid, ' ', b'', b'', b'', [(1, b'pickle', None)], {1: blob})] for tid in tids]
-
-
-def test_an_interrupted_import_stops_nobody(cluster, tmp_path):
-    """At any line.  What has not been given of its blobs will never come."""
-    def interrupt():
-        raise KeyboardInterrupt
-    (tmp_path / 'file').write_bytes(LARGE)
-    storage, codes = cluster.client(), (Imports.run.__code__, Upload.run.__code__)
-    for number in count(1):
-        tid = FIRST + 10 * number
-        with before_line(number, codes.__contains__, interrupt) as struck:
-            with suppress(KeyboardInterrupt):
-                list(storage.import_transactions(batches(tmp_path / 'file', tid, tid + 1)))
-        restore(storage, tid + 5, b'data')
-        assert storage.lastTransaction() == p64(tid + 5)
-        if not struck:
-            break
-    assert read(storage, (p64(1), p64(tid + 1))) == LARGE
-
-
-def test_an_import_that_is_refused_at_once(cluster, tmp_path):
-    """It says why, and harms nobody else."""
-    (tmp_path / 'file').write_bytes(LARGE)
-    storage = cluster.client()
-    session = storage._access.current()
-    with pytest.raises(NEOStorageError, match='must have increasing tids'):
-        list(storage.import_transactions(batches(tmp_path / 'file', 0)))
-    assert storage._access.current() is session
-
-
-def test_a_copy_through_a_wrapper(cluster):
-    """It has ZODB copy one file after another, and looks where they are best made."""
-    with Cluster() as other:
-        source, copy = other.client(), cluster.client()
-        place = commit(source, blob=LARGE)['blob']
-        ZlibStorage(copy).copyTransactionsFrom(source)
-        assert read(copy, place) == LARGE and not os.listdir(copy.temporaryDirectory())
-
-
-# -- what is no blob ------------------------------------------------------------------------------
-def test_what_there_is_not(cluster):
-    storage = cluster.client()
-    oid, serial = commit(storage, blob=b'data')['blob']
-    for wrong in (z64, serial), (oid, z64), (b'\x40' + bytes(7), serial):
-        with pytest.raises(POSKeyError):
-            storage.loadBlob(*wrong)
-    reader = cluster.client(read_only=True)
-    assert read(reader, (oid, serial)) == b'data'
-    with pytest.raises(ReadOnlyError):
-        reader.storeBlob(oid, serial, b'', '/nowhere', '', TransactionMetaData())
-
-
-def test_chunks_are_not_seen(cluster):
-    storage = cluster.client()
-    commit(storage, blob=LARGE)
-    assert len(storage) == 2
-    assert [len(list(records)) for records in storage.iterator()] == [1, 2]
-
-
-# -- files that are stored ------------------------------------------------------------------------
-def refused(storage, path, match):
-    """It can't be stored, and nothing is left of that."""
-    objects, txn = len(storage), TransactionMetaData()
-    storage.tpc_begin(txn)
-    with pytest.raises(NEOStorageError, match=match):
-        storage.storeBlob(storage.new_oid(), z64, b'pickle', str(path), '', txn)
-    storage.tpc_abort(txn)
-    assert len(storage) == objects and not os.listdir(storage.temporaryDirectory())
-
-
-def test_a_file_that_has_gone(cluster, tmp_path):
-    refused(cluster.client(), tmp_path / 'nowhere', 'nowhere cannot be stored: .*No such file')
-
-
-def test_a_full_blob_dir(cluster, tmp_path):
-    """The file is ours, and nobody else removes it."""
-    disk, path = SmallDisk(tmp_path / 'blobs', 100 << 10), tmp_path / 'file'
-    try:
-        path.write_bytes(LARGE)
-        refused(cluster.client(blob_dir=disk.folder), path, 'cannot be stored: .*No space left')
-        assert not path.exists()
-    finally:
-        disk.close()
-
-
-def test_an_oid_that_can_be_none(cluster, tmp_path):
-    storage, path, txn = cluster.client(), tmp_path / 'file', TransactionMetaData()
-    path.write_bytes(LARGE)
-    storage.tpc_begin(txn)
-    with pytest.raises(ValueError, match='is not an oid'):
-        storage.storeBlob(b'\xff' * 8, z64, b'pickle', str(path), '', txn)
-    storage.tpc_abort(txn)
-    assert path.exists() and not os.listdir(storage.temporaryDirectory())
-
-
-def test_a_folder_that_is_lost_before_the_end(cluster, tmp_path):
-    """The transaction is committed, or aborted, all the same."""
-    storage, path = cluster.client(blob_dir=tmp_path / 'blobs'), tmp_path / 'file'
-    temporary = Path(storage.temporaryDirectory())
-    for end in storage.tpc_finish, storage.tpc_abort:
-        oid, txn = storage.new_oid(), TransactionMetaData()
-        path.write_bytes(LARGE)
-        storage.tpc_begin(txn)
-        storage.storeBlob(oid, z64, b'pickle', str(path), '', txn)
-        storage.tpc_vote(txn)
-        temporary.rename(tmp_path / 'former')
-        temporary.touch()                       # now it can neither be read nor written to
-        tid = end(txn)
-        temporary.unlink()
-        (tmp_path / 'former').rename(temporary)
-        if tid is not None:
-            assert read(storage, (oid, tid)) == LARGE
-
-
-def test_a_link(cluster, tmp_path):
-    """It is consumed; the file that it leads to stays as it is, and the blob too."""
-    storage, file, link = cluster.client(), tmp_path / 'file', tmp_path / 'link'
-    file.write_bytes(LARGE)
-    file.chmod(0o600)
-    link.symlink_to(file)
-    oid, txn = storage.new_oid(), TransactionMetaData()
-    storage.tpc_begin(txn)
-    storage.storeBlob(oid, z64, b'pickle', str(link), '', txn)
-    storage.tpc_vote(txn)
-    tid = storage.tpc_finish(txn)
-    assert file.read_bytes() == LARGE and not link.is_symlink()
-    assert file.stat().st_mode & 0o777 == 0o600
-    file.write_bytes(b'other')
-    assert read(storage, (oid, tid)) == LARGE
-
-
-def test_a_file_that_changes(cluster, tmp_path):
-    path, ended = tmp_path / 'file', threading.Event()
-    path.write_bytes(LARGE * 10)
-
-    def change():
-        with open(path, 'ab') as file:
-            begun.set()
-            while not ended.is_set():
-                file.write(b'more')
-                file.flush()
-    begun, writer = threading.Event(), threading.Thread(target=change)
-    writer.start()
-    begun.wait()
-    try:
-        refused(cluster.client(), path, 'changed while it was being stored')
-    finally:
-        ended.set()
-        writer.join()
-
-
-def test_an_abort_leaves_nothing(cluster, tmp_path):
-    db = ZODB.DB(cluster.client(blob_dir=tmp_path))
-    connection = db.open()
-    connection.root()['blob'] = Blob(LARGE)
-    transaction.savepoint()
-    transaction.abort()
-    connection.root()['blob'] = Blob(LARGE)
-    transaction.abort()
-    assert not files(tmp_path) and not os.listdir(db.storage.temporaryDirectory())
-    connection.close()
