@@ -363,33 +363,47 @@ class Undos(Workload):
             for oid in self.oids:
                 work.knows(oid, revisions[0].tid if revisions else 0)
                 work.write(oid, work.attempt.number)
-        else:
-            i = rnd.randrange(len(revisions))
-            yield from work.begin()
-            try:
-                tid = revisions[i].tid
-                if tid <= work.client.begin_undo(work.transaction, tid).packed:
-                    raise GaveUp
-                yield from self._undo(work, tid, revisions[i + 1:i + 2])
-            except (GaveUp, NEOStorageError):
-                work.abort()
-                raise
+            yield from work.commit()
+            return
+        i = rnd.randrange(len(revisions))
+        tid, doubts = revisions[i].tid, []
+        yield from work.begin()
+        try:
+            if tid <= work.client.begin_undo(work.transaction, tid).packed:
+                raise GaveUp
+            yield from self._undo(work, tid, revisions[i + 1:i + 2], doubts)
+        except (GaveUp, NEOStorageError):
+            work.abort()
+            raise
         yield from work.commit()
+        for problem in doubts:
+            work.suspect('%s, and it was committed' % problem)
 
-    def _undo(self, work, tid, former):
+    def _undo(self, work, tid, former, doubts):
+        def suspect(problem):
+            """Packs wait for an undo, unless it has failed, as it does with its primary.  It may
+            then read packed history, and the client must not commit it."""
+            if work.transaction.error is None:
+                work.suspect(problem)
+            else:
+                work.missed(problem, tid)
+                doubts.append(problem)
         application = work.application
-        for oid, current, same, before in (yield from prepare_undo(application, tid, self.oids)):
+        try:
+            prepared = yield from prepare_undo(application, tid, self.oids)
+        except NoRevision as error:
+            suspect('the undo of %d finds no revision: %s' % (tid, error))
+            raise GaveUp from None
+        for oid, current, same, before in prepared:
             if former and before != (former[0].tid if former[0].size else None):
-                work.suspect('the undo of %d would restore object %d as of %s, and not of %s' % (
+                suspect('the undo of %d would restore object %d as of %s, and not of %s' % (
                     tid, oid, before, former))
             if not same:
                 raise GaveUp
             if current != tid:
                 there = yield from self._data(application, oid, current)
-                same = there == (yield from self._data(application, oid, tid))
-                # A pack may have removed that by now; the undo is refused then.
-                if not same and tid > work.client.table.packed:
-                    work.suspect('object %d is said to have the same data at %d and at %d' % (
+                if there != (yield from self._data(application, oid, tid)):
+                    suspect('object %d is said to have the same data at %d and at %d' % (
                         oid, current, tid))
             data = yield from self._data(application, oid, before)
             work.restore(oid, current, data, before)

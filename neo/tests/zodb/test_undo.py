@@ -7,6 +7,7 @@ import transaction
 import ZODB
 from BTrees.Length import Length
 from persistent.mapping import PersistentMapping
+from transaction.interfaces import TransientError
 from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
 from ZODB.interfaces import (IExternalGC, IStorageCurrentRecordIteration, IStorageRestoreable,
@@ -16,6 +17,8 @@ from ZODB.tests.hexstorage import HexStorage
 from ZODB.utils import maxtid, oid_repr, p64, u64, z64
 from zope.interface.verify import verifyObject
 
+from ...client.undo import _prepare
+from ..alarms import before_line
 from ..daemons import Cluster
 from .calls import TWO, TWO_EQUAL, begin, commit
 
@@ -154,6 +157,27 @@ def test_the_last_transaction_before_a_pack(cluster):
         storage.undo(id, txn)
     storage.tpc_abort(txn)
     assert storage.undoLog() == [] and storage.loadBefore(z64, maxtid) == (b'2', tid, None)
+
+
+@pytest.mark.parametrize('later', [[], [b'3'], [b'3', b'2']], ids=['last', 'changed', 'same'])
+def test_a_pack_under_the_next_primary_during_an_undo(cluster, later):
+    """That pack does not wait for the undo, which then finds no earlier revision.  Committing the
+    undo would delete the object."""
+    def fail_over_and_pack():
+        cluster.master.stop()
+        cluster.master.start()
+        cluster.client().pack(time.time() + 1, None, gc=False)
+    storage = cluster.client()
+    tid = commit(storage, (z64, commit(storage, (z64, z64, b'1')), b'2'))
+    for data in later:
+        tid = commit(storage, (z64, tid, data))
+    error, message = (UndoError, 'has no revision') if later else (TransientError, 'packed since')
+    with before_line(1, _prepare.__code__.__eq__, fail_over_and_pack):
+        with pytest.raises(error, match=message):
+            undo(storage, len(later))
+    assert storage.lastTransaction() == tid
+    assert storage.loadBefore(z64, maxtid) == ([b'2', *later][-1], tid, None)
+    assert storage.undoLog() == []
 
 
 @pytest.mark.parametrize('id', [b'', b'?', b'AAAA', z64, b'//////////8=', b'AAAAAAAAAAE='])
