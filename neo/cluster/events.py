@@ -44,6 +44,7 @@ Raise = _slots('Raise', 'connection', 'limit', doc='Accept frames up to `limit` 
 Later = _slots('Later', 'event', doc='Have this event come in the next turn that has time for it.')
 SetTimer = _slots('SetTimer', 'name', 'at', doc='One per name; at=None unsets it.')
 Log = _slots('Log', 'level', 'message', doc='For people; `level` as in logging.')
+Publish = _slots('Publish', 'change', doc='Give this event to each reader of a storage, in order.')
 Exit = _slots('Exit', 'status', 'message', doc='Leave, after all effects before; 0 is success.')
 
 

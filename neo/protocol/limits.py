@@ -187,6 +187,16 @@ AROUND_LOOKED = 16 * KiB
 LOADS_AT_ONCE = 1000
 # Bytes of the largest object that a reader sends: its other clients wait meanwhile.
 LARGEST_READ = MiB
+# Readers of one storage, and read connections of one client at one reader.
+MAX_READERS = 64
+MAX_READ_CONNECTIONS = 256
+# Requests of one read connection that are served before the next one has its turn.
+READS_PER_TURN = 4
+# A storage pings its readers this often, and replaces one that leaves so many pings unanswered.
+READER_PING, READER_PINGS = 1.0, 8
+# It waits before it replaces a reader, twice as long each time, until one has run for the longest
+# delay.
+READER_DELAY, READER_DELAY_MAX = 0.1, 60.0
 # Oids in one trail.
 TRAIL = 128
 # Objects that are asked for ahead and have not come.

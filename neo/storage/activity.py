@@ -36,8 +36,9 @@ class Activity:
 @handles(TellActivity, sender=NodeKind.MASTER)
 def report_activity(node: 'Storage', peer: Peer, packet: TellActivity, request_id: int) -> None:
     done, node.activity = node.activity, Activity()
+    objects, size = node.readers.activity()
     node.answer(peer, request_id, TellActivity.Answer(
-        NONE, NONE, 0, 0, done.objects, done.bytes, ()))
+        NONE, NONE, 0, 0, done.objects + objects, done.bytes + size, ()))
 
 
 class Stopwatch:

@@ -17,6 +17,7 @@ from .engine.interface import LARGE_COMMIT, BrokenData
 from .full_disk import SPACE, Space
 from .masters import Masters
 from .pack_slices import PACK, PackSlices
+from .readers.publisher import Publisher
 from .replication import digests, links
 from .replication.blind_writes import BLIND, Blind
 from .replication.cleanup import LEFTOVERS, Cleanup
@@ -58,7 +59,8 @@ class Storage(StorageBase):
         self.masters = Masters(masters)
         self.activity = Activity()
         self.stopwatch = Stopwatch(self)
-        damage = self.damage = Damage(self)
+        damage = self.damage = Damage(self, on_change=lambda: self.readers.update())
+        self.readers = Publisher(self, damage.partitions)
         conditions = self.conditions = Conditions(self, self.masters, damage)
 
         # Commits.
@@ -188,6 +190,7 @@ class Storage(StorageBase):
         here = self.readable.union(table.out_of_date.get(self.id, ()))
         before, self.retired = self.retired, former - here
         self.writable = here | self.retired
+        self.readers.update()
         if not self.retired <= before:      # else it has been set, and tables may come often
             self.set_timer(RETIREMENT, self.now + limits.RETIREMENT)
 
@@ -196,6 +199,7 @@ class Storage(StorageBase):
         if self.phase == ClusterState.RUNNING:
             self.log('stopped serving: %s', reason)
         self.phase = ClusterState.RECOVERING
+        self.readers.update()
         for client in self.clients.values():
             if client.peer is not None:
                 self.close(client.peer)
@@ -258,7 +262,11 @@ class Storage(StorageBase):
             raise self.conditions.broken(error) from error
 
     def commit(self):
-        self.stopwatch.commit()
+        published = self.readers.hidden_from
+        if published is None or published == (hidden_from := self.engine.hidden_from()):
+            self.stopwatch.commit()
+        else:
+            self.readers.commit(hidden_from, self.stopwatch.commit)
 
     def disk(self):
         seen = self.space.seen

@@ -61,9 +61,10 @@ def admit(node, peer, packet, request_id):
     client.peer, peer.data = peer, client
     state = node.state
     node.accept(peer, CLIENT, client.id)
+    node.readers.admitted(client)       # before the client can connect to one
     node.answer(peer, request_id, Identify.Answer(
         node.id, client.id, state.cluster_id, state.history, node.term, node.session, 0,
-        state.partitions))
+        state.partitions, node.readers.socket_name))
     node.reservations.admitted(client, peer)
     return True
 
@@ -96,6 +97,7 @@ def removed(node, id):
         node.close(peer)
         node.drop_parked(peer)
         client.peer = None
+        node.readers.left(client)
     forget(node, [txn for txn in client.transactions.values() if txn.tid is None])
 
 
@@ -103,6 +105,7 @@ def disconnected(node, peer):
     """What it voted is kept until it says more, or is gone."""
     client = peer.data
     client.peer = None
+    node.readers.left(client)
     node.drop_parked(peer)
     forget(node, [txn for txn in client.transactions.values()
                   if txn.state in (OPEN, VOTING)])

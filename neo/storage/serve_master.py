@@ -308,6 +308,7 @@ def cluster_state_changed(node, peer, packet, request_id):
             node.reservations.term_begins()
             node.filling.serves(node)
             node.phase = RUNNING
+            node.readers.update()
             node.conditions.tell()      # what other copies lack is to be asked anew
             node.origins.report(node.readable)
             node.log('serving' if belongs

@@ -1,5 +1,5 @@
 """The durable list of the corrupt records of a storage, which repair.py works through."""
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from ...protocol.types import RecordPosition, RowCopy
 from ..base import StorageBase
@@ -13,8 +13,8 @@ Place = tuple[int, int | None]  # tid and oid of a record; no oid: of metadata
 
 class Damage:
 
-    def __init__(self, node: StorageBase) -> None:
-        self._node = node
+    def __init__(self, node: StorageBase, on_change: Callable[[], None]) -> None:
+        self._node, self._on_change = node, on_change
         # When each place is to be examined, in the order in which they were found.
         self.places: dict[Place, float] = dict.fromkeys(map(tuple, node.state.broken), 0.0)
         self.asked: Place | None = None         # requested from other copies right now
@@ -65,6 +65,7 @@ class Damage:
     def save(self) -> None:
         self._node.state.put(broken=tuple(self.places), unnamed=tuple(sorted(self.unnamed)))
         self._node.lazily()
+        self._on_change()
 
     def schedule(self) -> None:
         if self.places and self.asked is None:
