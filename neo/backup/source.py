@@ -146,7 +146,7 @@ class Source:
     def _ask_each_copy(self, packet: Any) -> Iterator[Any]:
         """Yield the answers of the copies that have the object of this request."""
         table = self._history.table()
-        partition = packet.oid % table.partitions
+        partition = table.placement.of_oid(packet.oid)
         for storage in table.readable[partition]:
             with suppress(NoObject, NoRevision):
                 yield self._access.run(_ask, packet, partition, storage)

@@ -25,7 +25,7 @@ class HistoryReader:
     `scan` yields records in tid order."""
 
     def __init__(self, name: str, table: PartitionTable, scan: Scan, start: int, stop: int) -> None:
-        self._name, self._stop = name, stop
+        self._name, self._stop, self._placement = name, stop, table.placement
         self._readable, self._packed, self._scan = table.readable, table.packed, scan
         self._is_replicated = any(len(storages) > 1 for storages in table.readable)
         self._records = self._range(start, stop)
@@ -100,7 +100,7 @@ class HistoryReader:
         return record._replace(data_tid=None)
 
     def _find(self, tid: int, oids: set[int]) -> Iterator[StoredRecord]:
-        partitions = {oid % len(self._readable) for oid in oids}
+        partitions = set(self._placement.of_oids(oids))
         return (record for record in self._union(partitions, tid, tid + 1) if record.oid in oids)
 
     def _union(self, partitions: Iterable[int], start: int, stop: int) -> Iterator[StoredRecord]:

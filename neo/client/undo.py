@@ -132,9 +132,9 @@ class Undo:
 def _prepare(session, tid, oids):
     """Undones of all these objects; UndoError.  Storages are asked for many at once, and for the
     next ones while they look these up."""
-    partitions = session.core.table.partitions
-    rows = sorted({oid % partitions for oid in oids})
-    waiting = deque(_pieces(oids, session.call(Client.groups, rows), partitions))
+    placement = session.core.table.placement
+    rows = sorted(set(placement.of_oids(oids)))
+    waiting = deque(_pieces(oids, session.call(Client.groups, rows), placement))
     asked = deque()
     while waiting or asked:
         while waiting and len(asked) < UNDO_WINDOW:
@@ -146,14 +146,14 @@ def _prepare(session, tid, oids):
         except NoRevision as error:
             raise UndoError(str(error))
         if type(found) is Regroup:              # they can't be read together any more
-            waiting.extend(_pieces(piece, found.groups, partitions))
+            waiting.extend(_pieces(piece, found.groups, placement))
         else:
             yield from found
 
 
-def _pieces(oids, groups, partitions):
+def _pieces(oids, groups, placement):
     """The objects of each group of rows, in lists of UNDO_OBJECTS at most."""
     for group in map(set, groups):
-        mine = [oid for oid in oids if oid % partitions in group]
+        mine = placement.within(oids, group)
         for i in range(0, len(mine), UNDO_OBJECTS):
             yield mine[i:i + UNDO_OBJECTS]

@@ -7,6 +7,7 @@ from functools import lru_cache
 
 from ..protocol.limits import TTID_BITS
 from ..protocol.types import CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, NodeKind
+from .placement import UNPARTITIONED
 
 LETTERS = {NodeKind.MASTER: 'M', NodeKind.STORAGE: 'S', NodeKind.ADMIN: 'A', NodeKind.CLIENT: 'C'}
 
@@ -93,10 +94,9 @@ def tid_text(tid):
     return '%#018x (%s)' % (tid, utc(time_of(tid))) if tid else 'no transaction'
 
 
-def tid_after(last, seconds, like=0, modulo=1):
-    """The first tid above `last` and not before `seconds`, congruent to `like` by `modulo`."""
-    tid = max(last + 1, tid_at(seconds))
-    tid += (like - tid) % modulo
+def tid_after(last, seconds, like=0, placement=UNPARTITIONED):
+    """The first tid above `last` and not before `seconds`, in the partition of `like`."""
+    tid = placement.tid_like(like, max(last + 1, tid_at(seconds)))
     if tid > MAX_TID:
         raise OverflowError('no tids are left after %#x' % last)
     return tid

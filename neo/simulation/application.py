@@ -466,8 +466,8 @@ def prepare_undo(application, tid, oids):
         asked = waiting.pop()
         found = yield client.prepare_undo(tid, asked)
         if isinstance(found, Regroup):
-            partitions = client.table.partitions
-            waiting += [[oid for oid in asked if oid % partitions in rows]
+            placement = client.table.placement
+            waiting += [placement.within(asked, rows)
                         for rows in found.groups]
         else:
             undone += found

@@ -53,7 +53,7 @@ class Damage:
             return None
         attempt, table = self.rnd.choice(attempts), primary.tables.in_force
         tid, oid = attempt.tid, self.rnd.choice([*attempt.writes, *attempt.chunks])
-        row = oid % table.partitions
+        row = table.placement.of_oid(oid)
         if self.moves and self._were_read(primary, row):
             return None
         readable = table.readable[row]

@@ -4,6 +4,7 @@ from contextlib import contextmanager
 from copy import deepcopy
 from functools import wraps
 
+from ..cluster.placement import UNPARTITIONED
 from ..storage.engine.interface import COPIED, METHODS, EngineError, Space
 from ..storage.engine.memory import MemoryEngine
 from ..storage.engine.sqlite import SqliteEngine
@@ -156,7 +157,7 @@ class Disk:
     def lose_record(self, tid, oid):
         """Without a trace.  Gives it, for `put_record`."""
         with self.unobserved() as engine:
-            (record,), _ = engine.records(tid, oid - 1, tid + 1, 1, (0,), 1, 1)
+            (record,), _ = engine.records(tid, oid - 1, tid + 1, UNPARTITIONED, (0,), 1, 1)
         self._replace_record(tid, oid, [])
         return record
 
@@ -166,7 +167,7 @@ class Disk:
     def _replace_record(self, tid, oid, records):
         with self.unobserved() as engine:
             assert engine.promise(COPIED, sum(len(it.data) for it in records), len(records))
-            engine.replace_records((tid, oid - 1), (tid, oid), 1, (0,), records)
+            engine.replace_records((tid, oid - 1), (tid, oid), UNPARTITIONED, (0,), records)
             engine.commit()
 
     # -- in memory --------------------------------------------------------------------------

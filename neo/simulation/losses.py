@@ -76,7 +76,7 @@ class Losses:
     def _lose(self, master: Master, dispute: Dispute, right: str) -> None:
         row, table = dispute.row, master.tables.in_force
         places = [place for place in self._places(dispute.last)
-                  if place[1] % table.partitions == row and self._has(right, place)]
+                  if table.placement.of_oid(place[1]) == row and self._has(right, place)]
         there = [id for id in table.readable[row]
                  if id != right and id in master.members.storages]
         if not places or not there:

@@ -42,9 +42,9 @@ def read_past(table, engines, strangers=None):
     """Collect a Past from `{storage id: engine}`, and compare the cells of each row."""
     past = Past()
     past.cuts, past.pack = table.cuts, table.last_pack
-    partitions = table.partitions
-    for row in range(partitions):
-        contents = {storage: _row(engines[storage], partitions, row)
+    placement = table.placement
+    for row in range(table.partitions):
+        contents = {storage: _row(engines[storage], placement, row)
                     for storage in table.readable[row]}
         if strangers is not None:
             contents = {storage: strangers.left_out_of(content, past.strange)
@@ -66,7 +66,7 @@ def read_past(table, engines, strangers=None):
                 past.revisions.setdefault(oid, []).append(tid)
                 past.data[oid, tid] = data
         for storage in table.storages():
-            if storage not in table.rows[row] and any(_row(engines[storage], partitions, row)):
+            if storage not in table.rows[row] and any(_row(engines[storage], placement, row)):
                 past.left_over.append('%s has something of row %d' % (storage, row))
     for tids in past.revisions.values():
         tids.sort()
@@ -77,7 +77,7 @@ def _keys(rows):
     return {row[:2] for row in rows}
 
 
-def _row(engine, partitions, row):
-    limits = partitions, (row,), 1000, 1 << 20
+def _row(engine, placement, row):
+    limits = placement, (row,), 1000, 1 << 20
     return (all_of(lambda place: engine.transactions(place or 0, MAX_ID, *limits)),
             all_of(lambda place: engine.records(*(place or (0, None)), MAX_ID, *limits)))

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+from ..cluster.placement import Placement
 from ..protocol import codec
 from ..protocol.checksum import checksum
 from ..protocol.declare import BY_CODE
@@ -393,7 +394,7 @@ class Liar:
         ttid = self.ttids.pop(rnd.randrange(len(self.ttids)))
         oids = [oid + CHUNKS * (rnd.random() < .1)
                 for oid in rnd.sample(self.oids, min(len(self.oids), rnd.randint(1, 4)))]
-        partitions = len(table.rows)
+        placement = Placement(len(table.rows))
         storages = {line.id: line for line in self.lines.values()
                     if line.receiver == STORAGE and line.answer is not None}
         steps: list[tuple[Line, Any]] = []
@@ -401,13 +402,13 @@ class Liar:
         for id, line in storages.items():
             rows = {row for row, cells in enumerate(table.rows)
                     if any(cell.storage == id for cell in cells)}
-            records = tuple(self._record(oid, ttid) for oid in oids if oid % partitions in rows)
+            records = tuple(self._record(oid, ttid) for oid in placement.within(oids, rows))
             described = (Metadata(None, ' ', b'liar', b'', b'', tuple(oids)),
-                         ) if ttid % partitions in rows else ()
+                         ) if placement.of_tid(ttid) in rows else ()
             if records and rnd.random() < .5:
                 steps.append((line, Store(ttid, records, ())))
                 records = ()
-            held = tuple(oid for oid in oids if oid % partitions in rows)
+            held = tuple(placement.within(oids, rows))
             if held or described:
                 steps.append((line, Vote(ttid, records, (), held, described)))
                 voted.append(Ballot(id, line.answer.session))

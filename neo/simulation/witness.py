@@ -122,7 +122,7 @@ def commits(process, answer):
     for other in world.machines.values():
         if other.name[0] == 'S':
             with other.disk.unobserved() as engine:
-                if engine.get('id') in table.readable[answer.tid % table.partitions] and not (
+                if engine.get('id') in table.readable[table.placement.of_tid(answer.tid)] and not (
                         _has(engine, answer.ttid)):
                     world.violation('%s of term %d acknowledges %d, which %s lacks, by %s' % (
                         process.label, node.term, answer.tid, other.name, table))

@@ -63,9 +63,10 @@ class Space:
         if not self._node.engine.promise(ttid, size, len(records) + len(transactions),
                                          _is_of_a_pack(records, transactions)):
             txn = self._transactions.by_ttid.get(ttid)
-            ids = [*[record.oid for record in records], *(txn.writes if txn is not None else ()),
-                   *[ttid if it.tid is None else it.tid for it in transactions]]
-            raise self._refusal(ttid, size, {id % self._node.partitions for id in ids})
+            oids = [*[record.oid for record in records], *(txn.writes if txn is not None else ())]
+            placement = self._node.placement
+            raise self._refusal(ttid, size, {*placement.of_oids(oids), *[
+                placement.of_tid(ttid if it.tid is None else it.tid) for it in transactions]})
 
     def _refusal(self, ttid: int, size: int, partitions: set[int]) -> Refused:
         node = self._node

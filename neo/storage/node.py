@@ -183,7 +183,7 @@ class Storage(StorageBase):
     def use_table(self, table):
         """`table` is in force."""
         former = self.writable if self.phase == ClusterState.RUNNING else frozenset()
-        self.table, self.partitions = table, table.partitions
+        self.table, self.placement = table, table.placement
         self.masters.part_with_former(self)
         self.readable = frozenset(
             row for row, storages in enumerate(table.readable) if self.id in storages)

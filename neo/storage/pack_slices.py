@@ -148,7 +148,7 @@ class PackSlices:
             return
         try:
             next, removed, oids = node.engine.pack(
-                self._after, self.pack, node.partitions, self._active,
+                self._after, self.pack, node.placement, self._active,
                 min(amount, self._careful or amount))
         except BrokenData as error:
             self._conditions.broken(error)
@@ -172,9 +172,9 @@ class PackSlices:
             self._careful = 1
             return self._after
         self._step *= 2
-        oid, state, count = self._after[0] + self._step, self._node.state, self._node.partitions
-        state.put(passed=tuple(sorted({*state.passed, *[
-            it for it in self._active if (it - self._after[0]) % count <= self._step]})))
+        oid, state = self._after[0] + self._step, self._node.state
+        skipped = self._node.placement.of_range(self._after[0], oid).intersection(self._active)
+        state.put(passed=tuple(sorted(skipped.union(state.passed))))
         if self._node.engine.last_oid() < oid < CHUNKS:
             self._step, oid = 1, CHUNKS         # nothing is between
         return (oid, 0) if oid <= MAX_ID else None

@@ -19,7 +19,7 @@ def neighbours(node: 'Storage', packet: Load, encoding: int, data: bytes) -> tup
     elsewhere: list[int] = []
     for oid in references(encoding, data)[:min(packet.around, AROUND)]:
         if oid != packet.oid:
-            (here if oid % node.partitions in node.readable else elsewhere).append(oid)
+            (here if node.placement.of_oid(oid) in node.readable else elsewhere).append(oid)
     return available(node, here, packet.before) if here else (), elsewhere
 
 
@@ -33,7 +33,7 @@ def neighbours_of_some(node: 'Storage', packet: LoadSome,
             break
         found.update(dict.fromkeys([
             oid for oid in references(it.encoding, it.data)
-            if oid not in asked and oid % node.partitions in node.readable]))
+            if oid not in asked and node.placement.of_oid(oid) in node.readable]))
     return available(node, list(found)[:room], packet.before) if found and room > 0 else ()
 
 

@@ -21,7 +21,7 @@ def not_readable(node, row):
 
 def must_wait(node, peer, packet, request_id):
     """Check that the object of a read is here; true if the read was parked."""
-    row = packet.oid % node.partitions
+    row = node.placement.of_oid(packet.oid)
     if row not in node.readable:
         raise not_readable(node, row)
     transactions = node.transactions
@@ -42,7 +42,7 @@ def load(node, peer, packet, request_id):
 def load_at_once(node, packet):
     """The answer to a Load; None if it has to wait, or is to be refused."""
     transactions = node.transactions
-    if packet.oid % node.partitions not in node.readable or (
+    if node.placement.of_oid(packet.oid) not in node.readable or (
             transactions.locked and transactions.locked_object(packet.oid, packet.before)):
         return None
     try:
@@ -80,8 +80,7 @@ def load_some(node, peer, packet, request_id):
     while looked_at < len(oids) and size < node.amounts.chunk:
         part = oids[looked_at:looked_at + LOOKED_UP]
         looked_at += len(part)
-        found = available(node, [oid for oid in part if oid % node.partitions in node.readable],
-                          packet.before)
+        found = available(node, node.placement.within(part, node.readable), packet.before)
         records += found
         size += sum([len(it.data) for it in found])
     if len(records) < packet.around:
@@ -149,7 +148,7 @@ def list_transactions(node, peer, packet, request_id):
     origins = node.origins.of(packet.rows) if peer.kind == STORAGE else ()
     try:
         transactions, next = node.engine.transactions(
-            packet.start, packet.stop, node.partitions, packet.rows,
+            packet.start, packet.stop, node.placement, packet.rows,
             *(chunk := chunk_for(node, peer)))
     except BrokenData as error:
         refusal = node.conditions.broken(error)
@@ -181,7 +180,7 @@ def list_records(node, peer, packet, request_id):
     chunk = (small_chunk_for if packet.background else chunk_for)(node, peer)
     try:
         records, next = node.engine.records(
-            packet.start, packet.after_oid, packet.stop, node.partitions, packet.rows,
+            packet.start, packet.after_oid, packet.stop, node.placement, packet.rows,
             *chunk, MAX_ID if peer.kind == STORAGE else MAX_OID)
     except BrokenData as error:
         refusal = node.conditions.broken(error)
@@ -199,7 +198,7 @@ def list_records(node, peer, packet, request_id):
 def copy_history(node, peer, packet, request_id):
     if range_must_wait(node, peer, packet, packet.stop, request_id):
         return
-    part = packet.stop, node.partitions, packet.rows, *chunk_for(node, peer)
+    part = packet.stop, node.placement, packet.rows, *chunk_for(node, peer)
     if packet.metadata:
         answer = ListTransactions.Answer(*node.query(node.engine.transactions, packet.start, *part))
     else:
@@ -215,7 +214,7 @@ def list_objects(node, peer, packet, request_id):
         return
     rows, size = small_chunk_for(node, peer)
     node.answer(peer, request_id, ListObjects.Answer(*node.query(
-        node.engine.objects, packet.start, packet.before, node.partitions, packet.rows,
+        node.engine.objects, packet.start, packet.before, node.placement, packet.rows,
         rows, size)))
 
 

@@ -6,6 +6,7 @@ from ..cluster.ids import LETTERS, tid_text, without_chunks
 from ..cluster.moves import changes_text
 from ..cluster.node import Peer, Refused, handles
 from ..cluster.partition_table import PartitionTable
+from ..cluster.placement import Placement
 from ..cluster.quorum import grants_term
 from ..cluster.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
 from ..protocol.errors import ProtocolError
@@ -206,7 +207,7 @@ def settle(node, peer, packet, request_id):
     if transactions.kept and node.preparing.queue:
         raise Refused(ErrorCode.NOT_READY, 'unfinished transactions are already being resolved')
     node.reservations.committed([kept.ttid for kept in packet.keep])
-    left = transactions.settle(packet.keep, node.state.partitions)
+    left = transactions.settle(packet.keep, Placement(node.state.partitions))
     node.tidy()
 
     def prepared(txn):

@@ -14,7 +14,7 @@ RUNNING = ClusterState.RUNNING
 def prepare_undo(node, peer, packet, request_id):
     transactions = node.transactions
     for oid in packet.oids:
-        row = oid % node.partitions
+        row = node.placement.of_oid(oid)
         if row not in node.readable:
             raise not_readable(node, row)
         if transactions.locked:

@@ -141,7 +141,7 @@ class Client(ClientNode):
     def prepare_undo(self, tid, oids):
         """Result: `[Undone]` for these objects, which transaction `tid` has written, without parts
         of blobs; or Regroup.  Errors: NoRevision."""
-        rows = sorted({oid % self.table.partitions for oid in oids})
+        rows = sorted(set(self.table.placement.of_oids(oids)))
         return self.attempt(scans.Preparation(tid, tuple(rows), tuple(oids)))
 
     def find_earlier(self, rows, before, count):

@@ -537,9 +537,9 @@ class Checking:
 
     def _forget_broken(self, peer: Peer, row: int, first: int = 0, last: int = MAX_TID) -> None:
         """Clear the clients' corruption reports for this range of tids, which is now intact."""
-        partitions = self._tables.in_force.partitions
+        placement = self._tables.in_force.placement
         left = {(oid, tid): None for oid, tid in peer.data.broken
-                if oid % partitions != row or not first <= tid <= last}
+                if placement.of_oid(oid) != row or not first <= tid <= last}
         if left != peer.data.broken:
             peer.data.broken = left
             self._announcements.condition_changed(peer)

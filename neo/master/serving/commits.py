@@ -8,6 +8,7 @@ from ...cluster.ids import highest_oid, tid_text, without_chunks
 from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.roles import may_send_commands
 from ...cluster.timelines import binding
+from ...cluster.placement import Placement
 from ...protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
 from ...protocol.packets import (ClientIsSilent, Error, Finish, Invalidate, Lock, MayBeAhead, Sync,
                                  TakeOids, TakeTtids, Unlock)
@@ -87,7 +88,7 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
         serving.standby.check_writer(peer)
         highest = max(highest, highest_chunk(packet))
     tables.check_routing(packet.table, peer.data.taken)
-    written, touched = rows(packet, table.partitions)
+    written, touched = rows(packet, table.placement)
     storages, missing = votes(master.members, master.storages, tables, packet, touched)
     if missing:
         outdating.do_without(master, master.members, tables, packet, missing)
@@ -96,7 +97,7 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
     try:
         transaction = transactions.finish(
             ttid, packet.oids, packet.imposed, storages, peer, request_id,
-            serving.clock.time(), table.partitions)
+            serving.clock.time(), table.placement)
     except OverflowError as error:
         raise Refused(ErrorCode.REFUSED, str(error))
     del peer.data.ttids[ttid]
@@ -190,17 +191,17 @@ def votes(members: Members, storages: Storages, tables: Tables, packet: Finish,
     return list(voted.values()), missing
 
 
-def rows(packet: Finish, partitions: int) -> tuple[set[int], set[int]]:
+def rows(packet: Finish, placement: Placement) -> tuple[set[int], set[int]]:
     """Return the partitions written (objects and metadata), and these plus the ones checked."""
-    written = {oid % partitions for oid in packet.oids}
+    written = set(placement.of_oids(packet.oids))
     if not packet.imposed:
-        written.add(packet.ttid % partitions)
+        written.add(placement.of_tid(packet.ttid))
     for imported in packet.imposed:
-        written.add(imported.tid % partitions)
-        written.update(oid % partitions for oid in imported.oids)
+        written.add(placement.of_tid(imported.tid))
+        written.update(placement.of_oids(imported.oids))
     if not packet.checked:
         return written, written
-    return written, written.union(oid % partitions for oid in packet.checked)
+    return written, written.union(placement.of_oids(packet.checked))
 
 
 class Commits:

@@ -41,7 +41,7 @@ def found_broken(master: 'Master', peer: Peer, packet: FoundBroken, request_id: 
                       master.members.describe(storage.id), level=logging.WARNING)
         master.announcements.condition_changed(storage)
         if master.serving is not None:
-            master.serving.checking.suspect(packet.oid % master.tables.in_force.partitions,
+            master.serving.checking.suspect(master.tables.in_force.placement.of_oid(packet.oid),
                                             packet.tid, storage.id)
 
 

@@ -7,6 +7,7 @@ from typing import Any
 from ...cluster.context import Context
 from ...cluster.ids import first_ttid, tid_after, time_of
 from ...cluster.node import Node, Peer, Refused
+from ...cluster.placement import Placement
 from ...protocol import limits
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...protocol.packets import DropLocked, Error, Finish, Lock
@@ -167,11 +168,11 @@ class Transactions:
 
     def finish(self, ttid: int, oids: Collection[int], imposed: Collection[Any],
                storages: list[Peer], client: Peer, request_id: int, clock: float,
-               partitions: int) -> Finishing:
+               placement: Placement) -> Finishing:
         """Choose the tid of `ttid`; it is in the same partition.  `imposed` is [(tid, oids)],
         increasing and above `last`, or empty.  Raises OverflowError when tids are exhausted."""
         changes: Changes = list(imposed) or [
-            (tid_after(self.last_given, clock, like=ttid, modulo=partitions), oids)]
+            (tid_after(self.last_given, clock, ttid, placement), oids)]
         assert changes[0][0] > self.last and self.last_given >= self.last_told
         transaction = Finishing(self, ttid, changes, client, request_id, storages)
         self.last_given = max(transaction.tid, self.last_given)

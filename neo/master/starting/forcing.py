@@ -17,6 +17,7 @@ from ...cluster.formatting import rows_text
 from ...cluster.ids import tid_text
 from ...cluster.node import Node, Peer, Refused, handles
 from ...cluster.partition_table import READABLE, PartitionTable
+from ...cluster.placement import Placement
 from ...cluster.timelines import as_of_now
 from ...protocol.limits import MAX_NODES
 from ...protocol.packets import ForceStart, PlanForcedStart
@@ -165,7 +166,8 @@ class Plan:
                      for row, cells in enumerate(table.rows)]
         self.doubted = [row for row, (copies, _) in older.items() if not self._enough(copies)]
         self.disputes = [it for row in self.doubted if (it := self._dispute(row, *older[row]))]
-        self.broken = _broken(self.rows, states, MAX_TID if self.tid is None else self.tid)
+        self.broken = _broken(self.rows, table.placement, states,
+                              MAX_TID if self.tid is None else self.tid)
 
     def _row(self, cells: Row, older: Iterable[Copies], states: States) -> Row:
         row = {id: CellState.OUT_OF_DATE if id not in states and state in READABLE else state
@@ -214,7 +216,8 @@ class Plan:
         return '; '.join(texts) or 'nothing is known to be lost'
 
 
-def _broken(rows: list[Row], states: States, last: int) -> list[tuple[int, int | None]]:
+def _broken(rows: list[Row], placement: Placement, states: States,
+            last: int) -> list[tuple[int, int | None]]:
     """Return the (tid, oid) up to tid `last` that are corrupt in all readable cells, and (0,
     partition) where no storage could list all its corrupt records."""
     found: dict[tuple[int, int | None], set[str]] = {}
@@ -224,7 +227,7 @@ def _broken(rows: list[Row], states: States, last: int) -> list[tuple[int, int |
                 found.setdefault((tid, oid), set()).add(id)
     lost = []
     for (tid, oid), ids in found.items():
-        row = (tid if oid is None else oid) % len(rows)
+        row = placement.of_place(tid, oid)
         readable = {id for id, state in rows[row].items() if state in READABLE}
         if ids | found.get((0, row), set()) >= readable:
             lost.append((tid, oid))

@@ -71,8 +71,8 @@ class Reservations:
             node.set_timer(UNCLAIMED, node.now + CLIENT_PATIENCE)
 
     def _readable(self, by_oid: dict[int, Any]) -> dict[int, Any]:
-        readable, count = self._node.readable, self._node.partitions
-        return {oid: serial for oid, serial in by_oid.items() if oid % count in readable}
+        node = self._node
+        return {oid: by_oid[oid] for oid in node.placement.within(by_oid, node.readable)}
 
     def admitted(self, client: Client, peer: Peer) -> None:
         """Ask a client which of its reservations it still needs.  A transaction may have had the

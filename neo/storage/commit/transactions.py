@@ -24,7 +24,7 @@ class Transactions:
         # Voted for a primary that is lost: ttid -> Transaction.  They are not in `by_ttid`, and
         # `settle` ends them.
         self.kept = {}
-        self.blind = None           # (partitions, rows that are being filled), or None
+        self.blind = None           # (placement, rows that are being filled), or None
         self.doubted = frozenset()  # rows that have become blind since `Blind` has begun to look
         self._clear()
 
@@ -70,7 +70,7 @@ class Transactions:
         return 1 + max([max(without_chunks(txn.writes), default=-1)
                         for txn in self.kept.values()], default=-1)
 
-    def settle(self, keep, partitions):
+    def settle(self, keep, placement):
         """Drop all of it but these `Unfinished`s.  Returns those that are only voted here: each of
         them is locked by `prepare` and `lock_kept`, and then `settled` ends it."""
         keep = {kept.ttid: kept for kept in keep}
@@ -87,7 +87,7 @@ class Transactions:
         for txn in self.kept.values():
             _, first, tid, rows = keep[txn.ttid]
             if not (txn.fits(first, tid)
-                    and {oid % partitions for oid in txn.writes}.issubset(rows)):
+                    and set(placement.of_oids(txn.writes)).issubset(rows)):
                 self._empty(txn)
             txn.become(LOCKING)
             txn.be_locked_as(first, tid, rows)
@@ -201,9 +201,9 @@ class Transactions:
 
     def _compare(self, txn, oid):
         """It has the lock: is the current revision the expected one?"""
-        if self.blind is not None and oid % self.blind[0] in self.blind[1]:
+        if self.blind is not None and (row := self.blind[0].of_oid(oid)) in self.blind[1]:
             # The data to tell are not here: who can read that row tells.
-            txn.blind = txn.blind | {oid % self.blind[0]}
+            txn.blind = txn.blind | {row}
             txn.conflicts.pop(oid, None)
             return
         try:
@@ -328,7 +328,7 @@ class Transactions:
             self._end_vote(other)
 
     # -- rows that are being filled -------------------------------------------------------------
-    def fill(self, partitions, rows):
+    def fill(self, placement, rows):
         """These are not compared with what is stored; others are, also such as were not before.
         What was found to differ from what is here may be right all the same: who knows tells.  And
         what was found to be the same there by now may differ from what was missed."""
@@ -338,11 +338,11 @@ class Transactions:
         for txn in self.by_ttid.values() if new else ():
             if txn.state is not RESERVED:
                 txn.blind = txn.blind.union(
-                    new.intersection([oid % partitions for oid in txn.oids()]))
-        self.blind = (partitions, rows) if rows else None
+                    new.intersection(placement.of_oids(txn.oids())))
+        self.blind = (placement, rows) if rows else None
         self.current = CurrentTids(self.engine, self.amounts.current_tids)
         for txn in [txn for txn in self.by_ttid.values() if txn.conflicts]:
-            for oid in [oid for oid in txn.conflicts if oid % partitions in rows]:
+            for oid in placement.within(txn.conflicts, rows):
                 self._compare(txn, oid)
             self._end_vote(txn)
 

@@ -3,12 +3,17 @@
 A claim that does not hold fails that request, and so that transaction: it harms nobody else.
 Raises Refused before anything is changed.
 """
+from itertools import chain
+from operator import itemgetter
+
 from ...cluster.ids import highest_oid, term_of
 from ...cluster.node import Refused, refused
 from ...protocol.checksum import checksum
 from ...protocol.packets import Vote
 from ...protocol.types import CHUNKS, MAX_TID, ErrorCode
 from .transaction import OPEN, RESERVED
+
+OID = itemgetter(0)      # of a record or a check
 
 
 def not_here(node, row):
@@ -62,12 +67,13 @@ def _may_be_successor(client, packet):
 def stores(node, peer, txn, packet):
     """Are these records and checks for rows that are here, and with tids that may be?  Returns the
     bytes of data."""
-    partitions, here, size, pointers = node.partitions, node.writable, 0, []
+    placement, here, size, pointers = node.placement, node.writable, 0, []
     most = highest_oid(node.state.oid_mark, peer.data.may_be_ahead)
     imposes = None if txn is None or not txn.writes else bool(txn.imposed)
+    for row in placement.of_oids(map(OID, chain(packet.records, packet.checks))):
+        if row not in here:
+            raise not_here(node, row)
     for oid, _, tid, _, sum, data, data_tid in packet.records:
-        if oid % partitions not in here:
-            raise not_here(node, oid % partitions)
         if imposes is not (tid is not None):
             if imposes is not None:
                 raise refused('some records of transaction %#x impose a tid, and some do not',
@@ -86,8 +92,6 @@ def stores(node, peer, txn, packet):
     for oid, _ in packet.checks:
         if oid % CHUNKS > most:
             raise too_high(oid, most)
-        if oid % partitions not in here:
-            raise not_here(node, oid % partitions)
     if pointers:
         _data_elsewhere(node, pointers)
     return size
@@ -98,7 +102,7 @@ def _data_elsewhere(node, pointers):
     well, but none that could be packed."""
     wanted = []
     for oid, tid, data_tid in pointers:
-        if oid % node.partitions not in node.readable:
+        if node.placement.of_oid(oid) not in node.readable:
             continue                    # who can read the row sees to it
         if tid is None or data_tid <= node.table.packed:
             wanted.append((oid, data_tid + 1))
@@ -138,7 +142,7 @@ def vote(node, peer, txn, packet):
 
 
 def _metadata(node, packet, held, imposed):
-    size, last, partitions, here = 0, 0, node.partitions, node.writable
+    size, last, placement, here = 0, 0, node.placement, node.writable
     for tid, status, user, description, extension, oids in packet.transactions:
         if tid is None:
             if last or imposed or len(packet.transactions) > 1:
@@ -150,7 +154,7 @@ def _metadata(node, packet, held, imposed):
             raise refused('the metadata of transaction %#x imposes a tid, but its records do not',
                           packet.ttid)
         last = tid or 0
-        row = (packet.ttid if tid is None else tid) % partitions
+        row = placement.of_tid(packet.ttid if tid is None else tid)
         if row not in here:
             raise not_here(node, row)
         one = len(user) + len(description) + len(extension) + 9 * len(oids)
@@ -161,7 +165,7 @@ def _metadata(node, packet, held, imposed):
         size += one
     if imposed:
         # Where a cell is new, clients that do not know of it yet send nothing.
-        missing = {tid for tid in imposed if tid % partitions in node.readable}.difference(
+        missing = {tid for tid in imposed if placement.of_tid(tid) in node.readable}.difference(
             [described.tid for described in packet.transactions])
         if missing:
             # Its client may know of a table that takes the row away from here.
@@ -173,20 +177,20 @@ def _metadata(node, packet, held, imposed):
 def lock(node, txn, packet):
     """Does the tid that the primary has chosen, by what the client has told it, fit what the
     client has stored here?"""
-    first, tid, partitions = packet.first, packet.tid, node.partitions
+    first, tid, placement = packet.first, packet.tid, node.placement
     if not node.transactions.last_tid < first <= tid <= MAX_TID:
         raise refused('tids %#x to %#x cannot follow %#x', first, tid, node.transactions.last_tid)
     if not txn.fits(first, tid):
         raise refused('transaction %#x has imposed tids %#x to %#x here, not %#x to %#x',
                       txn.ttid, min(txn.imposed), max(txn.imposed), first, tid)
-    row = tid % partitions              # its cell may have been taken away since the vote
+    row = placement.of_tid(tid)         # its cell may have been taken away since the vote
     if not txn.imposed and txn.metadata and (
-            first != tid or row not in node.writable and row != txn.ttid % partitions):
+            first != tid or row not in node.writable and row != placement.of_tid(txn.ttid)):
         raise refused('tid %#x does not fit transaction %#x', tid, txn.ttid)
     rows = packet.rows if len(packet.rows) < 10 else set(packet.rows)
-    for oid in txn.writes:
-        if oid % partitions not in rows:
-            raise refused('transaction %#x also wrote to partition %d', txn.ttid, oid % partitions)
+    for row in placement.of_oids(txn.writes):
+        if row not in rows:
+            raise refused('transaction %#x also wrote to partition %d', txn.ttid, row)
     for row in rows:
-        if row >= partitions:
+        if row >= placement.partitions:
             raise refused('there is no partition %d', row)

@@ -199,25 +199,25 @@ class Engine(ABC):
 
     # -- copying --------------------------------------------------------------------------
     @abstractmethod
-    def replace_records(self, after, last, partitions, rows, records):
+    def replace_records(self, after, last, placement, rows, records):
         """Make what these rows have with after < (tid, oid) <= last be these StoredRecords: what is
         missing is added, what differs or is broken replaced, what is too much removed.  One with a
         data_tid points to the data there.  Nothing in that range may be locked.  Space for it was
         promised to COPIED.  BrokenData: nothing was changed."""
 
     @abstractmethod
-    def replace_transactions(self, start, stop, partitions, rows, transactions):
+    def replace_transactions(self, start, stop, placement, rows, transactions):
         """The same with StoredMetadata, start <= tid < stop.  Those with UNREADABLE_TTID can't be
         read here either."""
 
     @abstractmethod
-    def remove_records(self, after, partitions, rows, amount):
+    def remove_records(self, after, placement, rows, amount):
         """Remove about `amount` of the records of these rows, the first ones after `after`, a
         (tid, oid), of locked transactions as well.  Returns after what to go on, or None if nothing
         is left.  BrokenData: nothing was removed."""
 
     @abstractmethod
-    def remove_transactions(self, start, partitions, rows, amount):
+    def remove_transactions(self, start, placement, rows, amount):
         """The same with metadata, from tid `start` on."""
 
     @abstractmethod
@@ -231,7 +231,7 @@ class Engine(ABC):
         has to do that first, all at once."""
 
     @abstractmethod
-    def pack(self, after, pack, partitions, rows, amount):
+    def pack(self, after, pack, placement, rows, amount):
         """Remove from these rows what a types.Pack is about: each revision that is followed by
         another one up to `tid`, deletions up to `tid`, and what is below a COLLECTED deletion up to
         `collected`; a later one of these counts for nothing.  What has pointed to data that go has
@@ -283,14 +283,14 @@ class Engine(ABC):
         deletions."""
 
     @abstractmethod
-    def transactions(self, start, stop, partitions, rows, max_rows, max_bytes):
-        """`(StoredMetadata by tid, next)`, start <= tid < stop, of these rows of a table of so
-        many partitions.  `next` is the tid to go on from, or None; at least one is given if there
+    def transactions(self, start, stop, placement, rows, max_rows, max_bytes):
+        """`(StoredMetadata by tid, next)`, start <= tid < stop, of these partitions of
+        the Placement.  `next` is the tid to go on from, or None; at least one is given if there
         is any, or `next` has moved on.  What is broken raises BrokenData once all before it was
         given."""
 
     @abstractmethod
-    def records(self, start, after_oid, stop, partitions, rows, max_rows, max_bytes, top=MAX_ID):
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID):
         """`(StoredRecords by (tid, oid), next)`, from the first with (tid, oid) > (start,
         after_oid), or tid >= start if after_oid is None; tid < stop.  Data that are at another tid
         are given too, as `load` does, with `data_tid`.  Of oids above `top` only deletions are.
@@ -303,7 +303,7 @@ class Engine(ABC):
         included, or the first one; None if there is none.  `count` is above 0."""
 
     @abstractmethod
-    def objects(self, start, before, partitions, rows, max_rows, max_bytes):
+    def objects(self, start, before, placement, rows, max_rows, max_bytes):
         """`(StoredRecords by oid, next)`: the last revision below `before` of each object of these
         rows, from oid `start` on, as `load` finds it; parts of blobs without their data.  `next` is
         the oid to go on from, or None.  What is broken raises BrokenData once all before it was

@@ -331,13 +331,13 @@ class MemoryEngine(MemoryReads):
                 self._set(self._told, row, tid)
 
     # -- copying --------------------------------------------------------------------------
-    def replace_records(self, after, last, partitions, rows, records):
+    def replace_records(self, after, last, placement, rows, records):
         self._due += self._promised.pop(COPIED, 0)
         self._make_room(after[0], last[0])
         wanted = {(record.tid, record.oid): record for record in records}
         first, end = bisect_right(self._order, tuple(after)), bisect_right(self._order, tuple(last))
         for at in self._order[first:end]:
-            if at[1] % partitions in rows:
+            if placement.of_oid(at[1]) in rows:
                 if at in wanted and self._is(wanted[at]):
                     del wanted[at]
                 else:
@@ -366,12 +366,12 @@ class MemoryEngine(MemoryReads):
         except BrokenData:
             return False
 
-    def replace_transactions(self, start, stop, partitions, rows, transactions):
+    def replace_transactions(self, start, stop, placement, rows, transactions):
         self._due += self._promised.pop(COPIED, 0)
         self._make_room(start, stop - 1)
         wanted = {it.tid: it for it in transactions}
         for tid in self._tids[bisect_left(self._tids, start):bisect_left(self._tids, stop)]:
-            if tid % partitions in rows:
+            if placement.of_tid(tid) in rows:
                 if wanted.get(tid) == self._transactions[tid] and (tid, None) not in self.broken:
                     del wanted[tid]
                 else:
@@ -380,20 +380,20 @@ class MemoryEngine(MemoryReads):
         for tid, ttid, *fields in wanted.values():
             self._write_metadata(ttid, tid, Metadata(None, *fields))
 
-    def remove_records(self, after, partitions, rows, amount):
+    def remove_records(self, after, placement, rows, amount):
         first = bisect_right(self._order, tuple(after))
         found = self._order[first:first + amount]
         for tid, oid in found:
-            if oid % partitions in rows:
+            if placement.of_oid(oid) in rows:
                 self.broken.discard((tid, oid))
                 self._drop_record(oid, tid)
         return found[-1] if len(found) == amount else None
 
-    def remove_transactions(self, start, partitions, rows, amount):
+    def remove_transactions(self, start, placement, rows, amount):
         first = bisect_left(self._tids, start)
         found = self._tids[first:first + amount]
         for tid in found:
-            if tid % partitions in rows:
+            if placement.of_tid(tid) in rows:
                 self.broken.discard((tid, None))
                 self._drop_metadata(tid)
         return found[-1] + 1 if len(found) == amount else None
@@ -408,14 +408,14 @@ class MemoryEngine(MemoryReads):
         return self.needs_cleaning and bool(self._hidden.overlapping(first, last))
 
     # -- packing --------------------------------------------------------------------------
-    def pack(self, after, pack, partitions, rows, amount):
+    def pack(self, after, pack, placement, rows, amount):
         # Of the first object all revisions may have been looked at, of each other one has one.
         first = bisect_left(self._oids, after[0])
         found = ((oid, tid) for oid in self._oids[first:first + LOOKED_AT * amount + 1]
                  for tid in sorted(self._revisions.get(oid, ())) if (oid, tid) > tuple(after))
         removed, oids, before = 0, {}, after
         for looked, (oid, tid) in enumerate(found, 1):
-            if oid % partitions in rows and self._goes(oid, tid, pack):
+            if placement.of_oid(oid) in rows and self._goes(oid, tid, pack):
                 if (tid, oid) in self.broken:
                     if removed:
                         return Packed(before, removed, tuple(oids))

@@ -92,13 +92,13 @@ class MemoryReads(Engine):
                 for tid in reversed(tids[max(0, stop - limit):stop])]
 
     # -- ranges of tids -------------------------------------------------------------------
-    def transactions(self, start, stop, partitions, rows, max_rows, max_bytes):
+    def transactions(self, start, stop, placement, rows, max_rows, max_bytes):
         start, stop, after = self._hidden.part(start, stop)
         rows, found, size = set(rows), [], 0
         first, end = bisect_left(self._tids, start), bisect_left(self._tids, stop)
         tid = None
         for tid in self._tids[first:min(end, first + SCAN_ROWS)]:
-            if tid % partitions in rows:
+            if placement.of_tid(tid) in rows:
                 if (tid, None) in self.broken or self._transactions[tid].ttid == UNREADABLE_TTID:
                     if found:
                         return found, found[-1].tid + 1
@@ -110,7 +110,7 @@ class MemoryReads(Engine):
                     break
         return found, tid + 1 if tid is not None and tid != self._tids[end - 1] else after
 
-    def records(self, start, after_oid, stop, partitions, rows, max_rows, max_bytes, top=MAX_ID):
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID):
         first, stop, after = self._hidden.part(start, stop)
         after = after and RecordPosition(after, None)
         after_oid = -1 if after_oid is None or first > start else after_oid
@@ -120,7 +120,7 @@ class MemoryReads(Engine):
         at = None
         for at in self._order[first:min(end, first + SCAN_ROWS)]:
             tid, oid = at
-            if oid % partitions in rows and (
+            if placement.of_oid(oid) in rows and (
                     oid <= top or self._data[oid, tid][2:] == (None, None)):
                 try:
                     found.append(StoredRecord(oid, tid, *self._whole(oid, tid)))
@@ -134,12 +134,12 @@ class MemoryReads(Engine):
         return found, (RecordPosition(*at) if at is not None and at != self._order[end - 1]
                        else after)
 
-    def objects(self, start, before, partitions, rows, max_rows, max_bytes):
+    def objects(self, start, before, placement, rows, max_rows, max_bytes):
         rows, found, size = set(rows), [], 0
         for oid in self._oids[bisect_left(self._oids, start):]:
             tids = self._visible(oid)
             stop = bisect_left(tids, before)
-            if oid % partitions not in rows or not stop:
+            if placement.of_oid(oid) not in rows or not stop:
                 continue
             if size >= max_bytes or len(found) >= max_rows:
                 return found, oid

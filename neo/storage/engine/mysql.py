@@ -202,11 +202,11 @@ class MysqlEngine(SqlEngine):
     # -- ranges -----------------------------------------------------------------------------
     # All rows of an answer come before the first one is looked at: so no more are asked for than
     # will be needed, by the size of those before.
-    def _fitting(self, span, wanted, partitions, max_rows, max_bytes):
+    def _fitting(self, span, wanted, placement, max_rows, max_bytes):
         # The server reads them to tell their sizes: as many as the last time, and some more.
         look = min(max_rows, 2 * self._fitted + 10)
         sizes = self._execute(
-            self._sql.transaction_sizes, (*span, wanted, partitions, look)).fetchall()
+            self._sql.transaction_sizes, (*span, wanted, placement.partitions, look)).fetchall()
         self._fitted = 0
         for size, in sizes:
             self._fitted += 1
@@ -215,14 +215,14 @@ class MysqlEngine(SqlEngine):
                 break
         return max(1, self._fitted) if max_bytes <= 0 or len(sizes) == look else max_rows
 
-    def records(self, start, after_oid, stop, partitions, rows, max_rows, max_bytes, *top):
-        found, next = super().records(start, after_oid, stop, partitions, rows,
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, *top):
+        found, next = super().records(start, after_oid, stop, placement, rows,
                                       self._enough(max_rows, max_bytes), max_bytes, *top)
         self._learn(found)
         return found, next
 
-    def objects(self, start, before, partitions, rows, max_rows, max_bytes):
-        found, next = super().objects(start, before, partitions, rows,
+    def objects(self, start, before, placement, rows, max_rows, max_bytes):
+        found, next = super().objects(start, before, placement, rows,
                                       self._enough(max_rows, max_bytes), max_bytes)
         self._learn(found)
         return found, next

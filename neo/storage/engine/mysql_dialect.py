@@ -39,7 +39,7 @@ class Statement:
     __slots__ = 'text', 'places', 'head', 'row', 'joined'
 
     def __init__(self, text):
-        parts = text.replace('%', '%%').split('?')
+        parts = text.replace('%', '%%').replace(' / ', ' DIV ').split('?')
         text = ''.join(['%s{%d}' % (part, place) for place, part in enumerate(parts[:-1])])
         text = PAIRS.sub(_one_by_one, text + parts[-1])
         places = [int(place) for place in PLACEHOLDER.findall(text)]
@@ -116,7 +116,7 @@ class MysqlDialect(schema.Dialect):
                   % schema.CHUNKS,
         transaction_sizes='SELECT LENGTH(user) + LENGTH(description) + LENGTH(extension)'
                           ' + LENGTH(oids) FROM trans WHERE tid >= ? AND tid <= ?'
-                          " AND SUBSTR(?, tid % ? + 1, 1) = x'01' ORDER BY tid LIMIT ?",
+                          f" AND {schema.TID_WANTED} ORDER BY tid LIMIT ?",
         missing="SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted"
                   ' WHERE (SELECT tid FROM %s WHERE oid = o LIMIT 1) IS NULL' % BY_OID,
         currents='SELECT o, (SELECT tid FROM %s WHERE oid = o' % BY_OID +

@@ -1,11 +1,12 @@
 """Tables and statements that SQL databases share; a dialect says what differs.
 
-There is no column for the partition: rows of the table are told apart with `oid % partitions` and
-`tid % partitions`, so that nothing has to be rewritten when cells move.
+There is no column for the partition: statements compute it (neo/cluster/placement.py), so that
+nothing has to be rewritten when cells move.
 """
 from collections import namedtuple
 from types import SimpleNamespace
 
+from ...cluster.placement import OID_SQL, TID_SQL
 from ...protocol.types import CHUNKS, Encoding
 from .interface import SMALL, EngineError
 
@@ -49,6 +50,9 @@ TABLES = dict(
     hidden=Table(dict(first=ID, last=ID, checksum=SUM), ['first']),
 )
 
+# Conditions on the partition.  Their first parameter has a byte for each partition: 1 if wanted.
+OID_WANTED = f"SUBSTR(?, {OID_SQL} + 1, 1) = x'01'"
+TID_WANTED = f"SUBSTR(?, {TID_SQL} + 1, 1) = x'01'"
 _revision = 'encoding, checksum, data, data_tid, large'
 _inline = 'encoding, checksum, data'         # of nearly all of them: the rest is null
 _special = 'oid, tid, encoding, checksum, data_tid, large'
@@ -153,33 +157,33 @@ STATEMENTS = dict(
                  ' ORDER BY tid LIMIT ?',
     # A map with one byte per partition is one parameter, however many are wanted.
     some_transactions=f'SELECT tid, ttid, {_metadata} FROM trans WHERE tid >= ? AND tid <= ?'
-                      " AND SUBSTR(?, tid % ? + 1, 1) = x'01' ORDER BY tid LIMIT ?",
+                      f" AND {TID_WANTED} ORDER BY tid LIMIT ?",
     records_end='SELECT tid, oid FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'
                 ' ORDER BY tid, oid LIMIT 1 OFFSET ?',
     records=f'SELECT oid, tid, {_revision} FROM obj WHERE (tid, oid) > (?, ?)'
             ' AND (tid, oid) <= (?, ?) ORDER BY tid, oid LIMIT ?',
     some_records=f'SELECT oid, tid, {_revision} FROM obj WHERE (tid, oid) > (?, ?)'
-                 " AND (tid, oid) <= (?, ?) AND SUBSTR(?, oid % ? + 1, 1) = x'01'"
+                 f" AND (tid, oid) <= (?, ?) AND {OID_WANTED}"
                  ' ORDER BY tid, oid LIMIT ?',
     keys='SELECT oid, tid FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'
-         " AND SUBSTR(?, oid % ? + 1, 1) = x'01' ORDER BY tid, oid",
+         f" AND {OID_WANTED} ORDER BY tid, oid",
     some_keys='SELECT oid, tid, large FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'
-              " AND SUBSTR(?, oid % ? + 1, 1) = x'01' ORDER BY tid, oid LIMIT ?",
+              f" AND {OID_WANTED} ORDER BY tid, oid LIMIT ?",
     some_tids='SELECT tid FROM trans WHERE tid >= ? AND tid <= ?'
-              " AND SUBSTR(?, tid % ? + 1, 1) = x'01' ORDER BY tid LIMIT ?",
+              f" AND {TID_WANTED} ORDER BY tid LIMIT ?",
     transaction_sums='SELECT tid, checksum FROM trans WHERE tid >= ? AND tid < ?'
-                     " AND SUBSTR(?, tid % ? + 1, 1) = x'01'",
+                     f" AND {TID_WANTED}",
     transaction='SELECT tid, ttid, status, user, description, extension, oids, checksum FROM trans'
                 ' WHERE tid = ?',
     collected=f'SELECT COUNT(DISTINCT oid) FROM obj WHERE {COLLECTED} AND oid < {CHUNKS}',
     first_oid='SELECT MIN(oid) FROM obj WHERE oid >= ?',
     # The inner part reads an index only, however many revisions there are.
     objects=f'SELECT o, t, {_revision} FROM (SELECT oid AS o, MAX(tid) AS t FROM obj'
-            " WHERE oid >= ? AND oid < ? AND tid < ? AND SUBSTR(?, oid % ? + 1, 1) = x'01'"
+            f" WHERE oid >= ? AND oid < ? AND tid < ? AND {OID_WANTED}"
             ' GROUP BY oid ORDER BY oid LIMIT ?) AS found CROSS JOIN obj ON oid = o AND tid = t',
     # Of the first one of these, what stands in an index, so that the row is not read.
     first_record='SELECT tid, oid FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'
-                 " AND SUBSTR(?, oid % ? + 1, 1) = x'01' ORDER BY tid, oid LIMIT 1",
+                 f" AND {OID_WANTED} ORDER BY tid, oid LIMIT 1",
 )
 
 

@@ -5,7 +5,7 @@ from ...protocol.types import MAX_ID
 from . import rows as packing
 from .interface import COPIED, UNREADABLE_TTID, BrokenData, Engine
 from .schema import INLINE
-from .sql_reads import map_of
+from .sql_reads import map_of, oids_in
 from .sql_writes import EVERYTHING
 
 NO_SUM = b'\xff' * 16           # is that of nothing
@@ -16,10 +16,10 @@ class SqlCopies(Engine):
     def replace_records(self, *args):
         self._carefully(self._replace_records, *args)
 
-    def _replace_records(self, after, last, partitions, rows, records):
+    def _replace_records(self, after, last, placement, rows, records):
         self._space.locked(COPIED)
         self._make_room(after[0], last[0])
-        span = *after, *last, map_of(partitions, rows)[0], partitions
+        span = *after, *last, *oids_in(placement, rows)
         found = self._execute(self._sql.keys, span).fetchall()
         if found:
             records = self._missing_of(records, found)
@@ -81,13 +81,13 @@ class SqlCopies(Engine):
     def replace_transactions(self, *args):
         self._carefully(self._replace_transactions, *args)
 
-    def _replace_transactions(self, start, stop, partitions, rows, transactions):
+    def _replace_transactions(self, start, stop, placement, rows, transactions):
         self._space.locked(COPIED)
         self._make_room(start, stop - 1)
         wanted = {it.tid: packing.metadata_row(it.tid, it.ttid, it) for it in transactions}
         wanted.update({it.tid: (*wanted[it.tid][:-1], NO_SUM) for it in transactions
                        if it.ttid == UNREADABLE_TTID})
-        span = start, stop, map_of(partitions, rows)[0], partitions
+        span = start, stop, map_of(placement, rows)[0], placement.partitions
         for tid, sum in self._execute(self._sql.transaction_sums, span).fetchall():
             if tid in wanted and sum == wanted[tid][-1] and self._is_whole(tid):
                 del wanted[tid]
@@ -100,14 +100,14 @@ class SqlCopies(Engine):
             self._execute(self._sql.transaction, (tid,)).fetchone()) is not None
 
     # -- removing -------------------------------------------------------------------------
-    def remove_records(self, after, partitions, rows, amount):
-        return self._carefully(self._remove_records, after, partitions, rows, amount)
+    def remove_records(self, after, placement, rows, amount):
+        return self._carefully(self._remove_records, after, placement, rows, amount)
 
-    def _remove_records(self, after, partitions, rows, amount):
+    def _remove_records(self, after, placement, rows, amount):
         sql = self._sql
         end = self._execute(sql.records_end, (*after, *EVERYTHING, amount)).fetchone()
         keys, _ = self._some(sql.some_keys, (
-            *after, *(end or EVERYTHING), map_of(partitions, rows)[0], partitions), amount)
+            *after, *(end or EVERYTHING), *oids_in(placement, rows)), amount)
         if not keys:
             return end and tuple(end)
         self._drop_records(keys)
@@ -115,14 +115,14 @@ class SqlCopies(Engine):
         oid, tid = keys[-1]
         return tid, oid
 
-    def remove_transactions(self, start, partitions, rows, amount):
-        return self._carefully(self._remove_transactions, start, partitions, rows, amount)
+    def remove_transactions(self, start, placement, rows, amount):
+        return self._carefully(self._remove_transactions, start, placement, rows, amount)
 
-    def _remove_transactions(self, start, partitions, rows, amount):
+    def _remove_transactions(self, start, placement, rows, amount):
         sql = self._sql
         end, = self._execute(sql.transactions_end, (start, MAX_ID, amount)).fetchone() or (None,)
         tids = self._execute(sql.some_tids, (
-            start, MAX_ID if end is None else end, map_of(partitions, rows)[0], partitions,
+            start, MAX_ID if end is None else end, map_of(placement, rows)[0], placement.partitions,
             amount)).fetchall()
         self._write_many(sql.drop_metadata, tids)
         self._space.removed(len(tids))

@@ -18,25 +18,27 @@ class SqlPacks(Engine):
     def pack(self, *args):
         return self._carefully(self._pack, *args)
 
-    def _pack(self, after, pack, partitions, rows, amount):
+    def _pack(self, after, pack, placement, rows, amount):
         left, look, looked_at, removed, oids = amount, amount, 0, 0, []
         # Looking for the last few would cost as many statements as for all before.
         while after is not None and left > amount // 4 and looked_at < LOOKED_AT * amount:
             looked_at += look
             (after, count, deleted), left = self._pack_some(
-                after, pack, partitions, rows, look, left)
+                after, pack, placement, rows, look, left)
             removed += count
             oids += deleted
             look = min(2 * look, LOOKED_AT * amount - looked_at)
         return Packed(after, removed, oids)
 
-    def _pack_some(self, after, pack, partitions, rows, look, limit):
+    def _pack_some(self, after, pack, placement, rows, look, limit):
         """Look at so many.  Returns what came of it, and how much of `limit` is left."""
         found = list(self._execute(self._sql.pack, (*after, look + 1)).fetchall())
         beyond = found.pop() if len(found) > look else None
         next = beyond and found[-1]
-        wanted, everything = map_of(partitions, rows)
-        keys = found if everything else [key for key in found if wanted[key[0] % partitions]]
+        wanted, everything = map_of(placement, rows)
+        keys = found if everything else [
+            key for key, row in zip(found, placement.of_oids([key[0] for key in found]))
+            if wanted[row]]
         if self._hidden.ranges:
             keys = [key for key in keys if self._hidden.around(key[1]) is None]
         if not keys:

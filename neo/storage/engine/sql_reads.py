@@ -185,27 +185,27 @@ class SqlReads(Engine):
         return row and row[0]
 
     # -- ranges of tids -------------------------------------------------------------------
-    def transactions(self, start, stop, partitions, rows, max_rows, max_bytes):
+    def transactions(self, start, stop, placement, rows, max_rows, max_bytes):
         start, stop, after = self._hidden.part(start, stop)
         if start >= stop:
             return [], after
-        found, next = self._transactions(start, stop, partitions, rows, max_rows, max_bytes)
+        found, next = self._transactions(start, stop, placement, rows, max_rows, max_bytes)
         return found, after if next is None else next
 
-    def _transactions(self, start, stop, partitions, rows, max_rows, max_bytes):
+    def _transactions(self, start, stop, placement, rows, max_rows, max_bytes):
         sql = self._sql
-        wanted, everything = map_of(partitions, rows)
+        wanted, everything = map_of(placement, rows)
         last, end = stop - 1, None
         found, size = [], 0
         try:
             if not everything:
                 end = self._execute(sql.transactions_end, (start, last, SCAN_ROWS)).fetchone()
             span = start, end[0] if end else last
-            max_rows = self._fitting(span, wanted, partitions, max_rows, max_bytes)
+            max_rows = self._fitting(span, wanted, placement, max_rows, max_bytes)
             if everything:
                 query = sql.transactions, (*span, max_rows)
             else:
-                query = sql.some_transactions, (*span, wanted, partitions, max_rows)
+                query = sql.some_transactions, (*span, wanted, placement.partitions, max_rows)
             with closing(self._execute(*query)) as cursor:
                 for row in cursor:
                     metadata = read_metadata(row)
@@ -224,12 +224,12 @@ class SqlReads(Engine):
             return found, found[-1].tid + 1
         return found, end[0] + 1 if end and end[0] < last else None
 
-    def _fitting(self, span, wanted, partitions, max_rows, max_bytes):
+    def _fitting(self, span, wanted, placement, max_rows, max_bytes):
         """How many of these transactions to ask for, where all come before the first is looked
         at."""
         return max_rows
 
-    def records(self, start, after_oid, stop, partitions, rows, max_rows, max_bytes, top=MAX_ID):
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID):
         first, stop, after = self._hidden.part(start, stop)
         after = after and RecordPosition(after, None)
         if first >= stop:
@@ -237,11 +237,11 @@ class SqlReads(Engine):
         if first > start:
             after_oid = None
         span = first, -1 if after_oid is None else after_oid, stop - 1, MAX_ID
-        found, next = self._records(span, *map_of(partitions, rows), partitions,
+        found, next = self._records(span, *map_of(placement, rows), placement,
                                     max_rows, max_bytes, top)
         return found, after if next is None else next
 
-    def _records(self, span, wanted, everything, partitions, max_rows, max_bytes, top):
+    def _records(self, span, wanted, everything, placement, max_rows, max_bytes, top):
         sql = self._sql
         end = None
         found, size, left = [], 0, max_rows
@@ -251,7 +251,7 @@ class SqlReads(Engine):
             else:
                 end = self._execute(sql.records_end, (*span, SCAN_ROWS)).fetchone()
                 query = sql.some_records, (
-                    *(span[:2] + end if end else span), wanted, partitions, max_rows)
+                    *(span[:2] + end if end else span), wanted, *placement.sql_values, max_rows)
             with closing(self._execute(*query)) as cursor:
                 for oid, tid, encoding, sum, data, data_tid, large in cursor:
                     left -= 1
@@ -273,12 +273,12 @@ class SqlReads(Engine):
             if not self._survives(error):
                 raise
             if not found:
-                raise self._broken(error, self._first(span, wanted, partitions)) from error
+                raise self._broken(error, self._first(span, wanted, placement)) from error
             return found, RecordPosition(found[-1].tid, found[-1].oid)
         return found, end and RecordPosition(*end)
 
     # -- all objects ----------------------------------------------------------------------
-    def objects(self, start, before, partitions, rows, max_rows, max_bytes):
+    def objects(self, start, before, placement, rows, max_rows, max_bytes):
         found, size, count, oid = [], 0, 0, None
         try:
             first, = self._execute(self._sql.first_oid, (start,)).fetchone()
@@ -286,8 +286,7 @@ class SqlReads(Engine):
                 return found, None
             stop = first + SCAN_ROWS
             with closing(self._execute(self._sql.objects, (
-                    first, stop, before, map_of(partitions, rows)[0], partitions,
-                    max_rows))) as cursor:
+                    first, stop, before, *oids_in(placement, rows), max_rows))) as cursor:
                 for oid, tid, *revision in cursor:
                     count += 1
                     record = self._last_of(oid, tid, before, revision)
@@ -316,10 +315,11 @@ class SqlReads(Engine):
             return StoredRecord(oid, tid, Encoding.CHUNK, revision[1], None, None)
         return StoredRecord(oid, tid, *self._whole(oid, tid, *revision))
 
-    def _first(self, span, wanted, partitions):
+    def _first(self, span, wanted, placement):
         """The position of the first record wanted, or None if that can't be known."""
         try:
-            return self._execute(self._sql.first_record, (*span, wanted, partitions)).fetchone()
+            return self._execute(self._sql.first_record,
+                                 (*span, wanted, *placement.sql_values)).fetchone()
         except self.Error as error:
             if not self._survives(error):
                 raise
@@ -392,10 +392,15 @@ def lost_target(path, position):
                       ' missing' % (path, oid, tid), position)
 
 
-def map_of(partitions, rows):
+def oids_in(placement, rows):
+    """Return the parameters of the SQL condition that selects the objects of these partitions."""
+    return map_of(placement, rows)[0], *placement.sql_values
+
+
+def map_of(placement, rows):
     """`(bytes with 1 for each row wanted, are all of them)`."""
-    wanted = bytearray(partitions)
+    wanted = bytearray(placement.partitions)
     for row in rows:
-        if row < partitions:
+        if row < placement.partitions:
             wanted[row] = 1
     return bytes(wanted), 0 not in wanted

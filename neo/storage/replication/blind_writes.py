@@ -53,7 +53,7 @@ class Blind:
             self._partitions = txn.blind.intersection(self._cells.copied)
             self._oids = list(txn.oids())
             transactions.doubted = frozenset()
-        oids = [oid for oid in self._oids[-amount:] if oid % node.partitions in self._partitions]
+        oids = node.placement.within(self._oids[-amount:], self._partitions)
         del self._oids[-amount:]
         agrees = txn.state in (OPEN, VOTING, VOTED) and transactions.compare_again(txn, oids)
         if agrees and self._oids:

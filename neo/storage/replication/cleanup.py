@@ -68,7 +68,7 @@ class Cleanup:
 
     def slice(self, amount: int) -> None:
         node = self._node
-        part = node.partitions, self._state.leftovers, amount
+        part = node.placement, self._state.leftovers, amount
         try:
             if self._after is not None:
                 self._after = node.engine.remove_records(self._after, *part)

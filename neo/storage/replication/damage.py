@@ -24,7 +24,7 @@ class Damage:
 
     def found(self, place: Place | None) -> bool:
         """List a corrupt place; return whether it will be repaired if another copy has it."""
-        if place is None or not self._node.partitions:
+        if place is None or not self._node.placement.partitions:
             return False
         partition = self.partition(place)
         if partition in self.hopeless:
@@ -41,12 +41,11 @@ class Damage:
         return True
 
     def partition(self, place: Place) -> int:
-        tid, oid = place
-        return (tid if oid is None else oid) % self._node.partitions
+        return self._node.placement.of_place(*place)
 
     def partitions(self) -> tuple[int, ...]:
         return tuple(sorted(self.unnamed.union(map(self.partition, self.places)))) if (
-            self._node.partitions) else ()
+            self._node.placement.partitions) else ()
 
     def positions(self) -> list[RecordPosition]:
         """Return all places, and the `unnamed` partitions as oids at tid 0."""

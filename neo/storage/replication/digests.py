@@ -64,7 +64,7 @@ def found_equal(node, peer, packet, request_id):
 
 def _metadata(node, packet):
     found, next = node.engine.transactions(
-        packet.start.tid, packet.stop.tid, node.partitions, (packet.row,), *_chunk(node))
+        packet.start.tid, packet.stop.tid, node.placement, (packet.row,), *_chunk(node))
     return Digest.Answer(checksum(msgpack.packb(found)), len(found), False,
                          packet.stop if next is None else RecordPosition(next, None))
 
@@ -72,7 +72,7 @@ def _metadata(node, packet):
 def _records(node, packet):
     start, stop = packet.start, packet.stop
     found, next = node.engine.records(
-        *start, _end(stop), node.partitions, (packet.row,), *_chunk(node))
+        *start, _end(stop), node.placement, (packet.row,), *_chunk(node))
     last = stop.place
     # Their data match their checksums: the engine has looked.
     content = [(oid, tid, encoding, sum, data is None, data_tid)

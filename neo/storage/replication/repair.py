@@ -46,7 +46,7 @@ class Repair:
     def _read(self, place: Place) -> Any:
         """Return a list with the first entry at or after `place`; raise BrokenData."""
         node, (tid, oid) = self._node, place
-        rest = tid + 1, node.partitions, (self._damage.partition(place),), 1, 1
+        rest = tid + 1, node.placement, (self._damage.partition(place),), 1, 1
         found, _ = node.engine.transactions(tid, *rest) if oid is None else node.engine.records(
             tid, oid - 1 if oid else None, *rest)
         return found
@@ -190,7 +190,7 @@ class Repair:
             return                      # the primary was lost meanwhile
         damage.asked = None
         there = {peer.id: _of(place, answer) for peer, answer in answers.items() if (
-            type(answer) is packet.Answer and wrong_with(answer, packet, node.partitions) is None)}
+            type(answer) is packet.Answer and wrong_with(answer, packet, node.placement) is None)}
         found = set(there.values()) - {None}
         partition = damage.partition(place)
         if len(found) == 1 and self._is_here(partition) and (
@@ -228,10 +228,10 @@ class Repair:
             return
         try:
             if oid is None:
-                engine.replace_transactions(tid, tid + 1, node.partitions, (partition,), found)
+                engine.replace_transactions(tid, tid + 1, node.placement, (partition,), found)
             else:
                 engine.replace_records(before(tid, oid - 1 if oid else None), (tid, oid),
-                                       node.partitions, (partition,), found)
+                                       node.placement, (partition,), found)
         except BrokenData as error:
             self._damage.hopeless.add(partition)        # the next check has it replicated again
             self._conditions.broken(error)

@@ -108,7 +108,7 @@ class Copy(Context):
             return
         (asked, answer, asked_at), self.waiting = self.waiting, None
         filling = self._filling
-        wrong = wrong_with(answer, asked, node.partitions)
+        wrong = wrong_with(answer, asked, node.placement)
         if wrong is not None:
             filling.failed(node, self.source, wrong, broken=True)
         elif type(asked) is ListTransactions:
@@ -145,14 +145,14 @@ class Copy(Context):
     def _transactions(self, node, answer):
         start, stop = self.next_tid, self.upto + 1 if answer.next is None else answer.next
         node.engine.replace_transactions(
-            start, stop, node.partitions, self.rows, answer.transactions
+            start, stop, node.placement, self.rows, answer.transactions
             if answer.broken is None else [self._filling.repair.stand_in(answer.broken)])
         self.next_tid = answer.next
 
     def _records(self, node, answer):
         node.engine.replace_records(
             before(*self.next), before(*answer.next) if answer.next else (self.upto, MAX_ID),
-            node.partitions, self.rows,
+            node.placement, self.rows,
             [self._filling.repair.stand_in(*answer.next)] if answer.broken else answer.records)
         if self.oldest is None and answer.records:
             self.oldest = answer.records[0].tid
@@ -265,13 +265,13 @@ class Filling:
         """Let what is written be compared with what is here, where all is here.  A transaction that
         has begun to write to a row that is gone by now is not held up by what it meets there."""
         self._transactions.fill(
-            node.partitions, self._gone | (self.cells.complete.keys() - self.cells.copied.keys()))
+            node.placement, self._gone | (self.cells.complete.keys() - self.cells.copied.keys()))
 
     def stop(self, node):
         """The primary is lost, or another term begins: orders come again."""
         self.cells.orders, self.cells.copied, self.copy, self._early = {}, {}, None, []
         self._gone = frozenset()
-        self._transactions.fill(node.partitions, self.cells.complete.keys())
+        self._transactions.fill(node.placement, self.cells.complete.keys())
         self._sources.stop()
         self._can_be_copied(node)
 

@@ -10,43 +10,43 @@ def before(tid, after_oid):
     return (tid - 1, MAX_ID) if after_oid is None else (tid, after_oid)
 
 
-def wrong_with(answer, packet, partitions):
+def wrong_with(answer, packet, placement):
     """In words, if this can't be the answer to `packet`; else None."""
     rows = set(packet.rows)
     if type(packet) is ListTransactions:
-        return _wrong_with_transactions(answer, packet, rows, partitions)
+        return _wrong_with_transactions(answer, packet, rows, placement)
     if type(packet) is ListRecords:
-        return _wrong_with_records(answer, packet, rows, partitions)
+        return _wrong_with_records(answer, packet, rows, placement)
     if not rows.issuperset([it.row for it in answer.told]):
         return 'it answered for partitions that were not requested'
     return None
 
 
-def _wrong_with_transactions(answer, packet, rows, partitions):
+def _wrong_with_transactions(answer, packet, rows, placement):
     tids, next = [it.tid for it in answer.transactions], answer.next
     if not _grow(packet.start - 1, tids, packet.stop if next is None else next) or (
             next is not None and not packet.start < next < packet.stop) or (
-            not rows.issuperset([tid % partitions for tid in tids])) or (
+            not rows.issuperset(map(placement.of_tid, tids))) or (
             not rows.issuperset([it.row for it in answer.origins])):
         return 'it sent transactions that were not requested'
     broken = answer.broken
     if broken is not None and (
             tids or not packet.around or not packet.start <= broken < packet.stop
-            or broken % partitions not in rows
+            or placement.of_tid(broken) not in rows
             or next != (None if broken + 1 == packet.stop else broken + 1)):
         return 'it reported corrupt data that was not requested'
     return None
 
 
-def _wrong_with_records(answer, packet, rows, partitions):
+def _wrong_with_records(answer, packet, rows, placement):
     first, last = before(packet.start, packet.after_oid), (packet.stop, -1)
     keys, next = [(it.tid, it.oid) for it in answer.records], answer.next
     if not _grow(first, keys, last) or (
             next is not None and not _goes_on(before(*next), first, keys, last)) or (
-            not rows.issuperset([oid % partitions for _, oid in keys])):
+            not rows.issuperset(placement.of_oids([oid for _, oid in keys]))):
         return 'it sent records that were not requested'
     if answer.broken and (keys or not packet.around or next is None or next.after_oid is None
-                          or next.after_oid % partitions not in rows):
+                          or placement.of_oid(next.after_oid) not in rows):
         return 'it reported corrupt data that was not requested'
     for record in answer.records:
         if checksum(record.data) != record.checksum:

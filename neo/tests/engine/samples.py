@@ -1,6 +1,7 @@
 """Records and transactions for tests, and questions that tests ask often."""
 import sqlite3
 
+from neo.cluster.placement import UNPARTITIONED
 from neo.protocol.checksum import checksum
 from neo.protocol.types import MAX_ID, Metadata, Record
 from neo.storage.engine.sqlite import PAGE_SIZE
@@ -35,33 +36,34 @@ def clean(engine, amount=1000):
     return slices
 
 
-def pack_all(engine, pack, partitions=1, rows=(0,), amount=1000):
+def pack_all(engine, pack, placement=UNPARTITIONED, rows=(0,), amount=1000):
     """To the end; how many revisions were removed."""
     after, total = (0, 0), 0
     while after is not None:
-        after, removed, _ = engine.pack(after, pack, partitions, rows, amount)
+        after, removed, _ = engine.pack(after, pack, placement, rows, amount)
         assert removed <= amount
         total += removed
     return total
 
 
-def all_records(engine, start=0, stop=MAX_ID + 1, partitions=1, rows=(0,), max_rows=100,
+def all_records(engine, start=0, stop=MAX_ID + 1, placement=UNPARTITIONED, rows=(0,), max_rows=100,
                 max_bytes=1 << 20, top=MAX_ID):
     """What an iteration to the end gives, and in how many calls."""
     found, after, calls = [], (start, None), 0
     while after is not None:
-        chunk, after = engine.records(*after, stop, partitions, rows, max_rows, max_bytes, top)
+        chunk, after = engine.records(*after, stop, placement, rows, max_rows, max_bytes, top)
         assert len(chunk) <= max_rows
         found += chunk
         calls += 1
     return found, calls
 
 
-def all_transactions(engine, start=0, stop=MAX_ID + 1, partitions=1, rows=(0,), max_rows=100,
+def all_transactions(engine, start=0, stop=MAX_ID + 1, placement=UNPARTITIONED, rows=(0,),
+                     max_rows=100,
                      max_bytes=1 << 20):
     found, calls = [], 0
     while start is not None:
-        chunk, after = engine.transactions(start, stop, partitions, rows, max_rows, max_bytes)
+        chunk, after = engine.transactions(start, stop, placement, rows, max_rows, max_bytes)
         assert len(chunk) <= max_rows and (after is None or after > start)
         found += chunk
         start = after
@@ -69,11 +71,12 @@ def all_transactions(engine, start=0, stop=MAX_ID + 1, partitions=1, rows=(0,), 
     return found, calls
 
 
-def all_objects(engine, before=MAX_ID, partitions=1, rows=(0,), max_rows=100, max_bytes=1 << 20):
+def all_objects(engine, before=MAX_ID, placement=UNPARTITIONED, rows=(0,), max_rows=100,
+                max_bytes=1 << 20):
     """The last revision of each, and in how many calls."""
     found, start, calls = [], 0, 0
     while start is not None:
-        chunk, after = engine.objects(start, before, partitions, rows, max_rows, max_bytes)
+        chunk, after = engine.objects(start, before, placement, rows, max_rows, max_bytes)
         assert len(chunk) <= max_rows and (after is None or after > start)
         found += chunk
         start = after

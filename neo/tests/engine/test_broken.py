@@ -6,6 +6,7 @@ import sqlite3
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.checksum import checksum
 from neo.protocol.types import MAX_ID, Pack
 from neo.storage.engine.interface import BrokenData, EngineError
@@ -99,7 +100,7 @@ def test_data_that_another_record_points_to_are_broken(path):
     with pytest.raises(BrokenData, match='object 0x1f is corrupt at 0x1e'):
         engine.load(31, 91)
     with pytest.raises(BrokenData) as caught:
-        engine.records(61, None, 100, 1, (0,), 9, 9999)
+        engine.records(61, None, 100, Placement(1), (0,), 9, 9999)
     assert caught.value.position == (90, 31)
     engine.close()
 
@@ -201,7 +202,7 @@ def all_of(engine):
     after = 0, None
     while after is not None:
         try:
-            chunk, after = engine.records(*after, MAX_ID, 3, (0, 1, 2), 7, 99_999)
+            chunk, after = engine.records(*after, MAX_ID, Placement(3), (0, 1, 2), 7, 99_999)
             records += chunk
         except BrokenData as error:
             broken.append(error.position)
@@ -211,7 +212,7 @@ def all_of(engine):
     start = 0
     while start is not None:
         try:
-            chunk, start = engine.transactions(start, MAX_ID, 3, (0, 1, 2), 7, 99_999)
+            chunk, start = engine.transactions(start, MAX_ID, Placement(3), (0, 1, 2), 7, 99_999)
             transactions += chunk
         except BrokenData as error:
             broken.append(error.position)
@@ -361,11 +362,11 @@ def test_what_can_not_be_removed_or_replaced_stays(path, table, page):
     break_page(path, table, page)
     engine = SqliteEngine(path)
     with pytest.raises(BrokenData, match='is corrupt'):
-        engine.replace_records((0, -1), (COUNT - 1, MAX_ID), 1, (0,), [])
+        engine.replace_records((0, -1), (COUNT - 1, MAX_ID), Placement(1), (0,), [])
     after = 0, -1
     with pytest.raises(BrokenData, match='is corrupt'):
         while after is not None:
-            after = engine.remove_records(after, 1, (0,), 6)
+            after = engine.remove_records(after, Placement(1), (0,), 6)
     lock(engine, 90, 90, [metadata(1)], [record(5, b'new')])
     engine.commit()
     assert after[0] < COUNT and engine.load(5, 91)[4] == b'new'

@@ -3,6 +3,7 @@ import random
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.checksum import checksum
 from neo.protocol.types import MAX_ID
 from neo.storage.engine.interface import COMMIT_ABOVE, BrokenData, EngineError
@@ -18,8 +19,8 @@ def test_a_new_database_is_empty(engine):
     assert engine.locked() == engine.told() == []
     assert engine.load(0, MAX_ID) is None and engine.current(0) is None
     assert engine.history(0, MAX_ID, 10) == []
-    assert engine.transactions(0, MAX_ID, 1, (0,), 10, 10) == ([], None)
-    assert engine.records(0, None, MAX_ID, 1, (0,), 10, 10) == ([], None)
+    assert engine.transactions(0, MAX_ID, Placement(1), (0,), 10, 10) == ([], None)
+    assert engine.records(0, None, MAX_ID, Placement(1), (0,), 10, 10) == ([], None)
     assert engine.tid_of(1) is None and not engine.find(0, MAX_ID)
     assert engine.last_tid() == 0 and engine.last_oid() == -1
     assert engine.measure()[0] == 0
@@ -130,7 +131,7 @@ def test_locked_in_one_step(database):
     assert engine.locked() == [(7, 70, 70, (1, 4))] and engine.told() == []
     assert engine.load(1, 71) == (70, None, 0, checksum(b'one'), b'one', None)
     assert engine.tid_of(7) == 70 and engine.last_tid() == 70 and engine.last_oid() == 2
-    assert engine.transactions(0, 100, 1, (0,), 10, 1000) == (
+    assert engine.transactions(0, 100, Placement(1), (0,), 10, 1000) == (
         [(70, 7, 'p', b'user', b'why', b'{}', (1, 2))], None)
     assert engine.measure()[0] == 2
     lock(engine, 7, 70, [metadata(1)], [record(1), record(2)], (1, 4))      # again

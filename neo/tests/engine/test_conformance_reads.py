@@ -2,6 +2,7 @@
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import SCAN_ROWS
 from neo.protocol.types import CHUNKS, MAX_ID, MAX_OID, Encoding
@@ -74,7 +75,7 @@ def test_last_revisions_of_all_objects(engine):
             if before == MAX_ID and partitions == 1:
                 expected[5] = 5, 50, Encoding.CHUNK, checksum(b'part of a blob'), None, None
             for amounts in ((100, 1 << 20), (7, 1 << 20), (100, 1)):
-                found, _ = all_objects(engine, before, partitions, rows, *amounts)
+                found, _ = all_objects(engine, before, Placement(partitions), rows, *amounts)
                 assert found == expected
 
 
@@ -181,7 +182,7 @@ def test_the_highest_ids(database):
         (1, 1), (MAX_ID, 1), (0, MAX_ID), (MAX_ID, MAX_ID)]
     transactions, _ = all_transactions(engine, max_rows=1)
     assert [t[:2] + t[-1:] for t in transactions] == [(MAX_ID, MAX_ID, (0, MAX_ID))]
-    assert engine.records(MAX_ID, MAX_ID, MAX_ID + 1, 1, (0,), 9, 99) == ([], None)
+    assert engine.records(MAX_ID, MAX_ID, MAX_ID + 1, Placement(1), (0,), 9, 99) == ([], None)
     assert engine.find(MAX_ID, MAX_ID)
     engine.drop(MAX_ID)
     assert engine.last_tid() == 1 and engine.current(MAX_ID) == 1
@@ -218,12 +219,13 @@ def filled(engine):
                                               (5, (4, 1)), (12, (0, 5, 11)), (3, ()), (3, (7,))])
 def test_iterations_in_chunks(engine, partitions, rows, max_rows, max_bytes):
     filled(engine)
-    records, _ = all_records(engine, 110, 140, partitions, rows, max_rows, max_bytes)
+    records, _ = all_records(engine, 110, 140, Placement(partitions), rows, max_rows, max_bytes)
     assert [(tid, oid) for oid, tid, *_ in records] == [
         (tid, oid) for tid in range(110, 140) for oid in range(tid % 7, 40, 7)
         if oid % partitions in rows]
     assert all(data == b'%d' % oid * 10 for oid, _, _, _, data, _ in records)
-    transactions, _ = all_transactions(engine, 110, 140, partitions, rows, max_rows, max_bytes)
+    transactions, _ = all_transactions(engine, 110, 140, Placement(partitions), rows, max_rows,
+                                       max_bytes)
     assert [t[:2] for t in transactions] == [
         (tid, tid * 2) for tid in range(110, 140) if tid % partitions in rows]
 
@@ -232,23 +234,23 @@ def test_chunks_are_as_large_as_asked(engine):
     add(engine, 1, 10, [], [record(oid, b'x' * 1000) for oid in range(50)])
     for tid in range(20, 70):
         add(engine, tid, tid, [metadata(extension=b'x' * 1000)], [])
-    assert len(engine.records(0, None, 100, 1, (0,), 20, 1 << 20)[0]) == 20
-    assert 4 <= len(engine.records(0, None, 100, 1, (0,), 20, 4900)[0]) <= 5
-    assert len(engine.records(0, None, 100, 1, (0,), 20, 1)[0]) == 1
-    assert len(engine.transactions(0, 100, 1, (0,), 20, 1 << 20)[0]) == 20
-    assert 4 <= len(engine.transactions(0, 100, 1, (0,), 20, 4900)[0]) <= 5
-    assert len(engine.transactions(0, 100, 1, (0,), 20, 1)[0]) == 1
+    assert len(engine.records(0, None, 100, Placement(1), (0,), 20, 1 << 20)[0]) == 20
+    assert 4 <= len(engine.records(0, None, 100, Placement(1), (0,), 20, 4900)[0]) <= 5
+    assert len(engine.records(0, None, 100, Placement(1), (0,), 20, 1)[0]) == 1
+    assert len(engine.transactions(0, 100, Placement(1), (0,), 20, 1 << 20)[0]) == 20
+    assert 4 <= len(engine.transactions(0, 100, Placement(1), (0,), 20, 4900)[0]) <= 5
+    assert len(engine.transactions(0, 100, Placement(1), (0,), 20, 1)[0]) == 1
 
 
 def test_records_go_on_within_a_tid(engine):
     filled(engine)
-    first = engine.records(110, None, 111, 1, (0,), 100, 1 << 20)[0]
+    first = engine.records(110, None, 111, Placement(1), (0,), 100, 1 << 20)[0]
     middle = first[2][0]
-    assert engine.records(110, middle, 111, 1, (0,), 100, 1 << 20)[0] == first[3:]
-    assert engine.records(110, MAX_ID, 111, 1, (0,), 100, 1 << 20) == ([], None)
-    assert engine.records(111, None, 111, 1, (0,), 100, 1 << 20) == ([], None)
-    assert engine.transactions(111, 111, 1, (0,), 100, 1 << 20) == ([], None)
-    assert engine.transactions(111, 0, 1, (0,), 100, 1 << 20) == ([], None)
+    assert engine.records(110, middle, 111, Placement(1), (0,), 100, 1 << 20)[0] == first[3:]
+    assert engine.records(110, MAX_ID, 111, Placement(1), (0,), 100, 1 << 20) == ([], None)
+    assert engine.records(111, None, 111, Placement(1), (0,), 100, 1 << 20) == ([], None)
+    assert engine.transactions(111, 111, Placement(1), (0,), 100, 1 << 20) == ([], None)
+    assert engine.transactions(111, 0, Placement(1), (0,), 100, 1 << 20) == ([], None)
 
 
 def test_a_call_steps_over_so_many_rows_only(engine):
@@ -256,14 +258,14 @@ def test_a_call_steps_over_so_many_rows_only(engine):
     add(engine, 1, 10, [], [record(2 * oid, b'') for oid in range(count)])
     add(engine, 2, 2 * count, [metadata(tid=2 * tid) for tid in range(1, count)], [
         record(2 * count + 1, b'')])
-    found, after = engine.records(0, None, MAX_ID, 2, (1,), 10, 1000)
+    found, after = engine.records(0, None, MAX_ID, Placement(2), (1,), 10, 1000)
     assert found == [] and after > (10, SCAN_ROWS - 1)
-    records, calls = all_records(engine, partitions=2, rows=(1,))
+    records, calls = all_records(engine, placement=Placement(2), rows=(1,))
     assert [r[:2] for r in records] == [(2 * count + 1, 2 * count)]
     assert 3 <= calls <= 4
-    found, after = engine.transactions(0, MAX_ID, 2, (1,), 10, 1000)
+    found, after = engine.transactions(0, MAX_ID, Placement(2), (1,), 10, 1000)
     assert found == [] and after >= SCAN_ROWS
-    found, calls = all_transactions(engine, partitions=2, rows=(1,))
+    found, calls = all_transactions(engine, placement=Placement(2), rows=(1,))
     assert found == [] and 3 <= calls <= 4
 
 

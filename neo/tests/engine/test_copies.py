@@ -3,12 +3,14 @@ import random
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.types import MAX_ID, Pack, StoredMetadata
 from neo.storage.engine.interface import UNREADABLE_TTID, BrokenData
 
 from .samples import add, all_records, all_transactions, lock, metadata, pack_all, record
 
 PARTITIONS = 3
+PLACEMENT = Placement(PARTITIONS)
 SIZES = 0, 1, 100, 5000             # the last one does not stand with its row
 
 
@@ -16,19 +18,19 @@ def copy(source, target, rows, start=0, stop=MAX_ID, max_rows=4):
     """As storages do it: chunk by chunk."""
     after = start, None
     while after is not None:
-        records, next = source.records(*after, stop, PARTITIONS, rows, max_rows, 1 << 20)
+        records, next = source.records(*after, stop, PLACEMENT, rows, max_rows, 1 << 20)
         before = after[0], -1 if after[1] is None else after[1]
-        target.replace_records(before, next or (stop - 1, MAX_ID), PARTITIONS, rows, records)
+        target.replace_records(before, next or (stop - 1, MAX_ID), PLACEMENT, rows, records)
         after = next
     while start is not None:
-        found, next = source.transactions(start, stop, PARTITIONS, rows, max_rows, 1 << 20)
-        target.replace_transactions(start, next or stop, PARTITIONS, rows, found)
+        found, next = source.transactions(start, stop, PLACEMENT, rows, max_rows, 1 << 20)
+        target.replace_transactions(start, next or stop, PLACEMENT, rows, found)
         start = next
 
 
 def content(engine, rows=range(PARTITIONS)):
-    return (all_records(engine, partitions=PARTITIONS, rows=rows)[0],
-            all_transactions(engine, partitions=PARTITIONS, rows=rows)[0])
+    return (all_records(engine, placement=PLACEMENT, rows=rows)[0],
+            all_transactions(engine, placement=PLACEMENT, rows=rows)[0])
 
 
 def fill(engine, seed, tids, pointers=.3):
@@ -141,10 +143,10 @@ def removed(engine, rows, amount):
     """How many calls that took."""
     calls, after, start = 0, (0, -1), 0
     while after is not None:
-        after = engine.remove_records(after, PARTITIONS, rows, amount)
+        after = engine.remove_records(after, PLACEMENT, rows, amount)
         calls += 1
     while start is not None:
-        start = engine.remove_transactions(start, PARTITIONS, rows, amount)
+        start = engine.remove_transactions(start, PLACEMENT, rows, amount)
         calls += 1
     return calls
 
@@ -215,7 +217,7 @@ def test_metadata_that_are_broken_everywhere_are_not_missed(databases):
     """Whoever asks for them is told so, until a copy is found that is whole."""
     engine = databases()
     fill(engine, 1, range(10, 20))
-    before, wanted = all_transactions(engine)[0], (15, 16, PARTITIONS, (15 % PARTITIONS,))
+    before, wanted = all_transactions(engine)[0], (15, 16, PLACEMENT, (15 % PARTITIONS,))
     for _ in range(2):
         engine.replace_transactions(*wanted, [
             StoredMetadata(15, UNREADABLE_TTID, '', b'', b'', b'', ())])

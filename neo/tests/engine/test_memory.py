@@ -1,6 +1,7 @@
 """What simulations rely on, beyond the interface: crashes, planted failures, full disks."""
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.storage.engine.interface import BrokenData, EngineError
 from neo.storage.engine.memory import MemoryEngine
 
@@ -138,14 +139,14 @@ def test_broken_places():
     engine.broken = {(20, 2), (20, None), 'x'}
     for call, position in (
             (lambda: engine.load(2, 30), (20, 2)), (lambda: engine.get('x'), None),
-            (lambda: engine.records(20, 1, 40, 1, (0,), 9, 999), (20, 2)),
-            (lambda: engine.transactions(20, 40, 1, (0,), 9, 999), (20, None))):
+            (lambda: engine.records(20, 1, 40, Placement(1), (0,), 9, 999), (20, 2)),
+            (lambda: engine.transactions(20, 40, Placement(1), (0,), 9, 999), (20, None))):
         with pytest.raises(BrokenData) as caught:
             call()
         assert caught.value.position == position
     assert engine.load(2, 40)[0] == 30 and engine.load(1, 30)[0] == 20
-    assert [r[:2] for r in engine.records(0, None, 40, 1, (0,), 9, 999)[0]] == [
+    assert [r[:2] for r in engine.records(0, None, 40, Placement(1), (0,), 9, 999)[0]] == [
         (1, 10), (2, 10), (1, 20)]
-    assert [t.tid for t in engine.transactions(0, 40, 1, (0,), 9, 999)[0]] == [10]
+    assert [t.tid for t in engine.transactions(0, 40, Placement(1), (0,), 9, 999)[0]] == [10]
     engine.put('x', 2)
     engine.commit()

@@ -12,6 +12,7 @@ from uuid import uuid4
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.local.mariadb import ROCKSDB, MariaDB
 from neo.local.ports import Port
 from neo.protocol.checksum import checksum
@@ -277,8 +278,8 @@ def test_settings_for_people(server, database, name, value, usual):
         for tid in range(1, 21):
             add(engine, tid, tid, [metadata(tid)], [record(tid)])
         engine.commit()
-        assert len(engine.records(0, None, MAX_ID, 1, (0,), 100, MiB)[0]) == 20
-        engine.pack((-1, -1), Pack(20, 20, 0), 1, (0,), 10)
+        assert len(engine.records(0, None, MAX_ID, Placement(1), (0,), 100, MiB)[0]) == 20
+        engine.pack((-1, -1), Pack(20, 20, 0), Placement(1), (0,), 10)
         engine.truncate(1, 20)
         while engine.clean(100):
             pass
@@ -392,7 +393,7 @@ def test_metadata_that_the_server_would_not_take_at_once(database):
     assert 10 * MiB <= longest
     add(engine, 1, 10, [metadata(1, user=bytes(longest))], [record(1)])
     engine.commit()
-    found, _ = engine.transactions(0, MAX_ID, 1, (0,), 1, MiB)
+    found, _ = engine.transactions(0, MAX_ID, Placement(1), (0,), 1, MiB)
     assert found[0].user == bytes(longest)
     engine.close()
 
@@ -409,10 +410,10 @@ def test_what_calls_cost(server, database):
     for call in (lambda: engine.load(5000, 7000), lambda: engine.history(5000, 7000, 10),
                  lambda: engine.outlines([(5, MAX_ID), (5000, MAX_ID)]),
                  lambda: engine.currents([5, 5000]),
-                 lambda: engine.records(5000, 1, MAX_ID, 1, (0,), 10, MiB),
-                 lambda: engine.objects(10, MAX_ID, 1, (0,), 10, MiB),
+                 lambda: engine.records(5000, 1, MAX_ID, Placement(1), (0,), 10, MiB),
+                 lambda: engine.objects(10, MAX_ID, Placement(1), (0,), 10, MiB),
                  lambda: engine.prepare_lock(1, 20000, 20000, 10),
-                 lambda: engine.pack((5000, 6000), Pack(9000, 10000, 0), 1, (0,), 10)):
+                 lambda: engine.pack((5000, 6000), Pack(9000, 10000, 0), Placement(1), (0,), 10)):
         before = rows_read(engine)
         call()
         assert rows_read(engine) - before < 200
@@ -435,9 +436,9 @@ def test_no_more_metadata_are_sent_than_fit(server, database):
     engine.commit()
     start = 0
     while start < 101:                  # it asks for more each time
-        found, start = engine.transactions(start, MAX_ID, 1, (0,), 2000, MiB // 2)
+        found, start = engine.transactions(start, MAX_ID, Placement(1), (0,), 2000, MiB // 2)
     before = status(engine, 'Bytes_sent')
-    found, _ = engine.transactions(start, MAX_ID, 1, (0,), 2000, MiB // 2)
+    found, _ = engine.transactions(start, MAX_ID, Placement(1), (0,), 2000, MiB // 2)
     assert len(found) == 1 and status(engine, 'Bytes_sent') - before < 2 * MiB
     engine.close()
 

@@ -3,6 +3,7 @@ import random
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.types import MAX_ID, Encoding, Pack
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite import SqliteEngine
@@ -41,7 +42,7 @@ def test_deletions_go_and_what_they_have_deleted(engine):
     write(engine, 1, (10, b'a'), (20, None))
     write(engine, 2, (11, b'a'), (21, None), (50, b'b'))
     write(engine, 3, (12, b'a'), (40, None))
-    after, removed, oids = engine.pack((0, 0), Pack(30, 60, 60), 1, (0,), 100)
+    after, removed, oids = engine.pack((0, 0), Pack(30, 60, 60), Placement(1), (0,), 100)
     assert (after, removed, sorted(oids)) == (None, 4, [1, 2])
     assert [tids(engine, oid) for oid in (1, 2, 3)] == [[], [50], [12, 40]]
     assert engine.current(1) is None and engine.measure()[0] == 2
@@ -117,7 +118,8 @@ def test_a_slice_costs_the_same_however_many_revisions_an_object_has(tmp_path):
         engine, count = SqliteEngine(str(tmp_path / ('%d.sqlite' % revisions))), []
         write(engine, 1, *[(tid, LARGE) for tid in range(1, revisions + 1)])
         engine._connection.set_progress_handler(lambda: count.append(1), 1)
-        assert engine.pack((0, 0), Pack(revisions, revisions, revisions), 1, (0,), 1).removed == 1
+        assert engine.pack((0, 0), Pack(revisions, revisions, revisions), Placement(1), (0,),
+                           1).removed == 1
         engine.close()
         return len(count)
     assert steps(300) < 1.5 * steps(10)
@@ -138,7 +140,7 @@ def test_other_rows_and_what_was_dropped_are_not_looked_at(engine):
     engine.lock(77, 50, 50, (0,), (), [
         record(4, b'c'), record(7, None, encoding=int(Encoding.COLLECTED))])
     engine.drop(77)
-    assert pack_all(engine, Pack(60, 60, 60), 3, (1,)) == 1
+    assert pack_all(engine, Pack(60, 60, 60), Placement(3), (1,)) == 1
     assert [tids(engine, oid) for oid in (1, 2, 4, 7)] == [[20], [11, 21], [12], [13]]
 
 

@@ -3,6 +3,7 @@ import random
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.types import MAX_ID, Encoding, Pack, StoredMetadata, StoredRecord
 from neo.storage.engine.interface import BrokenData
 
@@ -127,15 +128,16 @@ class Player:
         start = rnd.randrange(max(1, stop - 30), stop + 1)
         partitions = rnd.randrange(1, 5)
         rows = tuple(rnd.sample(range(partitions), rnd.randrange(1, partitions + 1)))
+        placement = Placement(partitions, rnd.randint(1, 3))
         tids = sorted(rnd.sample(range(start, stop), min(stop - start, 4)))
-        self.call('replace_transactions', start, stop, partitions, rows, [
+        self.call('replace_transactions', start, stop, placement, rows, [
             StoredMetadata(tid, rnd.randrange(1, last + 1), *metadata(tid)[1:])
             for tid in tids if tid % partitions in rows])
         found = {(tid, it.oid): StoredRecord(it.oid, tid, *it[3:])
-                 for tid in tids for it in self.records() if it.oid % partitions in rows}
-        kept, _ = all_records(Tolerant(self.databases[0].engine), start, stop, partitions, rows)
+                 for tid in tids for it in self.records() if placement.of_oid(it.oid) in rows}
+        kept, _ = all_records(Tolerant(self.databases[0].engine), start, stop, placement, rows)
         found.update(((it.tid, it.oid), it) for it in kept if rnd.random() < .5)
-        self.call('replace_records', (start - 1, MAX_ID), (stop - 1, MAX_ID), partitions, rows,
+        self.call('replace_records', (start - 1, MAX_ID), (stop - 1, MAX_ID), placement, rows,
                   [found[key] for key in sorted(found)])
 
     def raise_told(self):
@@ -154,7 +156,8 @@ class Player:
         pack = Pack(self.rnd.randrange(last + 1), last, self.rnd.randrange(last + 1))
         partitions = self.rnd.randrange(1, 4)
         rows = tuple(self.rnd.sample(range(partitions), self.rnd.randrange(1, partitions + 1)))
-        removed = {pack_all(database.engine, pack, partitions, rows, self.rnd.choice((1, 5, 1000)))
+        placement = Placement(partitions, self.rnd.randint(1, 3))
+        removed = {pack_all(database.engine, pack, placement, rows, self.rnd.choice((1, 5, 1000)))
                    for database in self.databases}
         assert len(removed) == 1
 
@@ -177,7 +180,8 @@ class Player:
     def answers(self, database):
         rnd = random.Random(self.state[1])
         partitions = rnd.randrange(1, 6)
-        chunks = dict(partitions=partitions, max_rows=rnd.randrange(1, 9),
+        chunks = dict(placement=Placement(partitions, rnd.randint(1, 3)),
+                      max_rows=rnd.randrange(1, 9),
                       rows=tuple(rnd.sample(range(partitions), rnd.randrange(partitions + 1))))
         engine = Tolerant(database.engine)
         return dict(everything(engine), corrupt=engine.corrupt,

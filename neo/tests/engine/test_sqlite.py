@@ -10,6 +10,7 @@ from functools import partial
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.types import MAX_ID
 from neo.storage.engine import check, open_engine, reset
 from neo.storage.engine.interface import EngineError
@@ -55,7 +56,7 @@ def test_a_chain_of_undos_is_followed_once(path):
     asked = []
     engine._connection.set_trace_callback(asked.append)
     assert [it.size for it in engine.history(5, MAX_ID, count)] == [4] * count
-    assert len(engine.records(0, None, MAX_ID, 1, [0], count, 10 ** 6)[0]) == count
+    assert len(engine.records(0, None, MAX_ID, Placement(1), [0], count, 10 ** 6)[0]) == count
     assert 0 < len(asked) < 5 * count
     add(engine, count + 1, count + 1, [], [record(5, None, data_tid=count)])
     engine.commit()

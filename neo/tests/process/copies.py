@@ -1,6 +1,7 @@
 """What the storages of a cluster have: is it all, and is it the same?"""
 from contextlib import ExitStack, closing
 
+from neo.cluster.placement import Placement
 from ...cluster.downgrade import of_stored
 from ...cluster.partition_table import PartitionTable
 from ...protocol.limits import CHUNK, CHUNK_ROWS
@@ -55,14 +56,16 @@ def stop(cluster):
 def _transactions(engine, partitions, row):
     start = 0
     while start is not None:
-        found, start = engine.transactions(start, MAX_TID, partitions, [row], CHUNK_ROWS, CHUNK)
+        found, start = engine.transactions(start, MAX_TID, Placement(partitions), [row], CHUNK_ROWS,
+                                           CHUNK)
         yield from found
 
 
 def _records(engine, partitions, row):
     start, after = 0, None
     while True:
-        found, position = engine.records(start, after, MAX_TID, partitions, [row], CHUNK_ROWS,
+        found, position = engine.records(start, after, MAX_TID, Placement(partitions), [row],
+                                         CHUNK_ROWS,
                                          CHUNK)
         yield from found
         if position is None:

@@ -6,6 +6,7 @@ import pytest
 import ZODB
 
 from neo.cluster.partition_table import PartitionTable
+from neo.cluster.placement import UNPARTITIONED
 from neo.protocol.types import MAX_ID
 from neo.storage.engine.sqlite import SqliteEngine
 
@@ -33,7 +34,7 @@ def fill(cluster):
 
 def content(database):
     with closing(SqliteEngine(str(database))) as engine:
-        limits = 1, (0,), MAX_ID, 1 << 30
+        limits = UNPARTITIONED, (0,), MAX_ID, 1 << 30
         records, transactions = [], []
         after, start = (0, None), 0
         while after is not None:

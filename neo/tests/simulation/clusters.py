@@ -1,6 +1,7 @@
 """Clusters with an operator, in which something is wrong on a disk."""
 from typing import Any
 
+from neo.cluster.placement import Placement
 from neo.ctl.node import Ctl
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.packets import Check, DescribeCluster
@@ -70,7 +71,7 @@ def disk(sim: Any, name: str) -> Any:
 
 def content(sim: Any, name: str) -> Any:
     with disk(sim, name).unobserved() as engine:
-        return engine.records(0, None, MAX_ID, 1, (0,), 1000, 1 << 30)[0]
+        return engine.records(0, None, MAX_ID, Placement(1), (0,), 1000, 1 << 30)[0]
 
 
 def plant(sim: Any, name: str, oid: int, tid: int, *records: StoredRecord,
@@ -78,7 +79,8 @@ def plant(sim: Any, name: str, oid: int, tid: int, *records: StoredRecord,
     """Something else at this place of a disk."""
     with disk(sim, name).unobserved() as engine:
         assert engine.promise(COPIED, 1000, len(records))
-        engine.replace_records((tid, oid - 1), (tid, oid), partitions, (oid % partitions,), records)
+        engine.replace_records((tid, oid - 1), (tid, oid), Placement(partitions),
+                               (oid % partitions,), records)
         engine.commit()
 
 

@@ -2,6 +2,7 @@
 import random
 from typing import Any
 
+from neo.cluster.placement import Placement
 from neo.protocol.packets import AddStorages, Check, DescribeCluster, Retire, Tweak
 from neo.protocol.types import MAX_ID, MAX_TID, CheckedRow
 from neo.simulation.simulation import Simulation
@@ -123,6 +124,6 @@ class Trouble:
 def content_of(disk: Any) -> Any:
     with disk.unobserved() as engine:
         broken, engine.broken = engine.broken, set()
-        found = engine.records(0, None, MAX_ID, 1, (0,), 1000, 1 << 30)[0]
+        found = engine.records(0, None, MAX_ID, Placement(1), (0,), 1000, 1 << 30)[0]
         engine.broken = broken
     return found

@@ -2,6 +2,7 @@
 from typing import Any
 
 from neo.cluster import events
+from neo.cluster.placement import Placement
 from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, Identify, ListRecords,
                                   ListTransactions, NodesChanged, RequestTerm, RowsTold, Settle,
                                   TableInForce, WriteTable)
@@ -72,7 +73,7 @@ class Source:
             self.asked.append(packet)
             if type(packet) is ListTransactions:
                 found, next = engine.transactions(
-                    packet.start, packet.stop, PARTITIONS, packet.rows, rows, 1 << 20)
+                    packet.start, packet.stop, Placement(PARTITIONS), packet.rows, rows, 1 << 20)
                 answer: object = ListTransactions.Answer(found, next, None, self.origins)
             elif type(packet) is ListRecords:
                 answer = self._records(packet, rows)
@@ -84,8 +85,8 @@ class Source:
     def _records(self, packet, rows):
         try:
             return ListRecords.Answer(*self.engine.records(
-                packet.start, packet.after_oid, packet.stop, PARTITIONS, packet.rows, rows,
-                1 << 20))
+                packet.start, packet.after_oid, packet.stop, Placement(PARTITIONS), packet.rows,
+                rows, 1 << 20))
         except BrokenData as error:
             if packet.around:
                 return ListRecords.Answer((), RecordPosition(*error.position), True)

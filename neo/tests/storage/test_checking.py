@@ -1,6 +1,7 @@
 """What a storage says of its rows, so that others can be compared with it."""
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.checksum import checksum
 from neo.protocol.packets import (ConditionChanged, Digest, TableInForce, WriteTable)
@@ -45,7 +46,7 @@ def ask(script, start=START, stop=END, metadata=False, row=1):
 def replace(script, *records, after, last):
     """Another content of row 1."""
     assert script.engine.promise(COPIED, 1000, len(records))
-    script.engine.replace_records(after, last, PARTITIONS, (1,), records)
+    script.engine.replace_records(after, last, Placement(PARTITIONS), (1,), records)
     script.engine.commit()
 
 
@@ -101,7 +102,8 @@ def test_what_differs_shows(make, records):
 
 def broken(script, oid, tid):
     """What is there does not match its checksum."""
-    script.engine.replace_records((tid, oid - 1), (tid, oid), PARTITIONS, (oid % PARTITIONS,), [
+    script.engine.replace_records((tid, oid - 1), (tid, oid), Placement(PARTITIONS),
+                                  (oid % PARTITIONS,), [
         StoredRecord(oid, tid, 0, b'?' * 16, b'data', None)])
 
 

@@ -2,6 +2,7 @@
 import pytest
 
 from neo.cluster import events
+from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.packets import (ClientIsSilent, ClusterStateChanged, Conflict, FillProgress,
                                   Filled, ListRecords, ListTransactions, Load, Lock, RowsTold, Vote)
@@ -85,7 +86,7 @@ def test_a_row_is_copied(script):
     copied(script, 11, 2, 3)
     assert script.m.take(Filled) == from_s2((2, 3), 11)
     assert samples.all_records(script.engine)[0] == samples.all_records(
-        source.engine, stop=12, partitions=PARTITIONS, rows=(2, 3))[0]
+        source.engine, stop=12, placement=Placement(PARTITIONS), rows=(2, 3))[0]
     assert script.engine.load(0, FAR) is None
     assert [it.tid for it in samples.all_transactions(script.engine)[0]] == [10, 11]
     assert script.engine.tid_of(900) == 10
@@ -100,8 +101,8 @@ def test_what_is_there_already_and_what_should_not_be(script):
     script.s2.add(901, 7, record(2))
     copied(script, 10, 2)
     script.m.take(Filled)
-    assert samples.all_records(script.engine, partitions=PARTITIONS, rows=(2,)) == (
-        samples.all_records(script.s2.engine, partitions=PARTITIONS, rows=(2,)))
+    assert samples.all_records(script.engine, placement=Placement(PARTITIONS), rows=(2,)) == (
+        samples.all_records(script.s2.engine, placement=Placement(PARTITIONS), rows=(2,)))
     assert script.engine.tid_of(TTID) == 5         # of another row
     assert script.engine.tid_of(TTID + 1) is None
     assert script.engine.measure()[0] == 1
@@ -354,8 +355,8 @@ def test_what_was_written_here_before_something_was_missed_is_not_copied(script,
     source.serve()
     assert ranges_asked(source) == [(10, 10)] * during + [(20, 20), (40, 41)]
     assert script.m.take(Filled) == from_s2((2,), 41) and complete(script)[2] == 41
-    assert samples.all_records(script.engine, partitions=PARTITIONS, rows=(2,)) == (
-        samples.all_records(source.engine, partitions=PARTITIONS, rows=(2,)))
+    assert samples.all_records(script.engine, placement=Placement(PARTITIONS), rows=(2,)) == (
+        samples.all_records(source.engine, placement=Placement(PARTITIONS), rows=(2,)))
 
 
 def test_a_row_that_misses_very_much_copies_what_is_between_as_well(script):

@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.packets import DiskFull, Filled, Store, Vote
 from neo.protocol.types import ErrorCode, Pack
@@ -106,7 +107,7 @@ def test_a_pack_makes_room_there_too(script: Any) -> None:
     source = script.s2.engine
     for number in range(4):
         script.s2.add(TTID + 10 + number, 100 + number, record(1, data=bytes(MiB // 4)))
-    assert samples.pack_all(source, pack, PARTITIONS, ROWS) == 3
+    assert samples.pack_all(source, pack, Placement(PARTITIONS), ROWS) == 3
     room(script, 2 * limits.SPACE_BACK)
     copied(script, 110, *ROWS)
     script.slices()

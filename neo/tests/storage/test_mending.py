@@ -4,6 +4,7 @@ from typing import Any
 import pytest
 
 from neo.cluster import events
+from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.checksum import NO_DATA, checksum
 from neo.protocol.packets import (ConditionChanged, CopiedFrom, Digest, FoundEqual, ListRecords,
@@ -166,7 +167,7 @@ def test_what_does_not_match_its_checksum_is_not_put_in(script: Any) -> None:
             script.s3.connected()
         if script.s3.party and script.s3.party.heard:
             packet, request_id = script.s3.party.heard.pop(0)
-            (found, *_), _ = script.s3.engine.records(12, 0, 13, PARTITIONS, (1,), 9, 99)
+            (found, *_), _ = script.s3.engine.records(12, 0, 13, Placement(PARTITIONS), (1,), 9, 99)
             script.s3.party.say(ListRecords.Answer((found._replace(data=b'changed'),), None),
                                 request_id)
     assert script.a.load(1, 13).error == ErrorCode.BROKEN_DATA
@@ -243,7 +244,7 @@ def collected(script: Any, pack: Pack) -> list[int]:
     put_in_force(script, Table(1, 2, 2, script.node.table.pack().rows, (), (), pack.tid, pack))
     script.slices()
     for source in script.s2, script.s3:
-        samples.pack_all(source.engine, pack, PARTITIONS, range(PARTITIONS))
+        samples.pack_all(source.engine, pack, Placement(PARTITIONS), range(PARTITIONS))
     script.a.load(1, 14)
     connect(script, script.s2, script.s3)
     return [it.tid for it in script.engine.history(1, 99, 9)]

@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.checksum import NO_DATA
 from neo.protocol.packets import (ClusterStateChanged, ConditionChanged, CopiedFrom, Error,
                                   ListRecords, ListTransactions)
@@ -130,7 +131,7 @@ def test_a_repair_leaves_the_other_records_of_the_transaction(script: Any) -> No
 
 def test_a_record_that_does_not_match_its_checksum_is_not_put_in(script: Any) -> None:
     asked(script)
-    found = script.s2.engine.records(12, 0, 13, 4, (1,), 1, 99)[0][0]
+    found = script.s2.engine.records(12, 0, 13, Placement(4), (1,), 1, 99)[0][0]
     answer(script.s2, ListRecords.Answer((found._replace(data=b'changed'),), None))
     answer(script.s3, NOTHING)
     assert (12, 1) in script.engine.broken and without(script) == [(1, 'S3')]

@@ -2,6 +2,7 @@
 import pytest
 
 from neo.cluster import events
+from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, Lock, Store, TableInForce, Vote,
                                   WriteTable)
@@ -41,8 +42,8 @@ def left(script):
 
 
 def of_row(script, *rows):
-    return (samples.all_records(script.engine, partitions=PARTITIONS, rows=rows)[0],
-            samples.all_transactions(script.engine, partitions=PARTITIONS, rows=rows)[0])
+    return (samples.all_records(script.engine, placement=Placement(PARTITIONS), rows=rows)[0],
+            samples.all_transactions(script.engine, placement=Placement(PARTITIONS), rows=rows)[0])
 
 
 def test_a_row_that_was_taken_away_is_removed(script):

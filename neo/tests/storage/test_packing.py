@@ -2,6 +2,7 @@
 import pytest
 
 from neo.cluster import events
+from neo.cluster.placement import Placement
 from neo.protocol.packets import (ClusterStateChanged, ConditionChanged, Conflict, Filled,
                                   ListRecords, NodesChanged, PackProgress, RequestTerm, Settle,
                                   Shrink, Store)
@@ -222,7 +223,7 @@ def test_what_was_written_here_does_not_point_to_what_others_have_removed():
     script.commit(b, script.m, TTID, 30, undo)
     source.add(TTID, 30, undo)
     pack = Pack(30, 30, 30)
-    assert samples.pack_all(source.engine, pack, PARTITIONS, ROWS) == 2
+    assert samples.pack_all(source.engine, pack, Placement(PARTITIONS), ROWS) == 2
     put_in_force(script, cells(1, 2, 'UUOO')._replace(packed=pack.tid, last_pack=pack))
     source.serve()
     a.abort(TTID + 9)
@@ -270,7 +271,7 @@ def test_what_was_copied_before_another_pack_of_the_same_time_does_not_stay():
     source.connected()
     while complete(script)[2] < 10:
         source.serve(1)
-    assert samples.pack_all(source.engine, second, PARTITIONS, ROWS) == 3
+    assert samples.pack_all(source.engine, second, Placement(PARTITIONS), ROWS) == 3
     put_in_force(script, cells(1, 3, 'UUOO')._replace(packed=30, last_pack=second))
     fill(script, 40, 2)
     source.serve()
@@ -288,7 +289,7 @@ def test_who_has_missed_little_does_not_look_at_all_again(script):
     script.s2 = filled.Source(script)
     for tid in range(100, 110):
         script.s2.add(TTID + tid, tid, *[record(oid, data=b'%d' % tid) for oid in OIDS])
-    samples.pack_all(script.s2.engine, PACK, PARTITIONS, ROWS)
+    samples.pack_all(script.s2.engine, PACK, Placement(PARTITIONS), ROWS)
     script.s2.add(TTID + 120, 120, record(1, data=b'missed'))
     copied(script, 120, *ROWS)
     assert script.slices() == 0 and script.m.take(Filled) == from_s2(ROWS, 120)

@@ -2,6 +2,7 @@
 import pytest
 
 from neo.cluster import events
+from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.checksum import checksum
 from neo.protocol.packets import (ConditionChanged, CopiedFrom, Error, Filled, FoundEqual,
@@ -190,7 +191,7 @@ def test_what_is_whole_here_and_broken_on_all_of_them_stays(script):
         source.engine.broken.add((12, 0))
     copied = script.s2.engine._data[0, 12]
     assert script.engine.promise(COPIED, 100, 1)
-    script.engine.replace_records((12, -1), (12, 0), PARTITIONS, (0,), [
+    script.engine.replace_records((12, -1), (12, 0), Placement(PARTITIONS), (0,), [
         StoredRecord(0, 12, *copied)])
     assert filled(script) and script.engine.load(0, 13)[0] == 12
 

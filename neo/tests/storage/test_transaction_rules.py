@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.placement import Placement
 from neo.protocol.types import Metadata
 from neo.storage.commit.reservations import Reservation
 from neo.storage.commit.transaction import VOTED, VOTER, WRITER
@@ -40,7 +41,7 @@ class Bench(Transactions):
         """Keep only its locks, as under the next primary."""
         assert self.gets_vote(txn)
         self.reset()
-        self.settle((), PARTITIONS)
+        self.settle((), Placement(PARTITIONS))
         self.reserve(Reservation(txn))
 
 
@@ -93,7 +94,7 @@ def test_a_vote_survives_a_primary_that_is_lost_while_settling_it(bench: Bench) 
     assert bench.gets_vote(txn, metadata(1))
     for _ in range(2):
         bench.reset()
-        assert bench.settle([kept(txn.ttid, 100)], PARTITIONS) == [txn]
+        assert bench.settle([kept(txn.ttid, 100)], Placement(PARTITIONS)) == [txn]
     bench.lock_kept(txn)
     assert bench.engine.current(1) == 100
 
@@ -107,14 +108,14 @@ def test_a_reservation_shares_only_what_it_checked(bench: Bench) -> None:
 def test_a_reservation_does_not_hold_up_replication(bench: Bench) -> None:
     bench.reserved(bench.stored(record(1)))
     bench.stored(record(2))
-    bench.fill(PARTITIONS, [1, 2])
+    bench.fill(Placement(PARTITIONS), [1, 2])
     assert bench.written_blindly() == {2}
 
 
 def test_only_partitions_that_begin_to_replicate_are_doubted(bench: Bench) -> None:
-    bench.fill(PARTITIONS, [1])
+    bench.fill(Placement(PARTITIONS), [1])
     bench.doubted = frozenset()
-    bench.fill(PARTITIONS, [1, 2])
+    bench.fill(Placement(PARTITIONS), [1, 2])
     assert bench.doubted == {2}
 
 
@@ -122,7 +123,7 @@ def test_a_conflict_in_another_partition_stays_and_is_not_reported_again(bench: 
     bench.commit(bench.stored(record(1), record(2)), 100, 100)
     txn = bench.stored(record(1), record(2))
     assert bench.conflicts.pop(txn) == [(1, 100), (2, 100)]
-    bench.fill(PARTITIONS, [1])
+    bench.fill(Placement(PARTITIONS), [1])
     assert txn.conflicts == {2: 100} and not bench.conflicts
 
 

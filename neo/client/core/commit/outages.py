@@ -22,17 +22,15 @@ DEADLINE = 'deadline '          # timer name, followed by a ttid
 
 def touched(transaction: 'Transaction') -> Iterator[int]:
     """Yield the partition of everything that is written or checked, with repetitions."""
-    count = len(transaction.routing.cells)
+    placement = transaction.table.placement
     if not transaction.imports:
         imposed = transaction.imposed
-        yield (transaction.ttid if imposed is None else imposed) % count
+        yield placement.of_tid(transaction.ttid if imposed is None else imposed)
     for imported in transaction.imports:
-        yield imported.tid % count
-        for oid in imported.oids:
-            yield oid % count
+        yield placement.of_tid(imported.tid)
+        yield from placement.of_oids(imported.oids)
     for oids in transaction.records, transaction.chunks, transaction.checks:
-        for oid in oids:
-            yield oid % count
+        yield from placement.of_oids(oids)
 
 
 def needs(transaction: 'Transaction', storage: str, table: PartitionTable) -> bool:

@@ -92,10 +92,10 @@ class Part(Context):
     def keep_rows(self, table):
         """What is of rows that this storage has lost by `table`, and was not sent, it will never
         take."""
-        writable, storage = table.writable, self.storage
+        writable, storage, placement = table.writable, self.storage, table.placement
 
-        def stays(id):
-            return storage in writable[id % len(writable)]
+        def stays(oid):
+            return storage in writable[placement.of_oid(oid)]
         records = [record for record in self.records if stays(record.oid)]
         checks = [check for check in self.checks if stays(check.oid)]
         if len(records) + len(checks) < len(self.records) + len(self.checks):
@@ -104,8 +104,8 @@ class Part(Context):
             self.records, self.checks = records, checks
             self.size = sum(map(size_of, records)) + RECORD_OVERHEAD * len(checks)
         ttid = self.transaction.ttid
-        self.metadata = [described for described in self.metadata
-                         if stays(ttid if described.tid is None else described.tid)]
+        self.metadata = [described for described in self.metadata if storage in writable[
+            placement.of_tid(ttid if described.tid is None else described.tid)]]
 
     def flush(self, client):
         peer = self.reach(client)

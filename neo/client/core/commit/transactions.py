@@ -115,8 +115,10 @@ class Transaction:
     def route(self, client: 'Client', oid: int, record: Record | None, check: ObjectSerial | None,
               size: int, internal: bool = False) -> Operation:
         """Pass a record or check to its storages.  The operation ends when they have room again."""
-        self.keep_routing(client)
-        for storage in self.cells_of(client, oid % len(self.routing.cells)):
+        self.worked = client.now
+        if not self.is_routed:
+            self.keep_routing(client)
+        for storage in self.cells_of(client, self.table.placement.of_oid(oid)):
             part = self.parts.get(storage) or self.new_part(storage)
             if part is None:
                 continue
@@ -203,7 +205,7 @@ class Transaction:
         """Pass the metadata to the storages of the transaction's own partition."""
         self.keep_routing(client)
         described = Metadata(tid, *metadata, tuple(oids))
-        partition = (self.ttid if tid is None else tid) % len(self.routing.cells)
+        partition = self.table.placement.of_tid(self.ttid if tid is None else tid)
         for storage in self.cells_of(client, partition):
             part = self.parts.get(storage) or self.new_part(storage)
             if part is not None:
@@ -236,7 +238,7 @@ class Transaction:
         readable = client.table.readable
         for part in self.parts.values():
             for oid, serial in part.conflicts.items():
-                if part.storage in readable[oid % len(readable)]:
+                if part.storage in readable[client.table.placement.of_oid(oid)]:
                     found[oid] = max(serial, found.get(oid, 0))
         if not found:
             return []
@@ -351,7 +353,8 @@ def conflicted(client: 'Client', peer: Peer, packet: Conflict, request_id: int) 
     if part is not None and packet.round >= part.round:
         readable = client.table.readable
         for loaded in packet.current:
-            if peer.id in readable[loaded.oid % len(readable)]:     # else it may be out of date
+            # A cell that is not readable may be out of date.
+            if peer.id in readable[client.table.placement.of_oid(loaded.oid)]:
                 keep(client, (loaded,), loaded.tid + 1)
         transaction.heard_from(peer, packet)
         transaction.met_conflicts(client, part, packet.conflicts)

@@ -34,7 +34,7 @@ DISCARD = Discard()
 
 
 class Read(Operation):
-    """A request to any storage that can read the partition of `id`, an oid or a tid."""
+    """A request to any storage that can read the partition of the object `id`."""
 
     __slots__ = 'packet', 'id', 'tried', 'broken', 'peer', 'asked', 'patient'
 
@@ -52,8 +52,8 @@ class Read(Operation):
         self.patient = limits.READ_PATIENCE     # seconds until another storage is tried
 
     def candidates(self, client: 'Client') -> Sequence[str]:
-        readable = client.table.readable
-        return readable[self.id % len(readable)]
+        table = client.table
+        return table.readable[table.placement.of_oid(self.id)]
 
     def ids(self) -> tuple[int, ...]:
         """Return the ids in the request, which is not sent if one is out of range."""

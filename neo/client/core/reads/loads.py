@@ -1,4 +1,6 @@
 """Reads about one object or one transaction: a revision, the history, the metadata."""
+from operator import itemgetter
+
 from itertools import islice
 from operator import gt
 
@@ -12,7 +14,7 @@ from .failover import Read
 class LoadObject(Read):
     """Result: `(tid, next tid or None, encoding, checksum, data, tid of the data or None)`."""
 
-    __slots__ = 'known', 'readable', 'entry', 'internal', 'reported', 'spent'
+    __slots__ = 'known', 'table', 'entry', 'internal', 'reported', 'spent'
 
     def __init__(self, oid, before):
         # What its base classes would set as well, in one call: nothing is made as often.
@@ -23,7 +25,7 @@ class LoadObject(Read):
         self.internal = False
         # All transactions from this tid on had been heard of when it was sent, or were heard since.
         self.known = 0
-        self.readable = ()              # of the table of that time
+        self.table = None               # of that time
         self.entry = None               # in the cache: its checksum may be taken away once verified
         self.reported = ()              # ids of storages in `broken` that the primary knows of
 
@@ -49,7 +51,7 @@ class LoadObject(Read):
     def sent(self, client):
         packet = self.packet
         self.known = min(packet.before, client.heard + 1)
-        self.readable = client.table.readable
+        self.table = client.table
         packet.around = 0 if self.internal else client.ahead.around(client.cache, self.id)
 
     def makes_sense(self, answer):
@@ -72,7 +74,7 @@ class LoadObject(Read):
                                           data_tid)
         if around:
             client.ahead.talked = client.now
-            keep(client, from_readable(around, self.peer.id, self.readable), self.known)
+            keep(client, from_readable(around, self.peer.id, self.table), self.known)
         if answer.elsewhere:
             client.ahead.fetch(client, answer.elsewhere, self.packet.before)
         if self.broken:
@@ -105,11 +107,11 @@ def make_sense(loaded, before):
     return True
 
 
-def from_readable(loaded, storage, readable):
+def from_readable(loaded, storage, table):
     """Those of which this storage has a readable cell.  Who has not heard of the newest table yet
     may give what is out of date there."""
-    rows = len(readable)
-    return [it for it in loaded if storage in readable[it.oid % rows]]
+    partitions = table.placement.of_oids(map(itemgetter(0), loaded))
+    return [it for it, partition in zip(loaded, partitions) if storage in table.readable[partition]]
 
 
 def keep(client, loaded, known, wanted=False):
@@ -151,12 +153,15 @@ class TransactionInfo(Read):
     def __init__(self, tid):
         super().__init__(None, tid)
 
+    def candidates(self, client):
+        return client.table.readable[client.table.placement.of_tid(self.id)]
+
     def ids(self):
         return self.id, self.id + 1
 
     def sent(self, client):
         tid = self.id
-        self.packet = ListTransactions(tid, tid + 1, (tid % client.table.partitions,))
+        self.packet = ListTransactions(tid, tid + 1, (client.table.placement.of_tid(tid),))
 
     def makes_sense(self, answer):
         return [described.tid for described in answer.transactions] in ([], [self.id])

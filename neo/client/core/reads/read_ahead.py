@@ -110,7 +110,7 @@ class Ahead:
             del missing[max(0, limits.AHEAD_WINDOW - len(self.coming)):]
         by_peer: dict[Peer | None, list[int]] = {}
         for oid in missing:
-            peer = client.links.any_of(table.readable[oid % table.partitions], oid) if (
+            peer = client.links.any_of(table.readable[table.placement.of_oid(oid)], oid) if (
                 client.phase == ClusterState.RUNNING) else None
             by_peer.setdefault(peer, []).append(oid)
         for peer, some in by_peer.items():
@@ -135,7 +135,7 @@ def load_each(client: 'Client', oids: Iterable[int], before: int) -> None:
 class Fetch(Operation):
     """A background load of many objects from one storage.  Loads of these objects wait for it."""
 
-    __slots__ = 'oids', 'before', 'wanted', 'known', 'readable', 'peer', 'asked', 'waiting'
+    __slots__ = 'oids', 'before', 'wanted', 'known', 'table', 'peer', 'asked', 'waiting'
 
     internal = True
 
@@ -145,7 +145,7 @@ class Fetch(Operation):
         self.waiting: list[LoadObject] = []
 
     def send(self, client: 'Client', peer: Peer) -> None:
-        self.known, self.readable = min(self.before, client.heard + 1), client.table.readable
+        self.known, self.table = min(self.before, client.heard + 1), client.table
         self.peer, self.asked = peer, client.now
         client.ahead.coming.update(dict.fromkeys(self.oids, self))
         client.operations.wait_for(client, self)
@@ -181,7 +181,7 @@ class Fetch(Operation):
                 and 0 < answer.looked_at <= len(self.oids)):
             self.succeed(client)
             raise ProtocolError('unexpected answer to LoadSome')
-        keep(client, from_readable(answer.records, peer.id, self.readable), self.known, self.wanted)
+        keep(client, from_readable(answer.records, peer.id, self.table), self.known, self.wanted)
         self.succeed(client)
         if self.wanted:
             client.ahead.fetch(client, self.oids[answer.looked_at:], self.before, True)
