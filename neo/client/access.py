@@ -13,6 +13,7 @@ from ..runtime.threaded import ThreadedNode
 from .core.client import Client
 from .delivery import Delivery
 from .exception import ClientReplaced, Reentered, StorageClosed
+from .read_connections import ReadConnections
 
 ATTEMPTS = 4            # of what is lost again and again, and not by chance
 FORK_TIMEOUT = 5.0      # seconds that a fork waits for a thread that tells ZODB something
@@ -21,11 +22,12 @@ FORK_TIMEOUT = 5.0      # seconds that a fork waits for a thread that tells ZODB
 class Session:
     """One core and its connections."""
 
-    __slots__ = 'core', 'threads', 'ready', 'inherited'
+    __slots__ = 'core', 'threads', 'readers', 'ready', 'inherited'
 
-    def __init__(self, core, threads):
+    def __init__(self, core, threads, readers):
         self.core = core
         self.threads = threads
+        self.readers = readers          # its ReadConnections
         self.ready = False              # it has met the cluster, and ZODB knows what it said
         self.inherited = False          # by a child process
 
@@ -62,9 +64,10 @@ class Access:
                 self._chores.popleft()()
             delivery.deliver()
 
-        return Session(core, ThreadedNode(
-            core, StorageClosed, ClientReplaced, Reentered, self._log, news, tell,
-            certificates=self._certificates))
+        threads = ThreadedNode(core, StorageClosed, ClientReplaced, Reentered, self._log, news,
+                               tell, certificates=self._certificates)
+        readers = threads.attached = ReadConnections(core, threads, self._certificates, self._log)
+        return Session(core, threads, readers)
 
     def later(self, function):
         """Have it called soon, by a thread that has no part in any call."""

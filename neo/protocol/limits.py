@@ -307,6 +307,11 @@ SUSPENSION = 2.0
 BLIND_GRACE = 0.3
 # A read that has waited so long is sent to another storage, if there is one; then twice as long.
 READ_PATIENCE = 2.0
+# Read connections of one client to one storage: further threads use the ordinary connection.
+READ_CONNECTIONS = 8
+READS_IN_FLIGHT = 4             # requests on one of them
+READ_IDLE = 60.0                # an unused one is closed, sooner than firewalls forget it
+READERS_PAUSE_MAX = 30.0        # between a client's attempts to use readers that have failed
 # A client that has lost its primary learns what has changed meanwhile, if that is not more than
 # it could have cached, nor takes longer than to load a few objects again.
 CATCH_UP_OIDS = 100_000

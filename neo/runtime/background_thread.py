@@ -39,6 +39,9 @@ class Background(Reading):
         self._tell = tell
         self._served = threading.Lock()         # held by the thread while it runs
         self._standby: Any = None       # a lock, released to end the thread's pause
+        # The owner of sockets outside the driver.  This thread calls its `sweep` at least every
+        # NAP, and its `hang_up` and `close` are called with those of the driver.
+        self.attached: Any = None
 
     def _start_background(self) -> None:
         """Start the thread, again if necessary.  An asynchronous exception meant for this thread
@@ -120,6 +123,8 @@ class Background(Reading):
     # -- delivery ---------------------------------------------------------------------------
     def _deliver(self) -> None:
         try:
+            if self.attached is not None:
+                self.attached.sweep()
             while self._lines and self._log is not None:
                 self._log(*self._lines.pop(0))
             if self.end is None and self._news is not None and self._news():

@@ -96,7 +96,7 @@ class Caller:
         # Other threads append to this.
         self._looked_up: deque[tuple[Question, Candidates, str | None]] = deque()
         self._attempts: dict[Attempt, Callable[[], None]] = {}      # the handler of its timeout
-        self._reached = Reached()
+        self.reached = Reached()
         self._known: dict[Address, Candidates] = {}     # the last result of each lookup
 
     def call(self, address: Address) -> None:
@@ -129,7 +129,7 @@ class Caller:
         self._questions.discard(question)
         self._driver.deadlines.set(question.late, None)
         address = question.address
-        self._try(Attempt(address, self._reached.in_order(address, candidates), reason))
+        self._try(Attempt(address, self.reached.in_order(address, candidates), reason))
 
     def _try(self, attempt: Attempt) -> None:
         driver = self._driver
@@ -152,10 +152,10 @@ class Caller:
             return ()
         driver.deadlines.set(self._attempts.pop(attempt), None)
         address, sockaddr = attempt.address, attempt.sockaddr
-        self._reached.connected(address, sockaddr)
+        self.reached.connected(address, sockaddr)
         connection = driver.add(partial(
             driver.connection, socket=attempt.socket, host=address[0],
-            accepted=partial(self._reached.accepted, address, sockaddr)))
+            accepted=partial(self.reached.accepted, address, sockaddr)))
         return [(now, events.Connected(connection.number, address))]
 
     def _late(self, attempt: Attempt) -> None:

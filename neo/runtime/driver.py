@@ -301,6 +301,10 @@ class Driver:
         self._caller.begin()
         return ()
 
+    def reached(self, address):
+        """Return the socket address of the last connection to `address`.  Any thread may ask."""
+        return self._caller.reached.last(address)
+
     def connection(self, number, socket, host=None, accepted=None):
         """To this host, or from somebody."""
         if self._certificates is None or host is not None and not self._certificates.connects:

@@ -34,12 +34,12 @@ def is_shared() -> bool:
     return type(select.select) is not BuiltinFunctionType
 
 
-def wait(files: list[HasFileno], seconds: float | None) -> None:
-    """Wait until a descriptor is readable, or the timeout expires (None: forever)."""
+def wait(files: list[HasFileno], seconds: float | None, writing: bool = False) -> None:
+    """Wait until a descriptor is readable (or writable), or the timeout expires (None: never)."""
     if hasattr(select, 'poll'):
         poll = select.poll()
         for file in files:
-            poll.register(file.fileno(), select.POLLIN)
+            poll.register(file.fileno(), select.POLLOUT if writing else select.POLLIN)
         poll.poll(None if seconds is None else ceil(seconds * 1000))
         return
     # eventlet lets only one greenlet wait for a descriptor.
@@ -47,7 +47,7 @@ def wait(files: list[HasFileno], seconds: float | None) -> None:
     try:
         for file in files:
             copies.append(os.dup(file.fileno()))
-        select.select(copies, [], [], seconds)
+        select.select([] if writing else copies, copies if writing else [], [], seconds)
     finally:
         for copy in copies:
             os.close(copy)

@@ -53,6 +53,10 @@ class Reached:
         """Record that the peer was the intended node."""
         self._last[address] = sockaddr, True
 
+    def last(self, address: Address) -> Any:
+        """Return the socket address of the last connection to this address."""
+        return self._last[address][0]
+
     def in_order(self, address: Address, candidates: Candidates) -> Candidates:
         """Order the candidates.  The last one used comes first if it was the intended node, and
         last if it accepted the connection but went no further."""

@@ -84,6 +84,10 @@ class ThreadedNode(Background):
         if self._background_waker is not None:
             self._background_waker.wake()
 
+    def reached(self, address):
+        """Return the socket address at which the node has reached `address`, without the lock."""
+        return self._driver.reached(address)
+
     @property
     def lost(self):
         """It has to be replaced."""
@@ -173,6 +177,8 @@ class ThreadedNode(Background):
         """Close the sockets.  Who is held up, if anybody, will find them closed."""
         self._reader = self._background = None
         self._driver.hang_up()
+        if self.attached is not None:
+            self.attached.hang_up()
         self._background_waker.close()
         self._released.set()
 
@@ -202,6 +208,8 @@ class ThreadedNode(Background):
         self.end = self._errors[1], 'it was opened before this process was forked'
         self._waiters = {}
         self._reader = self._background = None
+        if self.attached is not None:
+            self.attached.close()
         with suppress(Exception):       # somebody was at work on it when it was copied
             self._driver.close()
             self._background_waker.close()

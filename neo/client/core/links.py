@@ -21,7 +21,7 @@ class Link(Context):
     """A storage as it was announced, and the connection to it.  The context of Identify."""
 
     __slots__ = ('id', 'name', 'address', 'running', 'connecting', 'peer', 'session', 'back_off',
-                 'trouble', 'aborted', 'late')
+                 'trouble', 'aborted', 'late', 'readers', 'is_local')
 
     def __init__(self, info):
         self.id, self.name, self.address = info.id, info.name, info.address
@@ -33,6 +33,8 @@ class Link(Context):
         self.trouble = None             # why there is no connection; in the log already
         self.aborted = deque()          # (when, ttid): lately, on this connection
         self.late = False               # it keeps others waiting who do not need it
+        self.readers = None             # as in its answer to Identify
+        self.is_local = False           # a read connection has reached its Unix socket
 
     def describe(self):
         """As people know it, and what is wrong with it."""
@@ -236,7 +238,9 @@ class Links:
             return
         client.accept(peer, NodeKind.STORAGE, link.id)
         link.connecting, link.trouble, link.back_off = False, None, BackOff()
-        link.peer, link.session, link.late = peer, answer.session, False
+        # `peer` comes last: other threads read these without the lock.
+        link.readers, link.session, link.late, link.peer = (
+            answer.readers, answer.session, False, peer)
         self.unreachable.withdraw(client, link.id)
         orphans = self._orphans.pop(link.id, None)
         if orphans:

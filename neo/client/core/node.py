@@ -138,9 +138,12 @@ class ClientNode(Node):
             self.links.connected(self, peer)
 
     def greet(self, peer, context):
-        self.ask(peer, Identify(
+        self.ask(peer, self.identification(), context)
+
+    def identification(self):
+        return Identify(
             NodeKind.CLIENT, self.id, self.identity, self.cluster, self.cluster_id, self.history,
-            self.term, self.name, None, self.now, '', ''), context)
+            self.term, self.name, None, self.now, '', '')
 
     def patience(self, peer):
         if peer.kind == NodeKind.MASTER and len(self.seek.masters) > 1:
