@@ -219,10 +219,6 @@ class Node:
         if self._orphans:
             self._tell_orphans()
 
-    # A node may have `at_once(now, connection, packet)`: the answer to a request that only reads
-    # and waits for nothing, so that it needs no turn; None: `step` has to know of it.
-    at_once: Any = None
-
     decides_late = False        # may it want something only when `ready` is called?
 
     def has_effects(self):

@@ -5,7 +5,7 @@ then the effects are done, in order.  So nothing that depends on durability is s
 durable, and all that came together shares one commit.  What raises ends the turn: the effects that
 have not been done then are never done, and the node is broken.
 """
-from .events import Exit, Received, Send
+from .events import Exit
 
 
 def take_turn(node, happened, commit, do):
@@ -17,18 +17,6 @@ def take_turn(node, happened, commit, do):
     for now, event in happened:
         step(now, event)
     finish_turn(node, commit, do)
-
-
-def answered_at_once(node, happened, do):
-    """Gives what is left of `happened` for a turn, as `Node.at_once` decides."""
-    at_once = node.at_once
-    for now, event in happened:
-        answer = at_once and type(event) is Received and event.request_id and at_once(
-            now, event.connection, event.packet) or None
-        if answer is None:
-            yield now, event
-        else:
-            do[Send](Send(event.connection, answer, event.request_id))
 
 
 def finish_turn(node, commit, do):

@@ -557,9 +557,8 @@ class Load:
     """Return the last revision below `before`.  Errors: NO_OBJECT, NO_REVISION, NOT_HERE,
     BROKEN_DATA.  A deletion gives NO_OBJECT if no revision follows it, otherwise NO_REVISION.
 
-    For read-ahead, the answer includes up to `around` of the first objects that the revision refers
-    to, as `LoadSome` returns them.  `elsewhere` lists those in partitions that this storage cannot
-    read."""
+    `around` and `elsewhere` carried the read-ahead of NEO 2.1.  A storage now ignores the number,
+    and leaves the lists empty."""
     oid: Oid
     before: Tid
     around: New(Count, 0)
@@ -583,8 +582,7 @@ class LoadSome:
     large, corrupt, deleted or not readable here, or that would require waiting, are omitted.  The
     answer covers only the first `looked_at` objects if there was no room for more.
 
-    If these are fewer than `around`, objects that they refer to are added as read-ahead, up to that
-    total."""
+    `around` is ignored, as in Load."""
     oids: List(Oid, LOADS_AT_ONCE)
     before: Tid
     around: Count

@@ -12,7 +12,7 @@ from math import inf
 from ..cluster import events
 from ..cluster.addresses import readable
 from ..cluster.log_throttle import Complaints
-from ..cluster.turn import answered_at_once, carry_out, take_turn
+from ..cluster.turn import carry_out, take_turn
 from ..protocol import limits
 from ..protocol.codec import encode
 from ..protocol.errors import TooLarge
@@ -122,10 +122,6 @@ class Driver:
                 self._backlog[connection.number] = connection
         happened = self._happened(ready, now)
         busy = bool(happened)
-        if node.at_once is not None and happened:
-            # They do not wait for what the others make durable.
-            happened = list(answered_at_once(node, self._in_time(happened), self._do))
-            self._flush_all()
         take_turn(node, self._in_time(happened), node.commit, self._do)
         self._flush_all()
         if node.background and self.exit is None:
@@ -136,15 +132,6 @@ class Driver:
 
     def _turn_for_one(self, now, connection, packet, request_id):
         node = self.node
-        answer = node.at_once and request_id and node.at_once(now, connection.number, packet)
-        if answer:
-            send = events.Send(connection.number, answer, request_id)
-            if not self._send_alone(send):
-                self._send(send)
-                self._flush_all()
-            if node.has_effects():      # it has found something on the way
-                self.act()
-            return
         node.step(now, events.Received(connection.number, packet, request_id))
         if node.decides_late or node.has_effects():
             self.act()
@@ -207,7 +194,7 @@ class Driver:
     def _put_off(self, left, last):
         """There was no time for these events, after the `last` one.  Where many packets of one
         connection take long, others have their turn between them."""
-        left += self._events            # a turn may be cut twice, and these came after the others
+        left += self._events            # these came after the others
         number = getattr(last, 'connection', None)
         slow = self._connections.get(number)
         if slow is not None and not slow.closing:

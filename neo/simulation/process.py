@@ -1,6 +1,6 @@
 """One run of a node: takes its turns as neo.runtime does, and may die within one of them."""
 from ..cluster import events
-from ..cluster.turn import answered_at_once, take_turn
+from ..cluster.turn import take_turn
 from ..protocol import codec
 from ..protocol.versions import OLDEST, PRESENT, preamble
 from .disk import DiskFailure
@@ -96,8 +96,7 @@ class Process:
         items, self.inbox = self.inbox, []
         try:
             effects = self._effects if self.doom is None else self._doomed()
-            take_turn(self.node, answered_at_once(self.node, self._happened(items), effects),
-                      self._commit, effects)
+            take_turn(self.node, self._happened(items), self._commit, effects)
         except Crash as crash:
             self.world.kill(self.name, 'crash: %s' % crash)
         except DiskFailure as failure:

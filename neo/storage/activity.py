@@ -22,11 +22,9 @@ class Activity:
     def __init__(self) -> None:
         self.objects = self.bytes = 0
 
-    def add(self, data: bytes, ahead: Collection[Loaded]) -> None:
+    def add(self, data: bytes) -> None:
         self.objects += 1
         self.bytes += len(data)
-        if ahead:
-            self.add_some(ahead)
 
     def add_some(self, loaded: Collection[Loaded]) -> None:
         self.objects += len(loaded)

@@ -3,7 +3,7 @@ from ..cluster import vitals
 from ..cluster.node import handler_table
 from ..cluster.partition_table import FORGETS, would_forget
 from ..protocol import limits
-from ..protocol.packets import Identify, Load
+from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
 from . import activity, masters, reads, serve_clients, serve_master, shrinking, undo
 from .activity import Activity, Stopwatch
@@ -238,15 +238,6 @@ class Storage(StorageBase):
     # -- clients ------------------------------------------------------------------------------
     def identify(self, peer, packet, request_id):
         serve_clients.identify(self, peer, packet, request_id)
-
-    def at_once(self, now, connection, packet):
-        peer = self.peers.get(connection)
-        if (type(packet) is not Load or peer is None or peer.kind != NodeKind.CLIENT
-                or not peer.identified or peer.pinged or self.phase != ClusterState.RUNNING
-                or self.has_effects()):         # of this turn, which may not be durable yet
-            return None
-        self.now = peer.heard = now
-        return reads.load_at_once(self, packet)
 
     def waits(self, peer):
         """A client is announced when it comes: a master that is as late as this is given up."""

@@ -6,9 +6,8 @@ from ..protocol.packets import (CopyHistory, ListObjects, ListRecords, ListTrans
                                 LoadSome, Measure, ObjectHistory, RowsTold)
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, NodeKind, RecordPosition,
                               RowTid)
-from .read_ahead import available, neighbours, neighbours_of_some
 from .engine.interface import BrokenData
-from .serve_clients import park
+from .serve_clients import available, park
 
 CLIENT, STORAGE = NodeKind.CLIENT, NodeKind.STORAGE
 RUNNING = ClusterState.RUNNING
@@ -39,18 +38,6 @@ def load(node, peer, packet, request_id):
         node.answer(peer, request_id, revision(node, packet))
 
 
-def load_at_once(node, packet):
-    """The answer to a Load; None if it has to wait, or is to be refused."""
-    transactions = node.transactions
-    if node.placement.of_oid(packet.oid) not in node.readable or (
-            transactions.locked and transactions.locked_object(packet.oid, packet.before)):
-        return None
-    try:
-        return revision(node, packet)
-    except Refused:
-        return None
-
-
 def revision(node, packet):
     """The answer to a Load that needs not wait; raises Refused."""
     oid = packet.oid
@@ -67,11 +54,8 @@ def revision(node, packet):
     if data is None:
         raise Refused(ErrorCode.NO_OBJECT if next_tid is None else ErrorCode.NO_REVISION,
                       'object %#x was deleted at %#x' % (oid, tid))
-    around = elsewhere = ()
-    if packet.around:
-        around, elsewhere = neighbours(node, packet, rest[0], data)
-    node.activity.add(data, around)
-    return Load.Answer(oid, tid, next_tid, *rest, around, elsewhere, node.stopwatch.spent())
+    node.activity.add(data)
+    return Load.Answer(oid, tid, next_tid, *rest, (), (), node.stopwatch.spent())
 
 
 @handles(LoadSome, sender=CLIENT, phase=RUNNING)
@@ -83,8 +67,6 @@ def load_some(node, peer, packet, request_id):
         found = available(node, node.placement.within(part, node.readable), packet.before)
         records += found
         size += sum([len(it.data) for it in found])
-    if len(records) < packet.around:
-        records += neighbours_of_some(node, packet, records)
     node.activity.add_some(records)
     node.answer(peer, request_id, LoadSome.Answer(records, looked_at))
 

@@ -9,7 +9,7 @@ from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
 from .base import Client
 from .commit import validation
 from .commit.transaction import OPEN, RESERVED, SUCCESSOR, VOTER, VOTING, WRITER
-from .read_ahead import available
+from .engine.interface import BrokenData
 
 CLIENT = NodeKind.CLIENT
 RUNNING = ClusterState.RUNNING
@@ -123,6 +123,23 @@ def forget(node, transactions):
 
 
 # -- reads that wait ------------------------------------------------------------------------
+def available(node, oids, before):
+    """Return the last revisions below `before` that are small, intact and not in doubt."""
+    transactions = node.transactions
+    if transactions.locked:
+        oids = [oid for oid in oids if transactions.locked_object(oid, before) is None]
+    try:
+        found = node.engine.small(oids, before)
+    except BrokenData as error:
+        node.conditions.broken(error)       # a client that loads it gets the error
+        return []
+    if transactions.locked:
+        # The next revision may still be dropped.
+        found = [it for it in found if it.next_tid is None
+                 or transactions.locked_below(it.next_tid + 1) is None]
+    return found
+
+
 def park(node, peer, packet, request_id, ttid):
     """Serve this again when transaction `ttid` is unlocked."""
     if peer.outgoing:

@@ -24,8 +24,8 @@ def host(request):
 
 
 @pytest.fixture
-def echo(request):
-    node: Any = getattr(request, 'param', Echo)()
+def echo():
+    node: Any = Echo()
     with running(node) as (address, loop, status):
         node.address, node.loop, node.status = address, loop, status
         yield node

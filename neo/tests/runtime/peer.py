@@ -2,15 +2,9 @@
 import socket
 import time
 
-import pytest
-
 from neo.protocol.codec import Decoder, encode
 from neo.protocol.limits import MAX_FRAME
 from neo.protocol.versions import preamble
-
-from .toys import Echo, EchoAtOnce
-
-both = pytest.mark.parametrize('echo', [Echo, EchoAtOnce], indirect=True)
 
 
 class Peer:

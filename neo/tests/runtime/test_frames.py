@@ -13,11 +13,10 @@ from neo.protocol.packets import Abort, Error, Invalidate, ListRecords, Load, Pi
 from neo.protocol.types import ErrorCode, StoredRecord
 from neo.protocol.versions import preamble
 
-from .peer import Peer, both, until
+from .peer import Peer, until
 from .toys import Echo, Toy, events_of, running
 
 
-@both
 def test_thousands_of_small_messages(echo):
     with Peer(echo.address) as peer:
         peer.socket.sendall(b''.join(encode(Load(1, 1), i) for i in range(1, 10_001)))
@@ -25,7 +24,6 @@ def test_thousands_of_small_messages(echo):
         assert [next(answers)[1] for _ in range(10_000)] == list(range(1, 10_001))
 
 
-@both
 def test_half_frames(echo):
     with Peer(echo.address, greet=False) as peer:
         for byte in preamble() + encode(Load(3, 1), 1):
@@ -74,7 +72,6 @@ def test_memory_is_taken_as_bytes_come(echo):
         assert connection.decoder._buffer.__sizeof__() < 1 << 20
 
 
-@both
 @pytest.mark.parametrize('bad', [
     b'GET / HTTP/1.0\r\n\r\n',
     preamble((7, 9)),
@@ -122,15 +119,8 @@ class Generous(Echo):
 TOO_MANY: Any = (b'x' * (64 << 20),) * 5    # bytes that take no memory until they are encoded
 
 
-class GenerousAtOnce(Generous):
-
-    def at_once(self, now, connection, packet):
-        return ListRecords.Answer(LARGE * packet.oid, None) if type(packet) is Load else None
-
-
-@pytest.mark.parametrize('kind', [Generous, GenerousAtOnce])
-def test_an_answer_that_is_too_large_is_an_error_for_that_request(kind):
-    with running(kind()) as (address, loop, status), Peer(address) as peer:
+def test_an_answer_that_is_too_large_is_an_error_for_that_request():
+    with running(Generous()) as (address, loop, status), Peer(address) as peer:
         assert peer.ask(Load(0, 1)).records == ()
         error = peer.ask(Load(40, 1))
         assert error.error == ErrorCode.REFUSED

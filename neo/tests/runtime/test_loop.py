@@ -10,8 +10,7 @@ from neo.cluster import events
 from neo.master.leading.state import StateError
 from neo.protocol import limits
 from neo.protocol.codec import encode
-from neo.protocol.packets import Error, Invalidate, Load, Ping, Sync, TakeOids
-from neo.protocol.types import ErrorCode
+from neo.protocol.packets import Invalidate, Load, Ping, Sync, TakeOids
 from neo.protocol.versions import preamble
 from neo.runtime import clock
 from neo.runtime.connection import Connection, Stream
@@ -20,8 +19,8 @@ from neo.runtime.listening import ListenError
 from neo.runtime.loop import Loop
 from neo.storage.engine.interface import EngineError
 
-from .peer import Peer, both, until
-from .toys import Echo, EchoAtOnce, Records, Toy, events_of, running
+from .peer import Peer, until
+from .toys import Echo, Records, Toy, events_of, running
 
 
 # -- addresses ------------------------------------------------------------------------------
@@ -96,7 +95,6 @@ def test_an_address_that_does_not_answer():
 
 
 # -- turns ----------------------------------------------------------------------------------
-@both
 def test_many_connections(echo):
     peers = [Peer(echo.address) for _ in range(200)]
     try:
@@ -113,7 +111,6 @@ def test_many_connections(echo):
     assert echo.committed == 1
 
 
-@both
 def test_timers(echo):
     with Peer(echo.address) as peer:
         started = time.monotonic()
@@ -147,19 +144,6 @@ def test_what_is_decided_at_the_end_of_a_turn_waits_for_no_other():
         peer.send(Ping(), 2)
         assert peer.receive() == (Invalidate(1, ()), 0)
         assert peer.receive() == (Ping.Answer(), 2)
-
-
-def test_what_an_answer_without_a_turn_has_led_to_waits_for_no_other():
-    class Finds(EchoAtOnce):
-        def at_once(self, now, connection, packet):
-            if type(packet) is Load:
-                self.log('something is broken')
-            return super().at_once(now, connection, packet)
-
-    with running(Finds()) as (address, loop, status), Peer(address) as peer:
-        assert peer.ask(Ping()) == Ping.Answer()
-        assert peer.ask(Load(1, 1)).oid == 1
-        until(lambda: loop._logs)
 
 
 class Leaver(Echo):
@@ -236,15 +220,9 @@ def test_many_packets_in_one_read_that_need_no_answer():
     assert node.at == list(range(count))
 
 
-@pytest.mark.parametrize('at_once', [False, True])
-def test_who_asks_much_that_takes_long_lets_others_have_their_turn(monkeypatch, at_once):
+def test_who_asks_much_that_takes_long_lets_others_have_their_turn(monkeypatch):
     class Slow(Echo):
         order = []
-
-        def at_once(self, now, connection, packet):
-            if not at_once or type(packet) is not Load:
-                return None
-            return self.loaded(packet)
 
         def loaded(self, packet):
             self.order.append(packet.oid)
@@ -305,22 +283,16 @@ def test_a_timer_that_is_moved_in_the_turn_that_had_no_time_for_it_is_not_due():
     assert not events_of(node, events.TimerFired)
 
 
-def test_packets_stay_in_order_if_a_turn_is_cut_among_reads_and_among_others():
-    class Reads(Slow):
-        def at_once(self, now, connection, packet):
-            if type(packet) is not Load:
-                return None
-            self.received(connection, packet, 0)
-            return Error(ErrorCode.NOT_READY, '')
-
-    node = Reads()
+def test_packets_stay_in_order_if_a_turn_is_cut():
+    node = Slow()
     ours, theirs = socket.socketpair()
     with ours, theirs:
         number = node.driver.add(partial(Connection, socket=ours, accepted=None)).number
         node.turns(*[events.Received(number, Invalidate(tid, ()), 0) for tid in (1, 2)],
-                   events.Received(number + 1, Load(1, 1, 0), 1),
+                   events.Received(number + 1, Invalidate(9, ()), 0),
                    events.Received(number, Invalidate(3, ()), 0))
-    assert [event.packet.tid for event in events_of(node, events.Received)] == [1, 2, 3]
+    assert [event.packet.tid for event in events_of(node, events.Received)
+            if event.connection == number] == [1, 2, 3]
 
 
 # -- another protocol on another port -------------------------------------------------------------

@@ -12,11 +12,10 @@ from neo.protocol.versions import preamble
 from neo.runtime.driver import Driver
 
 from ..counting import calls_of
-from .peer import Peer, both, until
+from .peer import Peer, until
 from .toys import Echo, Toy, events_of, running
 
 
-@both
 def test_who_does_not_read_is_not_asked_for_more(echo):
     count, size = 150, 1 << 20
     with Peer(echo.address, buffer=1 << 16) as peer:
@@ -169,7 +168,6 @@ def test_last_words_are_heard():
     assert [event.packet.message for event in events_of(node, events.Received)] == ['go away']
 
 
-@both
 def test_a_frame_that_comes_slowly_shows_that_its_sender_lives(echo):
     with Peer(echo.address) as peer:
         assert peer.ask(Ping()) == Ping.Answer()

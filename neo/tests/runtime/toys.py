@@ -107,13 +107,6 @@ def events_of(node, kind):
     return [event for event in node.trace if type(event) is kind]
 
 
-class EchoAtOnce(Echo):
-    """Answers Load without a turn."""
-
-    def at_once(self, now, connection, packet):
-        return self.loaded(packet) if type(packet) is Load else None
-
-
 class Core(Toy):
     """As little as a client core can be."""
 

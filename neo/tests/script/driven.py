@@ -3,7 +3,7 @@ codec."""
 from collections import deque
 
 from neo.cluster import events
-from neo.cluster.turn import answered_at_once, finish_turn, take_turn
+from neo.cluster.turn import finish_turn, take_turn
 from neo.protocol.codec import HEADER_SIZE, decode, encode
 
 
@@ -87,8 +87,7 @@ class Driven:
         self._later.append(happened)
         while self._later:
             self.turns += 1
-            happened = answered_at_once(
-                self.node, [(self.now, event) for event in self._later.popleft()], self._do)
+            happened = [(self.now, event) for event in self._later.popleft()]
             take_turn(self.node, happened, self.make_durable, self._do)
 
     def act(self):

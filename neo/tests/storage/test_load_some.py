@@ -1,4 +1,4 @@
-"""What comes along with an object, and many objects at once."""
+"""Many objects at once, and the revisions that come with a conflict."""
 from typing import Any
 
 import pytest
@@ -16,34 +16,39 @@ def referring(*oids: int) -> bytes:
     return b''.join([b'C\x08%sq' % oid.to_bytes(8, 'big') for oid in oids])
 
 
-def around(script: Any, oid: int, before: int = END, most: int = AROUND) -> list[tuple[int, int]]:
-    """`(oid, tid)` of those that come along."""
-    answer = script.a.ask(Load(oid, before, most))
-    assert answer.oid == oid
-    return sorted([(loaded.oid, loaded.tid) for loaded in answer.around])
+def some(script: Any, *oids: int, before: int = END) -> list[tuple[int, int]]:
+    answer = script.a.ask(LoadSome(oids, before, 0))
+    assert answer.looked_at == len(oids)
+    return sorted([(loaded.oid, loaded.tid) for loaded in answer.records])
 
 
-def test_an_object_brings_those_that_it_refers_to(script: Any) -> None:
-    script.commit(script.a, script.m, TTID, 100, record(1, data=referring(2, 1, 3, 2, 9)),
-                  record(2, data=b'2'), record(3, data=b'3'), record(4, data=b'4'))
+def test_all_are_of_one_snapshot(script: Any) -> None:
+    script.commit(script.a, script.m, TTID, 100, record(2, data=b'2'), record(3, data=b'3'))
     script.commit(script.a, script.m, TTID + 1, 200, record(3, 100, data=b'new'))
-    assert around(script, 1) == [(2, 100), (3, 200)]
-    assert around(script, 1, 200) == [(2, 100), (3, 100)]       # all as of one snapshot
-    assert around(script, 1, most=1) == [(2, 100)] and around(script, 1, most=0) == []
-    old, = [it for it in script.a.ask(Load(1, 200, AROUND)).around if it.oid == 3]
+    assert some(script, 2, 3, 9) == [(2, 100), (3, 200)]
+    assert some(script, 2, 3, before=200) == [(2, 100), (3, 100)]
+    old, = script.a.ask(LoadSome((3,), 200, 0)).records
     assert (old.next_tid, old.data) == (200, b'3')
 
 
-def test_nothing_waits_for_what_comes_along(script: Any) -> None:
+def test_read_ahead_of_neo_2_1_is_ignored(script: Any) -> None:
+    script.commit(script.a, script.m, TTID, 100, record(1, data=referring(2)), record(2))
+    answer = script.a.ask(Load(1, END, AROUND))
+    assert (answer.oid, answer.around, answer.elsewhere) == (1, (), ())
+    assert [it.oid for it in script.a.ask(LoadSome((1,), END, AROUND)).records] == [1]
+
+
+def test_what_would_have_to_wait_is_left_out(script: Any) -> None:
     script.commit(script.a, script.m, TTID, 100, record(1, data=referring(2, 3)), record(2),
                   record(3))
     script.a.voted(TTID + 1, record(2, 100))
     script.m.lock(TTID + 1, 200)
-    assert around(script, 1) == [(3, 100)]
+    assert some(script, 2, 3) == [(3, 100)]
     # What follows may still be dropped.
-    assert around(script, 1, 150) == [(3, 100)]
+    assert some(script, 2, 3, before=150) == [(3, 100)]
     script.m.unlock(TTID + 1)
-    assert around(script, 1) == [(2, 200), (3, 100)] and around(script, 1, 150)[0] == (2, 100)
+    assert some(script, 2, 3) == [(2, 200), (3, 100)]
+    assert some(script, 2, before=150) == [(2, 100)]
 
 
 def test_what_is_broken_deleted_or_large_is_left_out(script: Any) -> None:
@@ -51,7 +56,7 @@ def test_what_is_broken_deleted_or_large_is_left_out(script: Any) -> None:
                   record(2), record(3, data=None),
                   record(4, data=bytes(5000)), record(5))
     broken(script, 2, 100)
-    assert around(script, 1) == [(5, 100)]
+    assert some(script, 2, 3, 4, 5) == [(5, 100)]
     assert script.a.load(2).error == ErrorCode.BROKEN_DATA
 
 
@@ -63,10 +68,7 @@ def test_rows_that_are_elsewhere(script: Any, state: CellState) -> None:
     there = table(1, 2)
     rows = [*there.rows[:row], (Cell('S1', int(state)),), *there.rows[row + 1:]]
     script.m.say(TableChanged(there._replace(rows=tuple(rows))))
-    answer = script.a.ask(Load(1, END, AROUND))
-    assert [loaded.oid for loaded in answer.around] == [2] and answer.elsewhere == (3,)
-    some = script.a.ask(LoadSome((2, 3), END, 0))
-    assert [loaded.oid for loaded in some.records] == [2] and some.looked_at == 2
+    assert some(script, 2, 3) == [(2, 100)]
 
 
 def test_many_objects_at_once(script: Any) -> None:
@@ -79,22 +81,6 @@ def test_many_objects_at_once(script: Any) -> None:
         found += [loaded.oid for loaded in answer.records]
         oids = oids[answer.looked_at:]
     assert sorted(found) == list(range(1, 301))
-
-
-def test_some_objects_bring_those_that_they_refer_to(script: Any) -> None:
-    script.commit(script.a, script.m, TTID, 100, record(1, data=referring(2, 3)),
-                  record(2, data=referring(1, 3, 4, 5)), record(3, data=referring(6)),
-                  *[record(oid, data=b'%d' % oid) for oid in range(4, 7)])
-    script.commit(script.a, script.m, TTID + 1, 200, record(4, 100, data=b'new'))
-
-    def along(around: int, before: int = END) -> list[tuple[int, int]]:
-        answer = script.a.ask(LoadSome((1, 2), before, around))
-        assert answer.looked_at == 2
-        return sorted([(loaded.oid, loaded.tid) for loaded in answer.records])
-    assert along(0) == along(2) == [(1, 100), (2, 100)]
-    assert along(AROUND) == [(1, 100), (2, 100), (3, 100), (4, 200), (5, 100)]
-    assert along(4) == [(1, 100), (2, 100), (3, 100), (4, 200)]
-    assert along(4, 200)[-1] == (4, 100)
 
 
 def test_what_conflicts_brings_the_current_revision(script: Any) -> None:
