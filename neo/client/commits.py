@@ -98,10 +98,11 @@ class Pending:
             if found is not None:
                 return found
 
-    def not_resolved(self, oid):
-        """Have it counted that the conflict of this object is the end."""
+    def not_resolved(self, oid, serial):
+        """Count the conflict that ends the transaction, and let a retry see revision `serial`."""
         with suppress(NEOStorageError):
             self.session.call(Client.not_resolved, self.core, oid)
+            self.session.run(Client.hear_of, serial)
 
     def begin_again(self, error):
         """… under the next primary, with all that was written (docs/design/transactions.md)."""
@@ -297,7 +298,7 @@ class Commits:
                         raise _conflict(oid, base, serial, is_check)
                     self._merge(pending, oid, base, serial)
                 except ConflictError:
-                    pending.not_resolved(oid)
+                    pending.not_resolved(oid, serial)
                     raise
                 merged.add((oid, serial))
 
@@ -361,7 +362,7 @@ class Commits:
                 pending.begin_again(error)
                 # ZODB knows which objects were resolved by the vote that it had: none is any more.
                 for conflict in pending.run(Client.vote, pending.metadata):
-                    pending.not_resolved(conflict[0])
+                    pending.not_resolved(conflict[0], conflict[2])
                     raise _conflict(*conflict)
 
     def abort(self, transaction):

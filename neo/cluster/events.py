@@ -38,6 +38,8 @@ else is there to be done, or it has waited for its share.""")
 
 # -- effects --------------------------------------------------------------------------------
 Send = _slots('Send', 'connection', 'packet', 'request_id', doc='Nothing happens if it is gone.')
+Broadcast = _slots('Broadcast', 'connections', 'shared', doc="""Send these Shared packets on each of
+the connections, whose peers all know them.""")
 Connect = _slots('Connect', 'address', doc='`(host, port)`; gives Connected or ConnectFailed.')
 Close = _slots('Close', 'connection', doc='After all that was sent on it before.')
 Raise = _slots('Raise', 'connection', 'limit', doc='Accept frames up to `limit` bytes from now on.')
@@ -46,6 +48,22 @@ SetTimer = _slots('SetTimer', 'name', 'at', doc='One per name; at=None unsets it
 Log = _slots('Log', 'level', 'message', doc='For people; `level` as in logging.')
 Publish = _slots('Publish', 'change', doc='Give this event to each reader of a storage, in order.')
 Exit = _slots('Exit', 'status', 'message', doc='Leave, after all effects before; 0 is success.')
+
+
+class Shared:
+    """A packet for many peers.  The driver keeps its `frames` here, by protocol version."""
+
+    __slots__ = 'packet', 'frames'
+
+    def __init__(self, packet):
+        self.packet = packet
+        self.frames = {}
+
+
+def sends_of(broadcast):
+    """Return the Sends to which a Broadcast is equivalent."""
+    return [Send(connection, shared.packet, 0)
+            for connection in broadcast.connections for shared in broadcast.shared]
 
 
 class Batch:

@@ -3,6 +3,7 @@
     cluster, members, storages            which cluster this is, who is there, and who belongs to it
     admission, disconnections, suspicion  who comes, goes, or says nothing
     status, announcements                 what is told to whom
+    invalidations                         when clients learn of commits
     activity                              figures for the status page, and conflicts
     acknowledged                          which commits the databases must hold
     backups                               when the last one was made
@@ -32,6 +33,7 @@ from .activity import Activity, AllVitals, ConflictHistory
 from .announcements import Announcements
 from .backups import Backups
 from .cluster import Cluster
+from .invalidations import Invalidations
 from .leading import candidate, confirmation, hand_over, voter
 from .leading.candidate import PATIENCE, Candidate
 from .leading.election import CANVASS, Election
@@ -96,6 +98,7 @@ class Master(Node):
         self.storages: Storages = Storages(members, tables)
         self.announcements: Announcements = Announcements(
             self, status, members, tables, self.storages)
+        self.invalidations = Invalidations(self, members, amounts)
         self.activity = Activity(self, members)
         self.conflicts = ConflictHistory()
         self.backups = Backups(self, members)
@@ -170,7 +173,33 @@ class Master(Node):
         self._tell_orphans()
         while self.tables.hold_own():
             self._tell_orphans()
+        if self.invalidations.pending:
+            self.invalidations.end_turn()
         return super().ready()
+
+    # Nothing overtakes the invalidations that are held back for a client.
+    def send(self, peer, packet, request_id=0):
+        if self.invalidations.pending:
+            self.invalidations.send_to(peer)
+        super().send(peer, packet, request_id)
+
+    def ask(self, peer, packet, context=None):
+        if self.invalidations.pending:
+            self.invalidations.send_to(peer)
+        super().ask(peer, packet, context)
+
+    def answer(self, peer, request_id, packet):
+        if self.invalidations.pending:
+            self.invalidations.send_to(peer)
+        super().answer(peer, request_id, packet)
+
+    def close(self, peer):
+        self.invalidations.send_to(peer)
+        super().close(peer)
+
+    def exit(self, status, message=''):
+        self.invalidations.flush()
+        super().exit(status, message)
 
     def connected(self, peer):
         self.links.connected(peer)
@@ -204,6 +233,7 @@ class Master(Node):
 
     def stop(self):
         """A clean end of this process: what is durable is so already."""
+        self.invalidations.flush()
 
     # -- who says nothing -----------------------------------------------------------------------
     def silent(self, peer):

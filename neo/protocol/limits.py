@@ -348,6 +348,12 @@ CURRENT_TIDS = 100_000
 # Rows of other partitions that one call of the engine steps over, at most (about 6 ms).
 SCAN_ROWS = 10_000
 
+# -- invalidations ------------------------------------------------------------------------------
+MANY_CLIENTS = 16           # from so many, the primary holds back invalidations while it is busy:
+DELAY_PER_CLIENT = 0.0001   # so many seconds for each client, some 10 times the cost of a write,
+INVALIDATION_DELAY = 0.02   # and at most so many
+INVALIDATIONS_HELD = 10_000     # transactions plus oids; more are sent at once
+
 
 class Amounts(NamedTuple):
     """How much is done, kept or taken at once, of what is above.  A node is given its own: where
@@ -367,6 +373,8 @@ class Amounts(NamedTuple):
     max_open: int = MAX_OPEN
     max_locked: int = MAX_LOCKED
     client_in_memory: int = CLIENT_IN_MEMORY
+    many_clients: int = MANY_CLIENTS
+    delay_per_client: float = DELAY_PER_CLIENT
 
 
 AMOUNTS = Amounts()

@@ -72,7 +72,7 @@ class Driver:
         self._epoll = epoll()
         self.watch(self.waker, IN, self._woken)
         self._do = {
-            events.Send: self._send,
+            events.Send: self._send, events.Broadcast: self._broadcast,
             events.Connect: lambda effect: self._caller.call(effect.address),
             events.Close: self._close, events.Raise: self._raise,
             events.Later: lambda effect: self.later(effect.event),
@@ -245,6 +245,22 @@ class Driver:
         self._unflushed[connection.number] = connection
         if len(self._frame) > limits.OUTPUT_PAUSE:
             connection.flush()          # to encode the next one may take a second
+
+    def _broadcast(self, effect):
+        """Queue the same bytes on all connections of a protocol version."""
+        joined = {}
+        for connection in map(self._connections.get, effect.connections):
+            if connection is None or connection.closing:
+                continue
+            version = connection.decoder.version
+            if version not in joined:
+                for shared in effect.shared:
+                    if version not in shared.frames:
+                        shared.frames[version] = encode(shared.packet, 0, version)
+                joined[version] = b''.join([shared.frames[version] for shared in effect.shared])
+                self._added += len(joined[version]) + limits.FRAME_OVERHEAD
+            connection.send(joined[version])
+            self._unflushed[connection.number] = connection
 
     def _send_alone(self, effect):
         """If that is a Send that can go out at once, it needs no queue."""

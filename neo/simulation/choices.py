@@ -51,5 +51,7 @@ def choose_amounts(rnd):
     chance = rnd.choice([0, .3, .8])
     amounts = Amounts(**{name: rnd.choice(values) for name, values in SHRUNK.items()
                          if rnd.random() < chance})
+    if chance > .5:                     # the primary holds back invalidations
+        amounts = amounts._replace(many_clients=2, delay_per_client=.005)
     # What waits for room in the window is not sent before a batch is full: it holds one at least.
     return amounts._replace(store_window=amounts.store_batch * rnd.choice([1, 3, 30]))

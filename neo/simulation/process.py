@@ -45,7 +45,8 @@ class Process:
         self._effects = {
             events.Send: self._send, events.Connect: self._connect, events.Close: self._close,
             events.Raise: self._raise, events.Later: lambda effect: self._comes(effect.event),
-            events.SetTimer: self._set_timer, events.Log: self._log, events.Exit: self._exit}
+            events.SetTimer: self._set_timer, events.Log: self._log, events.Exit: self._exit,
+            events.Broadcast: self._broadcast}
 
     def now(self):
         return EPOCH + self.offset + self.world.scheduler.now
@@ -224,6 +225,10 @@ class Process:
         self.world.counts['bytes sent'] += len(data)
         end.write(data)
         self._point('send')
+
+    def _broadcast(self, effect):
+        for send in events.sends_of(effect):
+            self._send(send)
 
     def _connect(self, effect):
         end = self.world.network.connect(self, effect.address)

@@ -22,7 +22,7 @@ from .commit.transaction_waits import Begin
 from .metrics import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
-from .primary_requests import PackRequest, Synchronization, WhenReady
+from .primary_requests import HeldInvalidations, PackRequest, Synchronization, WhenReady
 from .reads import cache_refresh, loads, measurement, scans
 
 
@@ -35,6 +35,10 @@ class Client(ClientNode):
     def sync(self):
         """Result: the last tid anybody has heard of; invalidations up to it have come."""
         return self.attempt(Synchronization())
+
+    def hear_of(self, tid):
+        """Try briefly to receive the invalidations up to `tid`, which a storage has shown."""
+        return DONE if tid <= self.heard else self.attempt(HeldInvalidations())
 
     def forget(self, oid, tid):
         """The data of this revision are broken."""

@@ -7,10 +7,10 @@ from ...cluster.ids import tid_text
 from ...cluster.node import Peer, handles
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (AdoptFacts, Error, MayBeAhead, NextOid, OrderPack, PackAdvanced,
-                                 SetPackGc, Sync)
+                                 Ping, SetPackGc, Sync)
 from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ..exception import RequestRefused, exception_for
-from .operation import Operation
+from .operation import LOOK, Operation
 
 if TYPE_CHECKING:
     from .client import Client
@@ -167,6 +167,32 @@ class Synchronization(PrimaryRequest):
     def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
         client.operations.stall(self)
         client.operations.retry_soon(client)
+
+
+class HeldInvalidations(Operation):
+    """Fetches the invalidations that a busy primary holds back: they precede any answer.  Unlike a
+    sync, it does not wait for a quorum or for the next primary."""
+
+    __slots__ = ()
+
+    def resume(self, client: 'Client') -> None:
+        if client.primary is None or client.primary.silent:
+            self.succeed(client)
+        else:
+            client.ask(client.primary, Ping(), self)
+
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+        self.succeed(client)
+
+    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+        self.succeed(client)
+
+    def lost(self, client: 'Client', peer: Peer) -> None:
+        self.succeed(client)
+
+    def look(self, client: 'Client') -> None:
+        if client.now - self.since >= LOOK:     # its transaction still holds locks
+            self.succeed(client)
 
 
 class ReadFacts(PrimaryRequest):

@@ -10,10 +10,11 @@ from ...cluster.roles import may_send_commands
 from ...cluster.timelines import binding
 from ...cluster.placement import Placement
 from ...protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
-from ...protocol.packets import (ClientIsSilent, Error, Finish, Invalidate, Lock, MayBeAhead, Sync,
-                                 TakeOids, TakeTtids, Unlock)
+from ...protocol.packets import (ClientIsSilent, Error, Finish, Lock, MayBeAhead, Sync, TakeOids,
+                                 TakeTtids, Unlock)
 from ...protocol.types import CHUNKS, MAX_TID, MOST_AHEAD, ClusterState, ErrorCode, NodeKind
 from .. import outdating
+from ..invalidations import Invalidations
 from ..members import Members
 from ..status import SERVING
 from ..storages import Storages
@@ -207,13 +208,13 @@ def rows(packet: Finish, placement: Placement) -> tuple[set[int], set[int]]:
 class Commits:
     """Concludes the transactions of one term once all their storages have answered."""
 
-    def __init__(self, node: Node, members: Members, tables: Tables, outcomes: Outcomes,
-                 begin_again: Callable[[str], None]) -> None:
-        self._node, self._members, self._tables = node, members, tables
+    def __init__(self, node: Node, invalidations: Invalidations, tables: Tables,
+                 outcomes: Outcomes, begin_again: Callable[[str], None]) -> None:
+        self._node, self._invalidations, self._tables = node, invalidations, tables
         self._outcomes, self._begin_again = outcomes, begin_again
 
     def conclude(self, transaction: Finishing) -> None:
-        """Acknowledge a transaction, send invalidations, then let its storages show it."""
+        """Acknowledge a transaction, queue its invalidations, and let its storages show it."""
         node, client = self._node, transaction.client
         if transaction.refusal is not None:
             self._fail(transaction, *transaction.refusal)
@@ -223,11 +224,8 @@ class Commits:
                 transaction.ttid, transaction.tid, transaction.slowest,
                 int(transaction.took * 1e6), transaction.spent))
         table = self._tables.in_force
-        for tid, oids in () if table.follows and table.whole is not None else transaction.changes:
-            packet = Invalidate(tid, without_chunks(oids))
-            for peer in self._members.clients.values():
-                if peer is not client:
-                    node.send(peer, packet)
+        if not table.follows or table.whole is None:
+            self._invalidations.add(client, transaction.changes)
         unlock = Unlock(transaction.ttid)
         for storage in transaction.storages:
             node.send(storage, unlock)

@@ -48,7 +48,8 @@ class Serving:
         self.oids = Oids(node, tables, lambda: self.replication.storages(), next_oid,
                          master.amounts.oids_reserved)
         self.outcomes = Outcomes(node, tables)
-        self.commits = Commits(node, members, tables, self.outcomes, master.begin_again)
+        self.commits = Commits(node, master.invalidations, tables, self.outcomes,
+                               master.begin_again)
         self.confirmation = Confirmation(node, members, tables)
         self.blocking = BlockingClients(node, members, announcements, master.idle_timeout,
                                         master.vote_timeout, self._has_nothing_older)

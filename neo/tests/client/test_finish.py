@@ -6,7 +6,7 @@ from ...client.exception import (ClusterFull, NEOStorageError, OutcomeUnknown, R
                                  StoreAgain, TransactionFailed)
 from ...protocol import limits
 from ...protocol.packets import (Abort, Finish, GaveWay, GiveWay, Invalidate, ListTransactions,
-                                 Store, Sync, Vote, WhatBecameOf)
+                                 Ping, Store, Sync, Vote, WhatBecameOf)
 from ...protocol.types import CHUNKS, MAX_ID, ErrorCode
 from .conversation import METADATA, NOT_READY, Conversation, record
 
@@ -377,3 +377,17 @@ def test_what_can_not_be_imported(batch):
     storage, = c.up()
     assert isinstance(c.do('import_batch', batch).error, NEOStorageError)
     assert not storage.heard and not c.client.imports.queue
+
+
+def test_invalidations_are_fetched_only_if_missing_and_not_awaited_for_long():
+    c, _, _ = finishing()
+    c.master.hears(Finish)
+    assert c.do('hear_of', 10).done
+    fetching = c.do('hear_of', 11)
+    _, answer = c.master.hears(Ping)
+    assert not fetching.done
+    answer(Ping.Answer())
+    assert fetching.done
+    fetching = c.do('hear_of', 11)
+    c.wait(2.5)
+    assert fetching.done and fetching.error is None

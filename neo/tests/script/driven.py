@@ -59,7 +59,7 @@ class Driven:
         self._later = deque()       # events of each turn to come
         self._do = {
             events.Send: self.sends, events.Connect: self.connects, events.Close: self.closes,
-            events.Raise: lambda effect: None,
+            events.Raise: lambda effect: None, events.Broadcast: self.broadcasts,
             events.Later: lambda effect: self._later.append([effect.event]),
             events.SetTimer: self.sets_timer, events.Log: self.logs, events.Exit: self.exits}
         self.drive(node)
@@ -104,6 +104,10 @@ class Driven:
         party = self.parties[effect.connection]
         if party.open:
             party.heard.append(packet)
+
+    def broadcasts(self, effect):
+        for send in events.sends_of(effect):
+            self.sends(send)
 
     def connects(self, effect):
         self.connecting.append(effect.address)
