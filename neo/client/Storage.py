@@ -73,7 +73,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
 
     Commits and reads that take at least `slow_after` seconds are logged (0: none).  If
     `retry_after_vote` is false, `tpc_finish` raises FailedAfterVote instead of a retryable error.
-    With `read_ahead`, loading an object also caches the objects that it refers to.
+    With `read_ahead`, loading an object also caches those that are likely to be needed next.
 
     If `pack_gc` is false, packs keep unreferenced objects, to which other databases may refer.  The
     cluster stores this setting, and applies it to every client's packs until an operator changes
@@ -133,7 +133,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._access = Access(lambda: Client(
             random.Random(), name, masters, cache_size, wait_timeout,
             name='pid %d at %s' % (os.getpid(), socket.gethostname()),
-            around=limits.AROUND if read_ahead else 0, slow_after=slow_after,
+            read_ahead=read_ahead, slow_after=slow_after,
             read_only=read_only), self._log, secured)
         self._restoring = Restoring(self._access)
         self._reads = Reads(self._access, self._restoring)

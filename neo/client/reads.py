@@ -15,7 +15,7 @@ from .compression import decompress
 from .core.client import Client
 from .core.reads.cache import MAX_USES
 from .core.reads.loads import LoadObject
-from .exception import BrokenData, NEOStorageError, NoObject, NoRevision
+from .exception import BrokenData, NoObject, NoRevision
 from .ids import SIZE, bound, oid_to_read, serial_to_read
 
 from_bytes = int.from_bytes
@@ -51,7 +51,7 @@ class Reads:
                     if entry.uses == MAX_USES:
                         session.core.cache.hits += 1
                     else:
-                        self._use(entry, encoding, data, before)
+                        session.core.cache.use(entry)
                     if session.core.outcomes.era:
                         self._check_snapshot(tid)
                     return (data if encoding == 0 else decompress(encoding, data), pack(found),
@@ -76,16 +76,6 @@ class Reads:
         delivery = self._access.delivery
         delivery.notice_timeline()
         delivery.snapshots.check(start)
-
-    def _use(self, entry, encoding, data, before):
-        core = self._access.core
-        if core.cache.use(entry):
-            following = core.ahead.next(core.cache, encoding, data)
-            if following or core.ahead.gathered:
-                try:
-                    self._access.call(Client.follow, following, before)
-                except NEOStorageError:
-                    pass                # nobody has asked for that
 
     def load_serial(self, oid, serial):
         if self._restoring.under_way:

@@ -24,6 +24,8 @@ def references(encoding: int, data: bytes) -> list[int]:
     """Return the referenced oids in order.  Only the beginning of a long record is searched."""
     if encoding != Encoding.PLAIN:
         data = _beginning(encoding, data, AROUND_LOOKED)
+    if data[:2] == ZLIBSTORAGE:
+        data = _beginning(Encoding.ZLIB, data[len(ZLIBSTORAGE):], AROUND_LOOKED)
     found = REFERENCE.findall(data, 0, AROUND_LOOKED)
     return [int.from_bytes(oid, 'big') for oid in dict.fromkeys(found)]
 

@@ -426,9 +426,7 @@ def load(application, oid, before):
     found = application.client.at_hand(oid, before)
     if found is not None:               # as Reads does it
         entry, tid, next_tid, encoding, sum, data = found
-        if application.client.cache.use(entry):
-            application.client.follow(application.client.ahead.next(
-                application.client.cache, encoding, data), before)
+        application.client.cache.use(entry)
         note((application.label, oid, before, tid, next_tid, data))
         return tid, next_tid, encoding, sum, data, None
     try:

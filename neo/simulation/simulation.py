@@ -5,7 +5,7 @@ from ..admin.node import Admin
 from ..client.core.client import Client
 from ..cluster.downgrade import stored
 from ..master.node import Master
-from ..protocol.limits import AMOUNTS, AROUND, LOCK_PATIENCE
+from ..protocol.limits import AMOUNTS, LOCK_PATIENCE
 from ..protocol.types import ClusterState
 from ..storage.node import Storage
 from . import oracles
@@ -162,7 +162,7 @@ class Simulation:
     def _client(self, machine, rnd):
         return self.nodes['client'](rnd, CLUSTER, self.masters_given(machine),
                                     rnd.choice([2000, 20 << 20]), amounts=self.amounts,
-                                    around=AROUND)
+                                    read_ahead=True)
 
     def _started(self, process):
         if process.name[0] == 'C':

@@ -43,6 +43,6 @@ class Trails:
         position = self._index[oid % len(self._index)]
         if not position or self._ring[position] != oid:
             return b''
-        rest = self._ring[position + 1:position + TRAIL]
+        rest = self._ring[position + 1:position + 1 + TRAIL]
         oids = rest.tolist()
         return rest[:oids.index(END)].tobytes() if END in oids else b''

@@ -54,37 +54,35 @@ class Client(ClientNode):
             again.distrust(self, load)
         return self.attempt(again)
 
-    def load_before(self, oid, before):
+    def load_before(self, oid, before, began=None):
         """Result: `(tid, next tid or None, encoding, checksum, data, tid of the data or None)`;
         the checksum is None once verified.  Errors: NoObject, NoRevision, BrokenData.
 
         With MAX_ID as `before` it is the current revision: as of this call, not as of what has
-        been heard."""
+        been heard.  `began` is when the caller began to wait, if it has tried a reader first."""
         if before > self.heard + 1 and self.table is not None and self.table.whole is not None:
             before = self.heard + 1     # of a follower: what is later is not whole yet
         entry = self.cached(oid, before)
         if entry is not None:
             return succeeded(entry.record())
-        self.ahead.fetch_gathered(self)
-        load, coming = loads.LoadObject(oid, before), self.ahead.coming.get(oid)
+        load, coming = loads.LoadObject(oid, before), self.prefetches.coming.get(oid)
         if coming is None or before > self.heard + 1:       # what comes is no answer to that
-            return self.operations.attempt(self, load)
+            self.operations.attempt(self, load)
+            if began is not None:
+                load.since = began
+            return load
         return coming.wait(self, load)
 
     def at_hand(self, oid, before):
         """The same from the cache, as Cache.peek gives it.  Any thread may call this at any time,
         without a lock: only snapshots that ZODB has been told of are looked at, and nothing changes
-        in these any more.  Who uses it calls `cache.use`, and `follow` if that is true."""
+        in these any more.  Who uses it calls `cache.use`."""
         return self.cache.peek(oid, before) if before <= self.last_tid + 1 else None
-
-    def follow(self, oids, before):
-        """An object that came along is used: what it refers to will be next."""
-        self.ahead.follow(self, oids, before)
 
     def prefetch(self, oids, before):
         """Begin to load what is not in the cache; nobody waits for it.  What has no room is asked
         for when others have come."""
-        self.ahead.prefetch(self, oids, before)
+        self.prefetches.prefetch(self, oids, before)
 
     def cache_to_save(self):
         """`(AsOf, entries)` for `cache.saved`, or None: it is not known what they are true of."""

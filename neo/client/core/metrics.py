@@ -13,6 +13,7 @@ from ...protocol.packets import ConflictsMet, ReportBackup, TellActivity
 from ...protocol.types import MAX_ID, Conflicts, NodeKind, SlowOperation, Spent, as_label
 from .commit.transactions import Transaction
 from .primary_requests import PrimaryRequest
+from .reads.cache import Entry
 from .reads.loads import LoadObject
 
 if TYPE_CHECKING:
@@ -170,9 +171,15 @@ class Slow:
             where += ', after %s' % ', '.join(sorted(load.tried))
         if load.peer is not None:
             where += _parts(seconds, load.spent, missed=bool(load.tried or load.waited))
-        name = class_name(encoding, data)
-        self._add(client, 'read of object %#x%s' % (load.id, name and ' (%s)' % name),
-                  SlowOperation(client.now, '', int(seconds * 1e6), load.id, name, '', '',
+        self._read(client, load.id, class_name(encoding, data), where, seconds)
+
+    def read_by_reader(self, client: 'Client', entry: Entry, peer: Peer, seconds: float) -> None:
+        self._read(client, entry.oid, class_name(entry.encoding, entry.data),
+                   'from a reader of %s' % peer.id, seconds)
+
+    def _read(self, client: 'Client', oid: int, name: str, where: str, seconds: float) -> None:
+        self._add(client, 'read of object %#x%s' % (oid, name and ' (%s)' % name),
+                  SlowOperation(client.now, '', int(seconds * 1e6), oid, name, '', '',
                                 where[:MAX_NAME]))
 
     def _add(self, client: 'Client', what: str, slow: SlowOperation) -> None:

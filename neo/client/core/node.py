@@ -34,7 +34,8 @@ from .operation import Operation
 from .reads import catching_up
 from .reads.cache import Cache
 from .reads.changes import Changes
-from .reads.read_ahead import Ahead
+from .reads.prefetch import Prefetches
+from .reads.read_ahead import ReadAhead
 from .wait_timeout import LATE, RETRY, Operations
 
 RUNNING = ClusterState.RUNNING
@@ -50,8 +51,8 @@ class ClientNode(Node):
                              metrics)
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
-                 wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='', around=0,
-                 slow_after=limits.SLOW, read_only=False):
+                 wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='',
+                 read_ahead=False, slow_after=limits.SLOW, read_only=False):
         super().__init__(rnd)
         self.phase = ClusterState.RECOVERING
         self.cluster, self.name, self.read_only = cluster, name, read_only
@@ -73,7 +74,8 @@ class ClientNode(Node):
         self.last_tid = 0               # the highest tid delivered to ZODB
         self.catching_up = None         # a CatchingUp, until it has heard all it has missed
         self.changes = Changes()
-        self.ahead = Ahead(around)
+        self.read_ahead = ReadAhead() if read_ahead and cache_size else None
+        self.prefetches = Prefetches()
         self.told = Invalidations()
         self.invalidations = self.told.queue
         # transactions
@@ -252,9 +254,8 @@ class ClientNode(Node):
         entry = self.cache.holds(oid, before, self.heard)
         if entry is None:
             self.cache.misses += 1
-        elif self.cache.use(entry):
-            following = self.ahead.next(self.cache, entry.encoding, entry.data)
-            self.ahead.follow(self, following, before)
+        else:
+            self.cache.use(entry)
         return entry
 
     def report(self, packet):

@@ -75,7 +75,7 @@ def test_what_comes_along_unused_does_not_displace_what_is_used():
 def check(cache):
     """Queues and chains hold the same entries, within the limit."""
     chained = []
-    for oid, entry in cache._newest.items():
+    for oid, entry in cache.newest.items():
         tids, entries = [], 0
         while entry is not None:
             assert entry.oid == oid and entry.queue is not None

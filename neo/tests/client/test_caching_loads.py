@@ -9,7 +9,7 @@ from ...client.exception import NoObject
 from ...protocol.packets import Invalidate, ListTransactions, LoadSome, ObjectHistory
 from ...protocol.types import CHUNKS, Revision, StoredMetadata
 from .conversation import Conversation
-from .test_ahead import brings, conversation, fetch, loaded, tells
+from .test_prefetch import conversation, fetch, loaded, tells
 
 
 def forgetful() -> tuple[Conversation, Any]:
@@ -24,8 +24,10 @@ def forgetful() -> tuple[Conversation, Any]:
 
 def test_a_revision_whose_end_is_unknown_is_not_cached() -> None:
     c, storage = forgetful()
+    fetch(c, [2])
     load = c.do('load_before', 1, 11)
-    brings(storage, loaded(2))
+    tells(storage, loaded(2))
+    storage.loads(5)
     assert load.result[:2] == (5, None) and not len(c.client.cache)
 
 
@@ -46,11 +48,11 @@ def test_a_chunk_of_a_blob_is_neither_cached_nor_counted_as_a_read() -> None:
     assert not len(c.client.cache) and not any(c.client.activity.reads.pack().counts)
 
 
-def test_a_prefetched_object_brings_no_others_and_is_not_counted_as_a_read() -> None:
+def test_a_prefetched_object_is_not_counted_as_a_read() -> None:
     c, (storage,) = conversation()
-    fetch(c, [1], True)
+    fetch(c, [1])
     tells(storage)
-    storage.loads(5, around=0)
+    storage.loads(5)
     assert c.client.cache.knows(1) and not any(c.client.activity.reads.pack().counts)
 
 
@@ -67,13 +69,15 @@ def test_a_load_that_has_failed_is_not_resumed() -> None:
     c.load(1).fail(c.client, NoObject('given up'))
     _, answer = storage.hears(LoadSome)
     answer(LoadSome.Answer((), 1))
+    storage.loads(5)                    # for the prefetch
     assert not storage.heard
 
 
 def test_an_answer_that_brings_a_revision_of_another_snapshot_is_refused() -> None:
     c, (storage,) = conversation()
+    fetch(c, [1, 2])
     load = c.load(1)
-    brings(storage, loaded(2, 11))
+    tells(storage, loaded(1), loaded(2, 11))
     assert not load.done and not len(c.client.cache) and storage.connection in c.closed
 
 

@@ -142,21 +142,15 @@ def test_what_is_no_number(option, value, unit):
         Storage('127.0.0.1:1', 'test', **{option: value})
 
 
-def comes_along(storage):
-    """How many objects may come with one that refers to them."""
-    core = storage._access.core
-    return core.ahead.around(core.cache, 1)
-
-
 def test_texts_as_booleans(nobody):
     """As a configuration has them; what is none is refused, and not taken for true."""
     storage = Storage(nobody, 'test', wait='no', read_only='Yes', server_sync='off', read_ahead='0',
                       shared_blob_dir='', pack_gc='true')
     assert storage.isReadOnly() and storage._server_sync is False
-    assert comes_along(storage) == 0
+    assert storage._access.core.read_ahead is None
     storage.close()
     storage = Storage(nobody, 'test', wait=0, read_only=1, read_ahead=1)        # these always were
-    assert storage.isReadOnly() and comes_along(storage)
+    assert storage.isReadOnly() and storage._access.core.read_ahead is not None
     storage.close()
     for option in 'wait', 'read_only', 'server_sync', 'read_ahead', 'shared_blob_dir', 'pack_gc':
         with pytest.raises(ValueError, match="%s must be a boolean, not 'never'" % option):

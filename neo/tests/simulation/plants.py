@@ -320,9 +320,9 @@ class Crossed(Client):
 class Unmindful(Client):
     """Who waits for what comes together with others is not told when that has come."""
 
-    def load_before(self, oid, before):
-        coming = self.ahead.coming.get(oid)
-        load = super().load_before(oid, before)
+    def load_before(self, oid, before, began=None):
+        coming = self.prefetches.coming.get(oid)
+        load = super().load_before(oid, before, began)
         if coming is not None and load in coming.waiting:
             coming.waiting.remove(load)
         return load

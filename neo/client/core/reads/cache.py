@@ -78,7 +78,7 @@ class Cache:
         self.max_size = max_size
         self.hits = self.misses = self.added = self.evicted = self.invalidated = 0
         self.along = self.along_used = 0        # that came along with others, and of these …
-        self._newest = {}               # oid -> its newest entry
+        self.newest = {}                # oid -> its newest entry
         self._small = Queue()
         self._main = Queue()
         self._ghosts = OrderedDict()    # oids that left the small queue, oldest first
@@ -110,13 +110,13 @@ class Cache:
 
     def knows(self, oid):
         """Is there any revision of it?"""
-        return oid in self._newest
+        return oid in self.newest
 
     def peek(self, oid, before):
         """`(entry, tid, next tid or None, encoding, checksum, data)` of the last revision below
         `before`, or None; it does not count as a use.  Others may change the cache meanwhile; but
         all that is heard from now on is above `before`."""
-        entry = self._newest.get(oid)
+        entry = self.newest.get(oid)
         while entry is not None and entry.tid >= before:
             entry = entry.older
         if entry is None:
@@ -129,7 +129,7 @@ class Cache:
     def holds(self, oid, before, heard):
         """The entry of the last revision below `before`, or None.  What is current is so up to
         `heard`, the last tid that this client knows of, and no further."""
-        entry = self._newest.get(oid)
+        entry = self.newest.get(oid)
         while entry is not None:
             if entry.tid < before:
                 next_tid = entry.next_tid
@@ -145,7 +145,7 @@ class Cache:
         what came `along` with others, unless it is `wanted` soon: then it gets into the large
         queue, as there may be more than the small one can hold."""
         self.along += along             # also what was here: it has cost as much
-        above, entry = None, self._newest.get(oid)
+        above, entry = None, self.newest.get(oid)
         while entry is not None and entry.tid > tid:
             above, entry = entry, entry.older
         if entry is not None and entry.tid == tid:
@@ -158,10 +158,10 @@ class Cache:
         if entry is not None and entry.next_tid is None:
             # It ended somewhere before `tid`: only the newest entry may have an open end.
             self.discard(entry)
-            entry = self._newest.get(oid)
+            entry = self.newest.get(oid)
         new.older = entry
         if above is None:
-            self._newest[oid] = new
+            self.newest[oid] = new
         else:
             above.older = new
         self.added += 1
@@ -193,7 +193,7 @@ class Cache:
 
     def put_back(self, oid, tid, encoding, checksum, data, data_tid, is_main, uses):
         """Add what is current, of an object of which there is no revision here."""
-        entry = self._newest[oid] = Entry(oid, tid, None, encoding, checksum, data, data_tid)
+        entry = self.newest[oid] = Entry(oid, tid, None, encoding, checksum, data, data_tid)
         entry.uses = uses
         (self._main if is_main else self._small).push(entry)
         self.added += 1
@@ -201,7 +201,7 @@ class Cache:
             self._shrink()
 
     def _trim(self, oid):
-        entry = self._newest[oid]
+        entry = self.newest[oid]
         for _ in range(MAX_REVISIONS - 1):
             entry = entry.older
             if entry is None:
@@ -211,7 +211,7 @@ class Cache:
 
     def invalidate(self, oid, tid):
         """A transaction has written `oid`: what was current before is not any more."""
-        entry = self._newest.get(oid)
+        entry = self.newest.get(oid)
         if entry is not None and entry.next_tid is None and entry.tid < tid:
             entry.next_tid = tid
             entry.uses = 0              # only old snapshots will want it
@@ -232,7 +232,7 @@ class Cache:
 
     def forget_after(self, tid):
         """Revisions that are newer were read before this client had heard of them."""
-        for entry in list(self._newest.values()):
+        for entry in list(self.newest.values()):
             while entry is not None and entry.tid > tid:
                 older = entry.older
                 self.discard(entry)
@@ -242,7 +242,7 @@ class Cache:
         for queue in self._small, self._main:
             for entry in queue.entries:
                 entry.queue = None
-        self._newest.clear()
+        self.newest.clear()
         self._ghosts.clear()
         self._small, self._main = Queue(), Queue()
 
@@ -277,15 +277,15 @@ class Cache:
         self.evicted += 1
 
     def _unlink(self, entry):
-        newer, other = None, self._newest[entry.oid]
+        newer, other = None, self.newest[entry.oid]
         while other is not entry:
             newer, other = other, other.older
         if newer is not None:
             newer.older = entry.older
         elif entry.older is not None:
-            self._newest[entry.oid] = entry.older
+            self.newest[entry.oid] = entry.older
         else:
-            del self._newest[entry.oid]
+            del self.newest[entry.oid]
         entry.older = None
         # A hole in a queue must not hold memory; who was given the entry has its record.
         entry.data = b''

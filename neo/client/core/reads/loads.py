@@ -14,7 +14,7 @@ from .failover import Read
 class LoadObject(Read):
     """Result: `(tid, next tid or None, encoding, checksum, data, tid of the data or None)`."""
 
-    __slots__ = 'known', 'table', 'entry', 'internal', 'reported', 'spent'
+    __slots__ = 'known', 'entry', 'internal', 'reported', 'spent'
 
     def __init__(self, oid, before):
         # What its base classes would set as well, in one call: nothing is made as often.
@@ -25,7 +25,6 @@ class LoadObject(Read):
         self.internal = False
         # All transactions from this tid on had been heard of when it was sent, or were heard since.
         self.known = 0
-        self.table = None               # of that time
         self.entry = None               # in the cache: its checksum may be taken away once verified
         self.reported = ()              # ids of storages in `broken` that the primary knows of
 
@@ -49,21 +48,16 @@ class LoadObject(Read):
         return self.id, self.packet.before
 
     def sent(self, client):
-        packet = self.packet
-        self.known = min(packet.before, client.heard + 1)
-        self.table = client.table
-        packet.around = 0 if self.internal else client.ahead.around(client.cache, self.id)
+        self.known = min(self.packet.before, client.heard + 1)
 
     def makes_sense(self, answer):
         next_tid, before = answer.next_tid, self.packet.before
         return answer.oid == self.id and answer.tid < before and (
-            next_tid is None or next_tid >= before) and (
-                not answer.around or make_sense(answer.around, before))
+            next_tid is None or next_tid >= before)
 
     def take(self, client, answer):
         oid, tid, next_tid, encoding = self.id, answer.tid, answer.next_tid, answer.encoding
-        checksum, data, data_tid, around = (
-            answer.checksum, answer.data, answer.data_tid, answer.around)
+        checksum, data, data_tid = answer.checksum, answer.data, answer.data_tid
         is_known = self.known >= client.changes.since
         if next_tid is None and is_known:
             next_tid = client.changes.after(oid, tid)
@@ -72,11 +66,6 @@ class LoadObject(Read):
             # take the place of all others.
             self.entry = client.cache.add(oid, tid, next_tid, encoding, checksum, data,
                                           data_tid)
-        if around:
-            client.ahead.talked = client.now
-            keep(client, from_readable(around, self.peer.id, self.table), self.known)
-        if answer.elsewhere:
-            client.ahead.fetch(client, answer.elsewhere, self.packet.before)
         if self.broken:
             self._report(client, tid)   # now it is known which revision that is
         self.spent = answer.spent
@@ -105,13 +94,6 @@ def make_sense(loaded, before):
         if tid >= before or next_tid is not None and next_tid < before:
             return False
     return True
-
-
-def from_readable(loaded, storage, table):
-    """Those of which this storage has a readable cell.  Who has not heard of the newest table yet
-    may give what is out of date there."""
-    partitions = table.placement.of_oids(map(itemgetter(0), loaded))
-    return [it for it, partition in zip(loaded, partitions) if storage in table.readable[partition]]
 
 
 def keep(client, loaded, known, wanted=False):

@@ -1,0 +1,112 @@
+"""Loads from the readers of storages: what to ask them, and which answers to believe.
+
+The thread that needs an object plans the requests without the core's lock, sends them on read
+connections of its own, and takes the lock once to cache the answers (docs/design/reads.md).
+"""
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
+
+from ....cluster.node import Peer
+from ....protocol.limits import TRAIL
+from ....protocol.packets import LeaveTrail, ReadSnapshot
+from ....protocol.types import CHUNKS, ClusterState
+from .read_ahead import Walk
+
+if TYPE_CHECKING:
+    from ..client import Client
+
+RUNNING = ClusterState.RUNNING
+SHORTEST = 8            # oids in a trail that is worth reporting
+
+Requests = list[tuple[Peer, ReadSnapshot]]
+Serves = Callable[[Peer], bool]         # whether this storage's readers can be asked
+
+
+def plan(client: 'Client', walk: Walk, oid: int, before: int,
+         serves: Serves) -> tuple[Peer, Requests] | None:
+    """Return the present primary and the requests, of which the first is for `oid`; or None if
+    the load has to take the ordinary path.
+
+    The order matters, since another thread may change the core meanwhile.  The snapshot and then
+    the table are read after the primary, which `accept` checks again; so the table is at least as
+    new as the snapshot, and both belong to that primary's term."""
+    primary = client.primary
+    if client.phase != RUNNING or oid >= CHUNKS or oid in client.prefetches.coming or not (
+            client.changes.since <= before <= client.last_tid + 1 and before <= client.heard + 1):
+        return None
+    table, for_reading = client.table, client.links.for_reading
+    peer = for_reading(table, table.placement.of_oid(oid))
+    if peer is None or not serves(peer):
+        return None
+    cached = client.cache.newest
+    if client.read_ahead is None or oid in cached:      # then so were the objects that follow it
+        return primary, [(peer, ReadSnapshot(before, oid, (), None))]
+    guesses, last = client.read_ahead.guess(walk, oid, cached)
+    if not guesses and last == oid:
+        return primary, [(peer, ReadSnapshot(before, oid, (), oid))]
+    partitions = table.placement.of_oids([*guesses, last])
+    peers = {it: for_reading(table, it) for it in dict.fromkeys(partitions)}
+    by_peer: dict[Peer | None, list[int]] = {it: [] for it in (peer, *peers.values())}
+    for guess, partition in zip(guesses, partitions):
+        by_peer[peers[partition]].append(guess)
+    tells = peers[partitions[-1]]
+    return primary, [
+        (it, ReadSnapshot(before, oid if it is peer else None, tuple(others),
+                          last if it is tells else None))
+        for it, others in by_peer.items() if it is not None and serves(it)]
+
+
+def accept(client: 'Client', walk: Walk, planned: tuple[Peer, Requests],
+           answers: Sequence[ReadSnapshot.Answer | None], began: float) -> tuple[Any, ...] | None:
+    """Cache the answers.  Return the needed object as `Cache.peek` does, or None."""
+    primary, requests = planned
+    before, changes, cache = requests[0][1].before, client.changes, client.cache
+    if client.primary is not primary or before < changes.since:
+        return None             # the timeline may have changed, or later changes are forgotten
+    needed = None
+    for (peer, packet), answer in zip(requests, answers):
+        if answer is None:
+            continue
+        if packet.trail_of is not None:
+            walk.expected = answer.trail[:len(answer.trail) // 8 * 8]
+        asked = frozenset(packet.others)
+        for oid, tid, encoding, checksum, data in answer.records:
+            is_guess = oid in asked
+            if tid >= before or not is_guess and oid != packet.oid:
+                break
+            next_tid = changes.after(oid, tid)
+            if next_tid is not None and next_tid < before:
+                break           # this client knows better
+            entry = cache.add(oid, tid, next_tid, encoding, checksum, data, None, is_guess)
+            if not is_guess:
+                needed = entry, tid, next_tid, entry.encoding, entry.checksum, entry.data or data
+                seconds = client.now - began
+                cache.misses += 1
+                client.activity.reads.add(seconds)
+                if seconds >= client.slow.after:
+                    client.slow.read_by_reader(client, entry, peer, seconds)
+                if packet.trail_of is not None or packet.others or len(requests) > 1:
+                    walk.used.append(entry)
+    return needed
+
+
+def trails(client: 'Client', walk: Walk, serves: Serves,
+           is_over: bool = False) -> list[tuple[Peer, LeaveTrail]]:
+    """Return the reports of a thread's trail, for all copies of its objects: each full part, and
+    the rest too if its transaction `is_over`.  This needs no lock."""
+    if is_over and client.read_ahead is not None:
+        client.read_ahead.settle(walk)
+    trail, table, reports = walk.trail, client.table, []
+    while len(trail) >= (SHORTEST if is_over else TRAIL):
+        part = trail[:TRAIL]
+        del trail[:len(part) - 1]       # the next part begins where this one ends
+        if walk.news > 0:
+            walk.news -= len(part) - 1
+            packet = LeaveTrail(part.tobytes())
+            ids = {id for it in set(table.placement.of_oids(part)) for id in table.readable[it]}
+            reports += [(peer, packet) for peer in map(client.links.reach, sorted(ids))
+                        if peer is not None and serves(peer)]
+    if is_over:
+        del trail[:]
+        walk.news = 0
+    return reports

@@ -1,0 +1,183 @@
+"""What a client asks readers for, and which of their answers it believes."""
+from array import array
+from typing import Any
+
+import pytest
+
+from ...client.core.reads import snapshot_reads
+from ...client.core.reads.changes import Changes
+from ...client.core.reads.read_ahead import Walk
+from ...protocol import limits
+from ...protocol.checksum import checksum
+from ...protocol.packets import Invalidate, ReadSnapshot
+from ...protocol.types import CHUNKS, MAX_ID, Found
+from .conversation import Conversation
+
+
+def found(oid: int, tid: int = 5) -> Found:
+    return Found(oid, tid, 0, checksum(b'data'), b'data')
+
+
+def answer(*records: Found, trail: tuple[int, ...] = ()) -> ReadSnapshot.Answer:
+    return ReadSnapshot.Answer(records, array('q', trail).tobytes())
+
+
+class Thread(Conversation):
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**{'read_ahead': True, **options})
+        self.up(last_tid=10)
+        self.walk = Walk()
+        self.without_readers: set[str] = set()
+
+    def serves(self, peer: Any) -> bool:
+        return peer.id not in self.without_readers
+
+    def plan(self, oid: int, before: int = 11, expected: tuple[int, ...] = ()) -> Any:
+        if expected:
+            self.walk.expected = array('q', expected).tobytes()
+        return snapshot_reads.plan(self.client, self.walk, oid, before, self.serves)
+
+    def accept(self, planned: Any, *answers: Any, seconds: float = 0.0) -> Any:
+        needed = snapshot_reads.accept(self.client, self.walk, planned, answers,
+                                       self.client.now - seconds)
+        return needed and needed[1:3]
+
+    def reads(self, oids: range) -> None:
+        for oid in oids:
+            self.accept(self.plan(oid), answer(found(oid)))
+
+    def trails(self, is_over: bool = False) -> list[tuple[str, list[int]]]:
+        return [(peer.id, array('q', packet.trail).tolist()) for peer, packet
+                in snapshot_reads.trails(self.client, self.walk, self.serves, is_over)]
+
+    def reconnects(self) -> None:
+        self.master.breaks()
+        self.connecting.clear()
+        self.wait(limits.RECONNECT_DELAY)
+        self.up(last_tid=10)
+
+
+def sent(planned: Any) -> list[tuple[Any, ...]]:
+    return [(peer.id, *packet.values()[1:]) for peer, packet in planned[1]]
+
+
+def test_the_needed_object_and_the_guesses_are_cached() -> None:
+    t = Thread()
+    planned = t.plan(1, expected=(1, 2, 3))
+    assert sent(planned) == [('S1', 1, (2, 3), 3)]
+    assert t.accept(planned, answer(found(1), found(3), trail=(8, 9))) == (5, None)
+    assert t.load(1).done and t.load(3).done and not t.load(2).done
+    assert sent(t.plan(8)) == [('S1', 8, (9,), 9)]
+    statistics = t.client.cache.statistics()
+    assert (statistics['along'], statistics['along_used']) == (1, 1)
+    assert sum(t.client.activity.reads.counts) == 1
+
+
+def test_each_storage_is_asked_for_its_own_partitions() -> None:
+    t = Thread(storages=2)
+    assert sent(t.plan(2, expected=(2, 3, 4, 5))) == [
+        ('S1', 2, (4,), None), ('S2', None, (3, 5), 5)]
+    t.without_readers.add('S2')
+    assert sent(t.plan(2)) == [('S1', 2, (4,), None)]
+    assert t.plan(3) is None
+
+
+@pytest.mark.parametrize('options', [{'read_ahead': False}, {'cache_size': 0}])
+def test_readers_are_used_without_read_ahead(options: dict[str, Any]) -> None:
+    t = Thread(**options)
+    planned = t.plan(1, expected=(1, 2))
+    assert sent(planned) == [('S1', 1, (), None)]
+    assert t.accept(planned, answer(found(1))) == (5, None)
+    t.reads(range(100, 100_000, 100))
+    assert not t.trails(True)
+
+
+def test_an_object_that_was_cached_before_comes_alone() -> None:
+    t = Thread()
+    t.reads(range(1, 2))
+    t.master.says(Invalidate(12, (1,)))
+    t.client.delivered(12)
+    assert sent(t.plan(1, 13, expected=(1, 2))) == [('S1', 1, (), None)]
+
+
+def test_only_announced_and_recent_snapshots_use_readers() -> None:
+    t = Thread()
+    assert [t.plan(1, before) is not None for before in (10, 11, 12, MAX_ID)] == [
+        False, True, False, False]
+    t.master.says(Invalidate(12, ()))
+    assert t.plan(1, 13) is None        # ZODB does not know it yet
+    t.client.delivered(14)              # late news of a timeline that has ended
+    assert t.plan(1, 13) and t.plan(1, 15) is None
+
+
+def test_chunks_prefetches_and_outages_take_the_ordinary_path() -> None:
+    t = Thread()
+    t.do('prefetch', [1], 11)
+    assert t.plan(CHUNKS + 2) is None and t.plan(1) is None and t.plan(2)
+    t.master.breaks()
+    assert t.plan(2) is None
+
+
+def test_an_answer_may_cross_invalidations() -> None:
+    t = Thread()
+    planned = t.plan(1, expected=(1, 2, 3))
+    t.master.says(Invalidate(12, (1, 2)))
+    t.client.delivered(12)
+    assert t.accept(planned, answer(found(1), found(2), found(3))) == (5, 12)
+    assert t.load(3).done and not t.load(2).done
+
+
+def test_an_answer_is_dropped_once_the_changes_since_are_forgotten() -> None:
+    t = Thread()
+    t.client.changes = Changes(1)
+    planned = t.plan(1)
+    t.master.says(Invalidate(12, (1,)))
+    t.master.says(Invalidate(13, (4,)))
+    assert t.accept(planned, answer(found(1))) is None and not len(t.client.cache)
+
+
+def test_an_answer_from_before_a_reconnection_is_dropped() -> None:
+    t = Thread()
+    planned = t.plan(1)
+    t.reconnects()
+    assert t.accept(planned, answer(found(1))) is None and not len(t.client.cache)
+
+
+@pytest.mark.parametrize('record', [found(1, 13), found(2), found(1, 5)])
+def test_an_impossible_record_is_ignored(record: Found) -> None:
+    t = Thread()
+    t.master.says(Invalidate(12, (1,)))
+    t.client.delivered(12)
+    assert t.accept(t.plan(1, 13), answer(record)) is None and not len(t.client.cache)
+
+
+def test_guesses_are_kept_although_the_needed_object_is_missing() -> None:
+    t = Thread(storages=2)
+    assert t.accept(t.plan(2, expected=(2, 3)), None, answer(found(3))) is None
+    assert t.load(3).done
+
+
+def test_a_slow_reader_is_reported() -> None:
+    t = Thread()
+    t.accept(t.plan(1), answer(found(1)), seconds=1.5)
+    assert [(it.oid, it.where) for it in t.client.slow.drain()] == [(1, 'from a reader of S1')]
+
+
+def test_trails_go_to_all_copies_in_parts_that_overlap() -> None:
+    t = Thread(storages=2, replicas=1)
+    oids = range(0, 100 * (limits.TRAIL + 20), 100)
+    t.reads(oids)
+    first, rest = list(oids[:limits.TRAIL]), list(oids[limits.TRAIL - 1:])
+    assert t.trails() == [('S1', first), ('S2', first)]
+    t.without_readers.add('S1')
+    assert t.trails(True) == [('S2', rest)]
+    assert not t.trails(True)
+
+
+def test_a_trail_that_was_only_followed_is_not_reported() -> None:
+    t = Thread()
+    oids = range(0, 2000, 100)
+    for oid in oids:
+        t.accept(t.plan(oid, expected=(oid,)), answer(found(oid)))
+    assert not t.trails(True)
