@@ -174,6 +174,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             if self._cache_file is not None:
                 stack.callback(self._cache_file.leave)
             stack.callback(self._access.close)
+            stack.callback(self._reads.from_readers.close, self._access.session)
             if self._cache_file is not None:
                 stack.callback(self._cache_file.close)
             self._restoring.settle()
@@ -247,7 +248,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         otherwise those that have already arrived, without a round trip."""
         self._restoring.settle()
         access = self._access
-        access.ready()
+        self._reads.from_readers.end_trail(access.ready())
         server = self._server_sync and force
         access.delivery.deliver_until(access.run(Client.sync) if server else access.take_in())
 

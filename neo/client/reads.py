@@ -9,6 +9,7 @@ from ZODB.utils import maxtid, p64
 from ..protocol.checksum import checksum
 from ..protocol.limits import BLOB_CHUNKS_AHEAD, PREFETCHED_AT_ONCE
 from ..protocol.types import MAX_ID, MAX_OID, Encoding
+from ..runtime import clock
 from ..runtime.forks import here
 from .blobs import record as blob_record
 from .compression import decompress
@@ -17,6 +18,7 @@ from .core.reads.cache import MAX_USES
 from .core.reads.loads import LoadObject
 from .exception import BrokenData, NoObject, NoRevision
 from .ids import SIZE, bound, oid_to_read, serial_to_read
+from .reader_loads import ReaderLoads
 
 from_bytes = int.from_bytes
 pack = Struct('>Q').pack
@@ -28,6 +30,7 @@ class Reads:
     def __init__(self, access, restoring):
         self._access = access
         self._restoring = restoring
+        self.from_readers = ReaderLoads()
 
     def load(self, oid):
         found = self.load_before(oid, maxtid)
@@ -41,23 +44,29 @@ class Reads:
         number, before = from_bytes(oid, 'big'), from_bytes(tid, 'big')
         if len(oid) != SIZE or len(tid) != SIZE or number > MAX_OID or before > MAX_ID:
             number, before = oid_to_read(oid), bound(tid)
-        session = self._access.session
+        session, began = self._access.session, None
         if here[0] and session.threads.end is None:     # else any call sees to something first
-            at_hand = session.core.at_hand(number, before)
+            core = session.core
+            at_hand = core.at_hand(number, before)
+            if at_hand is None:
+                began = clock.now()
+                at_hand = self.from_readers.load(session, number, before, began)
             if at_hand is not None:
                 entry, found, next_tid, encoding, expected, data = at_hand
                 if expected is None or checksum(data) == expected:
                     entry.checksum = None
-                    if entry.uses == MAX_USES:
-                        session.core.cache.hits += 1
-                    else:
-                        session.core.cache.use(entry)
-                    if session.core.outcomes.era:
+                    if began is not None:
+                        pass                            # it was counted as a miss
+                    elif entry.uses == MAX_USES:
+                        core.cache.hits += 1
+                    elif core.cache.use(entry):
+                        self.from_readers.used(entry)
+                    if core.outcomes.era:
                         self._check_snapshot(tid)
                     return (data if encoding == 0 else decompress(encoding, data), pack(found),
                             None if next_tid is None else pack(next_tid))
         try:
-            data, found, next_tid = self._access.repeat(self._load, number, before)
+            data, found, next_tid = self._access.repeat(self._load, number, before, began)
         except NoRevision:
             self._check_snapshot(tid)
             return None
@@ -105,9 +114,9 @@ class Reads:
         while some := list(islice(numbers, PREFETCHED_AT_ONCE)):  # others wait for each call
             self._access.call(Client.prefetch, some, before)
 
-    def _load(self, session, oid, before):
+    def _load(self, session, oid, before, began=None):
         """`(data, tid, next tid or None)`."""
-        load = session.threads.run(Client.load_before, session.core, oid, before)
+        load = session.threads.run(Client.load_before, session.core, oid, before, began)
         if load.result[3] is not None:
             load = _whole(session, load, oid, before)
         tid, next_tid, kind, _, data, _ = load.result

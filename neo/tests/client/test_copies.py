@@ -5,6 +5,7 @@ from ZODB.utils import p64
 from ...client.core.reads.scans import Regroup
 from ...client.exception import BrokenData
 from ...client.history import History
+from ...client.read_connections import ReadConnections
 from ...client.reads import Reads
 from ...client.restoring import Restoring
 from ...protocol import limits
@@ -120,6 +121,7 @@ class Access:
     def __init__(self, c, script):
         self.core, self._c, self._script = c.client, c, script
         self.session, self.threads, self.end = self, self, None
+        self.readers = ReadConnections(c.client, self, None, print)
 
     def repeat(self, function, *args):
         return function(self, *args)

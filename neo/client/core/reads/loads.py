@@ -1,6 +1,4 @@
 """Reads about one object or one transaction: a revision, the history, the metadata."""
-from operator import itemgetter
-
 from itertools import islice
 from operator import gt
 

@@ -94,13 +94,15 @@ def trails(client: 'Client', walk: Walk, serves: Serves,
            is_over: bool = False) -> list[tuple[Peer, LeaveTrail]]:
     """Return the reports of a thread's trail, for all copies of its objects: each full part, and
     the rest too if its transaction `is_over`.  This needs no lock."""
-    if is_over and client.read_ahead is not None:
+    if client.read_ahead is None:
+        walk.used.clear()
+    elif is_over:
         client.read_ahead.settle(walk)
     trail, table, reports = walk.trail, client.table, []
     while len(trail) >= (SHORTEST if is_over else TRAIL):
         part = trail[:TRAIL]
         del trail[:len(part) - 1]       # the next part begins where this one ends
-        if walk.news > 0:
+        if walk.news > 0 and table is not None:
             walk.news -= len(part) - 1
             packet = LeaveTrail(part.tobytes())
             ids = {id for it in set(table.placement.of_oids(part)) for id in table.readable[it]}

@@ -1,0 +1,66 @@
+"""Loads that an application's thread sends to the readers of storages itself."""
+from _thread import get_ident
+from contextlib import suppress
+from typing import Any
+
+from ..protocol.limits import TRAIL
+from .access import Session
+from .core.reads import snapshot_reads
+from .core.reads.cache import Entry
+from .core.reads.read_ahead import Walk
+from .core.reads.snapshot_reads import SHORTEST
+from .exception import NEOStorageError
+
+MOST_WALKS = 256        # threads whose recent loads are remembered
+
+
+class ReaderLoads:
+
+    def __init__(self) -> None:
+        self._walks: dict[int, Walk] = {}       # by thread; its greenlets share one
+
+    def load(self, session: Session, oid: int, before: int,
+             began: float) -> tuple[Any, ...] | None:
+        """Return the revision as `Cache.peek` does, or None: take the ordinary path."""
+        core, readers = session.core, session.readers
+        walk = self._walks.get(get_ident()) or self._new_walk()
+        planned = snapshot_reads.plan(core, walk, oid, before, readers.serves)
+        if planned is None:
+            return None
+        requests = planned[1]
+        answers = [readers.ask(*requests[0])] if len(requests) == 1 else readers.ask_all(requests)
+        if len(walk.trail) >= TRAIL:
+            self._leave_trail(session, walk, False)
+        try:
+            found: tuple[Any, ...] | None = session.threads.call(
+                snapshot_reads.accept, core, walk, planned, answers, began)
+        except NEOStorageError:
+            return None         # the ordinary path replaces the session, or raises this again
+        return found
+
+    def used(self, entry: Entry) -> None:
+        """Note the first use of an object that was read ahead or prefetched."""
+        (self._walks.get(get_ident()) or self._new_walk()).used.append(entry)
+
+    def end_trail(self, session: Session) -> None:
+        """Report the rest of this thread's trail, at the start of its next transaction."""
+        walk = self._walks.get(get_ident())
+        if walk is not None and len(walk.trail) + len(walk.used) >= SHORTEST:
+            self._leave_trail(session, walk, True)
+
+    def close(self, session: Session) -> None:
+        """Report the trails of all threads."""
+        with suppress(KeyError):
+            while True:
+                self._leave_trail(session, self._walks.popitem()[1], True)
+
+    def _new_walk(self) -> Walk:
+        if len(self._walks) >= MOST_WALKS:
+            self._walks = {}
+        return self._walks.setdefault(get_ident(), Walk())
+
+    @staticmethod
+    def _leave_trail(session: Session, walk: Walk, is_over: bool) -> None:
+        readers = session.readers
+        for peer, packet in snapshot_reads.trails(session.core, walk, readers.serves, is_over):
+            readers.tell(peer, packet)
