@@ -62,8 +62,8 @@
     </key>
     <key name="read-ahead" datatype=".config.boolean">
       <description>
-        Load objects together with the objects that they refer to.  Read-ahead pauses automatically
-        while those go unused.
+        Load objects together with those that are likely to be needed next.  Read-ahead pauses
+        automatically while those go unused.
       </description>
     </key>
     <key name="ca" datatype=".config.path">
