@@ -100,7 +100,7 @@ class FailingSqlite(Failing, CountedSqlite):
     def __init__(self, disk):
         self.disk = disk
         # A process that dies leaves what it had committed, synchronous or not.
-        super().__init__('file:%s?synchronous=OFF' % disk.path, reserve=0)
+        super().__init__('file:%s?synchronous=OFF' % disk.path, reserve=0, shared=True)
 
 
 class Disk:
@@ -259,6 +259,7 @@ class SqliteDisk(RealDisk):
         self.copy = self.path + '-copy'
         if os.path.exists(self.copy):
             os.remove(self.copy)
+        self.engine._undo()         # the empty transaction that follows each commit
         self.engine._execute('VACUUM INTO ?', (self.copy,))
 
     def _take_copy(self):

@@ -1,8 +1,10 @@
 """The database of a storage: interface.py is the contract, the others keep it."""
 from importlib import import_module
 from types import ModuleType
+from typing import Any
 
 from .interface import Engine, EngineError
+from .snapshot_reads import SnapshotReads
 
 ADAPTERS = 'SQLite', 'MySQL'
 
@@ -23,10 +25,18 @@ def _module(adapter: str | None, database: str) -> ModuleType:
 
 
 def open_engine(adapter: str | None, database: str, engine: str | None = None,
-                wait: float = 0) -> Engine:
+                wait: float = 0, shared: bool = False) -> Engine:
     """The Engine of `--adapter`, `--database` and `--engine`, whose server may come within `wait`
-    seconds; raises EngineError."""
-    return _module(adapter, database).open_engine(database, engine, wait)
+    seconds; raises EngineError.  `shared`: readers are going to open it too."""
+    return _module(adapter, database).open_engine(database, engine, wait, shared)
+
+
+def open_snapshot_reads(source: Any) -> SnapshotReads:
+    """Open what `Engine.snapshot_source` has returned, in any process of this user and machine,
+    while that engine is open; raises EngineError."""
+    adapter, *arguments = source
+    return import_module('.%s_snapshots' % adapter_of(adapter, '').lower(),
+                         __name__).open_reads(*arguments)
 
 
 def check(adapter: str | None, database: str, engine: str | None = None,

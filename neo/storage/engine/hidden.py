@@ -10,9 +10,15 @@ class Hidden:
 
     def __init__(self, ranges=()):
         self.ranges = dict(ranges)      # first tid -> last tid
+        # The firsts of ranges that have ended since the last commit: readers still see their rows.
+        self.ended = set()
 
     def __bool__(self):
         return bool(self.ranges)
+
+    def lowest(self):
+        """Return the first tid of all ranges, including those that have just ended, or None."""
+        return min([*self.ranges, *self.ended]) if self.ranges or self.ended else None
 
     def around(self, tid):
         """The `(first, last)` with this tid, or None."""

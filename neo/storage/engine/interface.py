@@ -64,6 +64,9 @@ class Engine(ABC):
     # What may take seconds calls this again and again, unless it hangs.  Who drives the storage
     # replaces it.
     gets_on = staticmethod(lambda: None)
+    # Called, perhaps repeatedly, when a reader keeps a lock for too long.  Whoever runs the readers
+    # replaces it with a function that kills them.
+    stop_readers = staticmethod(lambda: None)
     # The last Pack under which NEO 2.1 or 2.0 served this database.  They do not write TO_DELETION.
     unmarked_pack = NO_PACK
 
@@ -105,6 +108,22 @@ class Engine(ABC):
     def uncommitted(self):
         """Bytes that the next commit writes, at worst: above COMMIT_ABOVE it should not be put off
         where others may wait for it."""
+
+    # -- readers --------------------------------------------------------------------------
+    def snapshot_source(self):
+        """Return the argument of `open_snapshot_reads`, or None if other processes cannot read this
+        database.  It can be sent with msgpack, and may contain a password."""
+        return None
+
+    @abstractmethod
+    def snapshot_reads(self):
+        """Return a SnapshotReads for this process; raise EngineError if there can be none."""
+
+    @abstractmethod
+    def hidden_from(self):
+        """Return the lowest tid that is hidden, or was at any moment since the last commit; None if
+        there is none.  Below it, a SnapshotReads finds no revision that `load` would skip, before
+        and after the next commit.  Only a commit raises it."""
 
     # -- space ----------------------------------------------------------------------------
     @abstractmethod
@@ -329,4 +348,6 @@ class Engine(ABC):
         included and what a pack has collected left out, and the size of the database."""
 
 
-METHODS = frozenset(name for name in Engine.__abstractmethods__ if callable(getattr(Engine, name)))
+# The methods that use the engine's own connection to the database.
+METHODS = frozenset(name for name in Engine.__abstractmethods__ if callable(getattr(Engine, name))
+                    ) - {'snapshot_reads', 'hidden_from'}

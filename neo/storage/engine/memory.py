@@ -13,6 +13,7 @@ from ...protocol.types import MAX_ID, Encoding, Metadata, Record, RowTid, Stored
 from .hidden import Hidden
 from .interface import COPIED, LOOKED_AT, METHODS, BrokenData, EngineError, Packed, Space
 from .memory_reads import MemoryReads, size_of
+from .memory_snapshots import MemorySnapshots
 
 ROW = 100       # bytes, roughly: what a row takes beside its data
 
@@ -54,6 +55,7 @@ class MemoryEngine(MemoryReads):
         self._revisions = {}    # oid -> its tids, sorted
         self._oids = []         # its keys, sorted
         self._data = {}         # (oid, tid) -> (encoding, checksum, data, data_tid)
+        self._replaced = {}     # oid -> {tid: what `_data` had at the last commit, or None}
         self._order = []        # (tid, oid), sorted
         self._transactions = {}     # tid -> StoredMetadata
         self._tids = []         # keys of the former, sorted
@@ -79,7 +81,7 @@ class MemoryEngine(MemoryReads):
         """Lose what was not committed, as if the process had ended; it can be used again."""
         for undo in reversed(self._undo):
             undo()
-        self._undo.clear()
+        self._forget_changes()
         self._used = self._committed
         self._failed = self._fail_at = None
         self._forget_all()
@@ -118,6 +120,39 @@ class MemoryEngine(MemoryReads):
         _remove(items, item)
         self._undo.append(partial(insort, items, item))
 
+    def _change_revision(self, oid, tid, revision):
+        """Set a revision, or delete it if `revision` is None."""
+        self._replaced.setdefault(oid, {}).setdefault(tid, self._data.get((oid, tid)))
+        if revision is None:
+            self._delete(self._data, (oid, tid))
+        else:
+            self._set(self._data, (oid, tid), revision)
+
+    def _show(self, first):
+        self._delete(self._hidden.ranges, first)
+        self._hidden.ended.add(first)
+
+    def _forget_changes(self):
+        self._undo.clear()
+        self._replaced.clear()
+        self._hidden.ended.clear()
+
+    # -- readers --------------------------------------------------------------------------
+    def snapshot_reads(self):
+        return MemorySnapshots(self)
+
+    def committed_revision(self, oid, before):
+        """Return `(tid, encoding, checksum, data, data_tid)` of the last revision below `before` as
+        of the last commit, hidden or not; None if there is none."""
+        replaced = self._replaced.get(oid, {})
+        for tid in sorted({*self._revisions.get(oid, ()), *replaced}, reverse=True):
+            revision = replaced[tid] if tid in replaced else self._data[oid, tid]
+            if tid < before and revision is not None:
+                return tid, *revision
+
+    def hidden_from(self):
+        return self._hidden.lowest()
+
     # -- life -----------------------------------------------------------------------------
     def commit(self):
         if self._used > self._committed:
@@ -125,7 +160,7 @@ class MemoryEngine(MemoryReads):
             if (self.full and self._used > limit
                     or self.capacity is not None and self._used > self.capacity):
                 raise EngineError('the disk is full')
-        self._undo.clear()
+        self._forget_changes()
         self._committed = self._used
         self._due = 0
 
@@ -270,7 +305,7 @@ class MemoryEngine(MemoryReads):
                 at = tid if record.tid is None else record.tid
                 if (record.oid, at) in self._data:
                     self._drop_record(record.oid, at)
-            self._delete(self._hidden.ranges, prepared)
+            self._show(prepared)
         self._pend(number, records)
         self._move(number, tid, None)
         self._delete(self._pended, number)
@@ -285,7 +320,7 @@ class MemoryEngine(MemoryReads):
             self._insert(self._oids, oid)
         self._insert(self._revisions[oid], at)
         self._insert(self._order, (at, oid))
-        self._set(self._data, (oid, at), tuple(revision))
+        self._change_revision(oid, at, tuple(revision))
         self._used += size_of(revision)
 
     def _write_metadata(self, ttid, tid, metadata):
@@ -401,7 +436,7 @@ class MemoryEngine(MemoryReads):
     def truncate(self, first, last):
         inside, last = self._hidden.around_all(first, last)
         for at in inside:
-            self._delete(self._hidden.ranges, at)
+            self._show(at)
         self._set(self._hidden.ranges, first, last)
 
     def hides(self, first, last):
@@ -461,7 +496,7 @@ class MemoryEngine(MemoryReads):
                 else:
                     revision = *found, None
                     self._used += size_of(revision) - size_of(before)
-                    self._set(self._data, (oid, other), revision)
+                    self._change_revision(oid, other, revision)
 
     # -- cleaning -------------------------------------------------------------------------
     def _make_room(self, first, tid):
@@ -499,11 +534,11 @@ class MemoryEngine(MemoryReads):
         start, stop = bisect_left(self._tids, first), bisect_right(self._tids, last)
         for tid in self._tids[start:stop]:
             self._drop_metadata(tid)
-        self._delete(self._hidden.ranges, first)
+        self._show(first)
 
     def _drop_record(self, oid, tid):
         self._used -= size_of(self._data[oid, tid])
-        self._delete(self._data, (oid, tid))
+        self._change_revision(oid, tid, None)
         self._remove(self._order, (tid, oid))
         self._remove(self._revisions[oid], tid)
         if not self._revisions[oid]:

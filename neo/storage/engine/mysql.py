@@ -13,7 +13,7 @@ import msgpack
 
 from ...protocol.limits import MiB
 from ...protocol.types import MAX_ID, Loaded
-from . import mysql_probe, mysql_space, schema
+from . import mysql_probe, mysql_snapshots, mysql_space, schema
 from .guard import guard
 from .interface import SMALL, EngineError
 from .mysql_dialect import COMMENT, MysqlDialect
@@ -51,7 +51,9 @@ class MysqlEngine(SqlEngine):
         self.path, self.Error = server.name, server.Error
         try:
             check_kind(server, _is_there(server))
-            _lock(server)
+            lock = _lock(server)
+            holder, = server.execute('SELECT IS_USED_LOCK(%s)', (lock,)).fetchone()
+            self._source = (*address[:-1], tuple(address.settings.items())), lock, holder
             self._space = mysql_space.space_of(server, address, lambda: self.gets_on())
             is_there = _is_there(server)
             self._engine = engine = _engine_of(server, engine, is_there)
@@ -74,6 +76,12 @@ class MysqlEngine(SqlEngine):
     @property
     def description(self):
         return '%s, %s' % (self._engine, self._server.description)
+
+    def snapshot_source(self):
+        return 'MySQL', *self._source
+
+    def snapshot_reads(self):
+        return mysql_snapshots.open_reads(*self._source)
 
     def _failure(self, error):
         """What to raise for an error after which nothing is certain."""
@@ -277,7 +285,7 @@ guard(MysqlEngine)
 
 # -- the database ---------------------------------------------------------------------------
 def _lock(server):
-    """Keep all others out, as long as the connection is there."""
+    """Keep all others out, as long as the connection is there; return the lock's name."""
     name, = server.execute('SELECT DATABASE()').fetchone()
     name = 'neo:' + sha256(name.encode()).hexdigest()[:32]
     longest = min(max(LOCK_TIMEOUT, server.wait), server.timeout // 2)
@@ -285,12 +293,12 @@ def _lock(server):
     def lock(seconds):
         return server.execute('SELECT GET_LOCK(%s, %s)', (name, seconds)).fetchone()[0] == 1
     if lock(min(LOCK_TIMEOUT, longest)):
-        return
+        return name
     used = '%s is used by another process' % server.name
     if longest > LOCK_TIMEOUT:
         LOGGER.warning('%s; waiting for up to %d s', used, longest - LOCK_TIMEOUT)
         if lock(longest - LOCK_TIMEOUT):
-            return
+            return name
     raise EngineError(used)
 
 
@@ -375,7 +383,7 @@ def public(database):
     return describe(address), address.password
 
 
-def open_engine(database, engine, wait):
+def open_engine(database, engine, wait, shared):
     return MysqlEngine(database, engine, wait)
 
 

@@ -117,6 +117,7 @@ class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
             self._space.committed()
             self._changed = False
             self._written.clear()
+            self._hidden.ended.clear()
 
     def checkpoint(self):
         pass

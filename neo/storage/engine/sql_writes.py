@@ -228,7 +228,11 @@ class SqlWrites(Engine):
 
     def _show(self, first):
         del self._hidden.ranges[first]
+        self._hidden.ended.add(first)
         self._write(self._sql.show, (first,))
+
+    def hidden_from(self):
+        return self._hidden.lowest()
 
     def _make_room(self, first, tid):
         """Nothing that was dropped may come back with what gets its tids."""

@@ -1,4 +1,4 @@
-"""The engine on SQLite: one file, one process, write-ahead log, an fsync per commit.
+"""The engine on SQLite: one file, one writer, write-ahead log, an fsync per commit.
 
 The choices made here are explained in docs/design/databases.md.
 """
@@ -7,6 +7,7 @@ import logging
 import os
 import sqlite3
 import tempfile
+import time
 from contextlib import closing, suppress
 from functools import partial
 from itertools import chain
@@ -21,7 +22,9 @@ from .free_space import Reserve
 from .guard import guard
 from .interface import LARGE_COMMIT, EngineError
 from .sql import SqlEngine
-from .sqlite_files import Files, left_behind
+from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
+from .sqlite_sharing import Gate, SharedLog
+from .sqlite_snapshots import SqliteSnapshots
 
 LOGGER = logging.getLogger(__name__)
 APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
@@ -40,6 +43,8 @@ LOG_KEPT = 64 * MiB
 # Rows of one INSERT: each begins with opening the table and all of its indexes, which takes a third
 # of the time for a row of 1 KiB.  More at once gain nothing.
 TOGETHER = 50
+# Seconds for the readers of a killed storage to notice that, and exit.
+READERS_EXIT = 2.0
 
 # OFF is not among the journal modes: close and errors need to roll back.
 SETTINGS = dict(
@@ -140,21 +145,30 @@ def _explain(path, error):
 
 @guard
 class SqliteEngine(SqlEngine):
-    """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not."""
+    """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not.
+    If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
 
     Error = sqlite3.Error
 
-    def __init__(self, database, reserve=FREE_SPACE_RESERVE):
+    def __init__(self, database, reserve=FREE_SPACE_RESERVE, shared=False):
         super().__init__()
         self.path, settings = parse(database)
-        self._connection = self._space = self._files = None
+        self._connection = self._space = self._files = self._gate = self._log = None
+        self._cache_size = int(settings['cache_size'])
+        self._own_readers = []
         self._large_log = 0                 # bytes that large commits have added since a checkpoint
         try:
             if not (os.path.exists(self.path) and os.path.getsize(self.path)):
                 _create(self.path)
             _check(self.path)
+            wait = _wait_for_readers(self.path)
             _renew_log_anyway(self.path)
-            self._connection = _connect(self.path, settings)
+            if shared and settings['journal_mode'] == 'WAL':
+                self._share(settings, wait)
+            if self._connection is None:
+                self._connection = _connect(self.path, settings, wait)
+                with suppress(FileNotFoundError):
+                    os.unlink(self.path + '-shm')
             self._execute = self._connection.execute
             self._sql = sql = DIALECT.statements()
             self._together = {one: _together(one) for one in (
@@ -173,26 +187,74 @@ class SqliteEngine(SqlEngine):
                 raise _explain(self.path, error) from error
             raise
 
+    def _share(self, settings, wait):
+        """Connect so that readers can too, unless there is no room for the index of the log."""
+        try:
+            self._connection = _connect(self.path, settings, wait, shared=True)
+        except sqlite3.Error as error:
+            if not _is_full(error):
+                raise
+            LOGGER.warning('%s: the disk is full, so this storage has no reader processes until it'
+                           ' is restarted', self.path)
+            return
+        self._gate = Gate(self.path)
+        if not self._gate.lock():
+            raise EngineError('%s is used by another process' % self.path)
+        self._log = SharedLog(self.path, self._connection, CHECKPOINT_AFTER, LOG_KEPT,
+                              lambda: self.stop_readers())
+        self._log.begin()
+
+    def snapshot_source(self):
+        if self._log is None or self._files is None:
+            return None
+        try:
+            return 'SQLite', self.path, self._cache_size, self._gate.address(), (
+                *self._files.inodes(), self._log.index_status().st_ino)
+        except OSError as error:
+            raise _explain(self.path, error) from error
+
+    def snapshot_reads(self):
+        """The gate does not stop this process.  The result is closed with the engine."""
+        if self._log is None:
+            raise EngineError('%s is not shared with readers' % self.path)
+        self._own_readers.append(SqliteSnapshots(self.path, self._cache_size))
+        return self._own_readers[-1]
+
     @property
     def description(self):
         return 'SQLite %s' % sqlite3.sqlite_version
 
     def close(self):
+        while self._own_readers:
+            self._own_readers.pop().close()
+        if self._gate is not None:
+            self._gate.stop_admitting()
         try:
             self._check_files()
         except EngineError as error:
             LOGGER.error('%s', error)
         except OSError as error:
             LOGGER.error('%s', _explain(self.path, error))
-        if self._files is not None:
+        is_intact = self._files is not None
+        if is_intact:
             self._files.close()
             self._files = None
         if self._space is not None:
             # First, so that it is not that of another process, and there is room for the log.
             self._space.close()
             self._space = None
-        if self._connection is not None:
-            self._connection.close()    # what was not committed is rolled back
+        if self._log is not None and is_intact:
+            self._remove_log()
+        for opened in filter(None, (self._connection, self._log, self._gate)):
+            opened.close()              # what was not committed is rolled back
+        self._log = self._gate = None
+
+    def _remove_log(self):
+        """Do what SQLite does at the end only if no reader is left."""
+        with suppress(sqlite3.Error, OSError):      # the next start finds the log then
+            if self._log.empty():
+                os.unlink(self.path + '-wal')
+                os.unlink(self.path + '-shm')
 
     def _check_files(self):
         """Raise EngineError if a restart would not find the next commit."""
@@ -211,7 +273,16 @@ class SqliteEngine(SqlEngine):
 
     def _move_log(self):
         self._undo()
-        self._execute('PRAGMA wal_checkpoint(TRUNCATE)').fetchall()
+        if self._log is None:
+            self._execute('PRAGMA wal_checkpoint(TRUNCATE)').fetchall()
+            return
+        deadline = time.monotonic() + RESCUE_TIMEOUT
+        while not self._log.empty():
+            if time.monotonic() > deadline:
+                raise TimeoutError('a reader process does not finish its read')
+            LOGGER.error('%s cannot be saved until its reader processes finish or exit', self.path)
+            self.stop_readers()
+            self.gets_on()
 
     def space(self):
         """Also check the files: an idle storage commits nothing."""
@@ -234,6 +305,15 @@ class SqliteEngine(SqlEngine):
     def _harmless(self, error):
         code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
         return code in HARMLESS
+
+    def _survives(self, error):
+        if not super()._survives(error):
+            return False
+        if not self._changed:
+            # SQLite refuses writes in a transaction that has met a corrupt page.
+            with suppress(sqlite3.Error):
+                self._undo()
+        return True
 
     def _executemany(self, statement, rows):
         together = self._together.get(statement)
@@ -267,10 +347,16 @@ class SqliteEngine(SqlEngine):
         return True
 
     def _begin(self):
-        self._execute('BEGIN IMMEDIATE')
+        if self._log is None:
+            self._execute('BEGIN IMMEDIATE')
+        elif not self._connection.in_transaction:
+            self._log.begin()
 
     def _end(self):
-        self._write_files('COMMIT')
+        if self._log is None:
+            self._write_files('COMMIT')
+        else:
+            self._write_shared(self._log.commit)
         if self._space.turn > LARGE_COMMIT:
             self._large_log += self._space.turn
             if self._large_log > LARGE_LOG_MOST:
@@ -282,8 +368,21 @@ class SqliteEngine(SqlEngine):
             self._empty_log()
 
     def _empty_log(self):
-        self._write_files('PRAGMA wal_checkpoint(PASSIVE)')
+        if self._log is None:
+            self._write_files('PRAGMA wal_checkpoint(PASSIVE)')
+        else:
+            self._write_shared(self._log.checkpoint)
         self._large_log = 0
+
+    def _write_shared(self, write):
+        """Call a method of the SharedLog that ends the transaction, and begin the next one."""
+        self._check_files()
+        try:
+            write()
+        finally:
+            if self._files is not None:
+                self._files.written()
+        self._log.begin()
 
     def _write_files(self, statement):
         """Execute a statement that may run a checkpoint."""
@@ -299,23 +398,32 @@ class SqliteEngine(SqlEngine):
                 * self._execute('PRAGMA page_size').fetchone()[0])
 
 
-def _connect(path, settings):
-    """Open a database of ours and keep everybody else out, for as long as it is open."""
-    connection = sqlite3.connect(_uri(path), uri=True, timeout=0, isolation_level=None,
+def _wait_for_readers(path):
+    """Return how many seconds to wait for other processes to close the database."""
+    return READERS_EXIT if os.path.exists(path + '-shm') else 0
+
+
+def _connect(path, settings, wait, shared=False):
+    """Open a database of ours that nobody else has open.  Unless it is `shared`, keep everybody
+    else out for as long as it is open."""
+    connection = sqlite3.connect(_uri(path), uri=True, timeout=wait, isolation_level=None,
                                  check_same_thread=False)
     connection.text_factory = bytes
     try:
         execute = connection.execute
-        # Before the first access: so the index of the log is in private memory, and no read needs
-        # a lock, which is a dozen of system calls less for each.
-        execute('PRAGMA locking_mode = EXCLUSIVE')
+        if not shared:
+            # Before the first access: so the index of the log is in private memory.
+            execute('PRAGMA locking_mode = EXCLUSIVE')
         mode, = execute('PRAGMA journal_mode = %s' % settings['journal_mode']).fetchone()
         if mode.decode().upper() != settings['journal_mode']:
             raise EngineError('%s: journal_mode cannot be %s here'
                               % (path, settings['journal_mode']))
-        # With a rollback journal, readers would get in otherwise.
-        execute('BEGIN EXCLUSIVE')
-        execute('COMMIT')
+        execute('PRAGMA user_version').fetchall()       # opens a log that is new
+        for locking_mode in ('EXCLUSIVE', 'NORMAL') if shared else ('EXCLUSIVE',):
+            # The lock on the file follows the mode with the next write transaction.
+            execute('PRAGMA locking_mode = %s' % locking_mode)
+            execute('BEGIN EXCLUSIVE')
+            execute('COMMIT')
         _check_ids(path, execute('PRAGMA application_id').fetchone()[0],
                    execute('PRAGMA user_version').fetchone()[0])
         execute('PRAGMA synchronous = %s' % settings['synchronous'])
@@ -341,14 +449,19 @@ def _renew_log(path):
         return
     # It keeps others out, and leaves the log as it is, also when it is closed.
     connection = sqlite3.connect(_uri(path, 'ro'), uri=True, timeout=0, isolation_level=None)
+    is_in_use = False
     try:
         connection.execute('BEGIN')
         connection.execute('SELECT 1 FROM sqlite_master').fetchone()
         _write_again(log)
+    except sqlite3.Error as error:
+        is_in_use = error.sqlite_errorcode & 0xff == sqlite3.SQLITE_BUSY
+        raise
     finally:
         connection.close()
-        with suppress(FileNotFoundError):
-            os.unlink(path + '-shm')
+        if not is_in_use:
+            with suppress(FileNotFoundError):
+                os.unlink(path + '-shm')
     fsync_path(os.path.dirname(path))
 
 
@@ -461,9 +574,9 @@ def _create(path):
 
 
 # -- as an adapter, see __init__.py -----------------------------------------------------------
-def open_engine(database, engine, wait):
+def open_engine(database, engine, wait, shared):
     _check_choice(engine)
-    return SqliteEngine(database)
+    return SqliteEngine(database, shared=shared)
 
 
 def public(database):
@@ -520,7 +633,8 @@ def reset(database):
 def _delete(path):
     if _ids(path)[0] != APPLICATION_ID:
         raise EngineError('%s is not a NEO database, and was not deleted' % path)
-    connection = sqlite3.connect(_uri(path), uri=True, timeout=0, isolation_level=None)
+    connection = sqlite3.connect(_uri(path), uri=True, timeout=_wait_for_readers(path),
+                                 isolation_level=None)
     try:
         try:
             connection.execute('PRAGMA locking_mode = EXCLUSIVE')

@@ -91,6 +91,9 @@ class Files:
         for file in filter(None, (self._file, self._log)):
             os.close(file.descriptor)
 
+    def inodes(self) -> list[int]:
+        return [file.seen.st_ino for file in (self._file, self._log) if file is not None]
+
     def written(self) -> None:
         """Note what SQLite has written: with a log, only a checkpoint changes the file."""
         file, log = self._file, self._log
