@@ -179,7 +179,7 @@ class Connection(Stream):
     given, and therefore takes long frames at once; `accepted()` is called when the node knows whom
     it has reached."""
 
-    __slots__ = 'outgoing', 'decoder', '_accepted', '_pause_at', '_put_back', '_seen'
+    __slots__ = 'outgoing', 'decoder', '_accepted', '_pause_at', '_put_back', '_seen', 'per_turn'
 
     answers = False
 
@@ -189,6 +189,7 @@ class Connection(Stream):
         self.decoder = Decoder()
         self._accepted = accepted
         self._pause_at = limits.OUTPUT_PAUSE_UNIDENTIFIED
+        self.per_turn = limits.PACKETS_PER_TURN
         self._put_back = []
         self._seen = 0                  # bytes of a frame that is not complete, as it was told
         if self.outgoing:
@@ -210,6 +211,23 @@ class Connection(Stream):
             self.decoder.feed(data)
         return alone
 
+    def resume(self, greeting):
+        """Continue a connection on which another process has sent this side's first bytes."""
+        self.output.clear()
+        self.queued = 0
+
+    def send_now(self, frame):
+        """Send a frame without waiting for a `flush`; return False if something is still queued."""
+        sent = 0
+        if not self.queued:
+            try:
+                sent = self.socket.send(frame, _FLAGS)
+            except OSError:
+                pass                    # the next `flush` finds out why
+        if sent < len(frame):
+            Stream.send(self, memoryview(frame)[sent:])
+        return not self.queued
+
     def put_back(self, events):
         """`happened` gives them again, before all others."""
         self._put_back[:0] = events
@@ -222,11 +240,11 @@ class Connection(Stream):
         number, happened, fault = self.number, [], None
         began = self.decoder.version is not None
         try:
-            for packet, request_id in self.decoder.packets(limits.PACKETS_PER_TURN):
+            for packet, request_id in self.decoder.packets(self.per_turn):
                 happened.append((now, Received(number, packet, request_id)))
         except ProtocolError as error:
             fault = str(error)
-        self.held = len(happened) == limits.PACKETS_PER_TURN
+        self.held = len(happened) == self.per_turn
         if not began and self.version not in (None, PRESENT):
             happened.insert(0, (now, Speaks(number, self.version)))
         unfinished = self.unfinished
@@ -246,7 +264,7 @@ class Connection(Stream):
 
     def opened(self):
         try:
-            address = self.socket.getpeername()[:2]
+            address = self.socket.getpeername()[:2] or None     # a Unix socket has none
         except OSError:
             address = None              # it has gone already
         return Accepted(self.number, address)

@@ -81,6 +81,10 @@ class Driver:
             events.Exit: self._exit,
         }
 
+    def on_effect(self, kind, function):
+        """Have `function(effect)` carry out the effects of this kind."""
+        self._do[kind] = function
+
     def fileno(self):
         """Readable when a poll would give something."""
         return self._epoll.fileno()
@@ -457,7 +461,7 @@ class Driver:
         self.deadlines.set(partial(self._drop, connection),
                            clock.now() + (connection.lasts or limits.CLOSE_GRACE))
 
-    def _drop(self, connection):
+    def _drop(self, connection, hang_up=True):
         if self._connections.pop(connection.number, None) is not None:
             self._backlog.pop(connection.number, None)
             self._unflushed.pop(connection.number, None)
@@ -465,7 +469,8 @@ class Driver:
             self._count(connection, 0)
             self._unfinished.forget(connection)
             self.unwatch(connection.socket)
-            connection.hang_up()
+            if hang_up:
+                connection.hang_up()
 
     def _raise(self, effect):
         connection = self._connections.get(effect.connection)
@@ -508,6 +513,9 @@ class Driver:
     def watch(self, file, mask, handler):
         self._epoll.register(file, mask)
         self._handlers[file.fileno()] = handler
+
+    def rewatch(self, file, mask):
+        self._epoll.modify(file, mask)
 
     def unwatch(self, file):
         self._streams.pop(file.fileno(), None)

@@ -37,6 +37,11 @@ def listen(host: str, port: int) -> tuple[list[socket.socket], int]:
             in_use=getattr(error, 'errno', None) == errno.EADDRINUSE)
 
 
+def listen_locally(name: str) -> socket.socket:
+    """Listen on the abstract Unix socket of this name.  Raise OSError on failure."""
+    return _bind(socket.AF_UNIX, '\0' + name, False)
+
+
 def _bind_all(candidates: Candidates, port: int) -> tuple[list[socket.socket], int]:
     sockets: list[socket.socket] = []
     failure = OSError('the host name has no address')

@@ -8,13 +8,15 @@ import errno
 import gc
 import logging
 import signal
+import socket
 import threading
 import traceback
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 
 from ..master.leading.state import StateError
 from ..protocol import limits
+from ..protocol.versions import READ
 from ..storage.engine.interface import EngineError
 from . import clock, listening, host_addresses
 from .connection import tune
@@ -27,6 +29,10 @@ NO_RESOURCES = errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM
 
 class Loop(Driver):
     """`log` is a neo.runtime.logs.Log."""
+
+    # For a storage with readers: `hand_over(socket, the bytes sent on it)` passes a read connection
+    # to one, and `on_reload()` is called on SIGHUP.
+    hand_over = on_reload = None
 
     def __init__(self, log, lookup=host_addresses.lookup, certificates=None):
         super().__init__(self._write, lookup, certificates)
@@ -43,6 +49,10 @@ class Loop(Driver):
         sockets, port = listening.listen(host, port)
         self._listeners.update(dict.fromkeys(sockets, make or self.connection))
         return host, port
+
+    def listen_for_reads(self, name):
+        """Hand over all connections to the abstract Unix socket of this name.  Raise OSError."""
+        self._listeners[listening.listen_locally(name)] = None
 
     def run(self, node, release=None):
         """Drive `node` until it exits, fails, or is told to stop; gives the exit status.
@@ -86,6 +96,8 @@ class Loop(Driver):
                     self._logs.reopen()
                     if self._certificates is not None:
                         self._certificates.reload(self._write)
+                    if self.on_reload is not None:
+                        self.on_reload()
                 if self._stopping and self.exit is None:
                     self._stopping = False
                     self._stop()
@@ -139,6 +151,10 @@ class Loop(Driver):
                     self._listen_later(error)
                     break
                 continue        # this one is gone already
+            if self._listeners[listener] is None:
+                with sock:
+                    self.hand_over(sock, b'')
+                continue
             sock.setblocking(False)
             tune(sock)
             connection = self.add(partial(self._listeners[listener], socket=sock))
@@ -147,10 +163,46 @@ class Loop(Driver):
                 brief = [it for it in self._connections.values() if it.lasts is not None]
                 if len(brief) > limits.MAX_PAGES:
                     self._drop(brief[0])
+            elif self.hand_over is not None:
+                self._await_prefix(connection, b''.join(connection.output), 0)
             event = connection.opened()
             if event is not None:
                 happened.append((now, event))
         return happened
+
+    def _await_prefix(self, connection, greeting, seen):
+        descriptor = connection.socket.fileno()
+        self._streams.pop(descriptor, None)
+        self._handlers[descriptor] = partial(self._peek, connection, greeting, seen)
+
+    def _peek(self, connection, greeting, seen, mask, now):
+        """Hand over a connection that begins with READ, of which `seen` bytes had arrived before.
+        Leave any other untouched."""
+        sock, first = connection.socket, b''
+        try:
+            first = sock.recv(len(READ), socket.MSG_PEEK)
+        except BlockingIOError:
+            if mask == IN:
+                return ()               # the event was for a previous owner of the descriptor
+        except OSError:
+            pass
+        in_part = seen < len(first) < len(READ) and READ.startswith(first)
+        if in_part or seen:
+            # The next event comes with more bytes, or with the end of the connection.
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, len(first) + 1 if in_part else 1)
+        if in_part:
+            self._await_prefix(connection, greeting, len(first))
+            return ()
+        if first != READ or connection.closing:
+            self._streams[sock.fileno()] = connection
+            self._handlers[sock.fileno()] = partial(self._ready, connection)
+            return self._ready(connection, mask, now)
+        connection.flush()
+        self._drop(connection, hang_up=False)
+        with sock, suppress(OSError):
+            sock.recv(len(READ))
+            self.hand_over(sock, greeting)
+        return (now, connection.closed('it is a read connection')),
 
     def _listen_later(self, error):
         # Who waits to be accepted would wake the loop again and again.

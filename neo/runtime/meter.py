@@ -2,6 +2,7 @@
 import os
 import time
 from contextlib import suppress
+from typing import Any
 
 from . import clock
 
@@ -9,6 +10,7 @@ from . import clock
 class Meter:
 
     now = staticmethod(clock.now)       # advances during a turn too
+    readers: Any = None                 # the supervisor of a storage's readers, which count too
 
     def __init__(self, release: str) -> None:
         self.release = release
@@ -16,10 +18,10 @@ class Meter:
 
     def processor(self) -> float:
         """Return the CPU time used, in seconds."""
-        return time.process_time()
+        return time.process_time() + (self.readers.processor() if self.readers else 0)
 
     def memory(self) -> int:
-        return resident(os.getpid())
+        return resident(os.getpid()) + (self.readers.memory() if self.readers else 0)
 
 
 def resident(pid: int) -> int:
@@ -27,3 +29,10 @@ def resident(pid: int) -> int:
     with suppress(OSError), open('/proc/%d/statm' % pid) as file:
         return int(file.read().split()[1]) * os.sysconf('SC_PAGE_SIZE')
     return 0
+
+
+def proportional(pid: int) -> int:
+    """Return the same, but only this process's share of the pages that others use too."""
+    with suppress(OSError, IndexError), open('/proc/%d/smaps_rollup' % pid) as file:
+        return int(file.read().partition('Pss:')[2].split()[0]) * 1024
+    return resident(pid)

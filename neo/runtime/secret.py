@@ -142,6 +142,10 @@ class Session:
         early, self._early, self._came = self._early, None, b''
         return rest, reply + b''.join(early)
 
+    def resume(self, greeting: bytes) -> None:
+        """Use the nonce that another process has sent on this connection."""
+        self._random = greeting[len(HELLO):]
+
     def _greet(self) -> bytes:
         if self._greeted:
             return b''

@@ -202,6 +202,9 @@ class Session:
                 break                   # the usual case; waiting for the exception would be slower
         return b''.join(parts), self._outgoing.read() if self._outgoing.pending else b''
 
+    def resume(self, greeting: bytes) -> None:
+        """Do nothing: a TLS server does not speak first."""
+
     def _shake_hands(self) -> None:
         try:
             self._tls.do_handshake()
@@ -276,6 +279,16 @@ class Secured(Connection):
             self.output.append(sealed)
             self.queued += len(sealed) - len(piece)
             super().flush()
+
+    def resume(self, greeting: bytes) -> None:
+        super().resume(greeting)
+        self._session.resume(greeting)
+
+    def send_now(self, frame: bytes) -> bool:
+        if not self.queued and len(frame) <= PIECE:
+            return Connection.send_now(self, self._session.seal(frame))
+        self.send(frame)
+        return False
 
     def _next_piece(self) -> Any:
         frames, taken, size = self._frames, [], 0

@@ -2,6 +2,7 @@
 import random
 import sys
 
+from ..runtime.readers.supervisor import Supervisor
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
@@ -60,9 +61,13 @@ def make(options, address):
         raise
 
 
+def readers(options, secured):
+    return Supervisor(options.readers, secured) if options.readers else None
+
+
 def main(arguments=None):
     return run_daemon(STORAGE, 'Run a NEO storage, which stores objects and their history.',
-                      arguments, check, make)
+                      arguments, check, make, readers=readers)
 
 
 if __name__ == '__main__':

@@ -23,10 +23,12 @@ from .certificate_watch import CertificateWatch
 from .checks import check_http, check_surroundings, exposed
 
 
-def run_daemon(daemon, description, arguments, check, make, listen=metrics.listen):
+def run_daemon(daemon, description, arguments, check, make, listen=metrics.listen,
+               readers=lambda options, secured: None):
     """Give the exit status.  `check(options)` raises UsageError or EngineError before anything is
     done, and may give a status to leave at once; `make(options, address)` gives the node, once the
-    socket is there, and `listen(options, node, loop)` adds others."""
+    socket is there, and `listen(options, node, loop)` adds others.  `readers(options, secured)` may
+    return a Supervisor, before anything is opened."""
     try:
         options = read(daemon, description, arguments)
         secured = protection(options.ca, options.cert, options.key, options.secret_file,
@@ -42,7 +44,7 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
         if status is not None:
             return status
         keep_private()
-        return _serve(options, make, listen, secured)
+        return _serve(options, make, listen, readers, secured)
     except (UsageError, *ProtectionError) as e:
         status = 2
         reason = e
@@ -56,20 +58,24 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
     return status
 
 
-def _serve(options, make, listen, secured):
+def _serve(options, make, listen, readers, secured):
     # Services are often allowed 1024 open files by default, and as many more as they ask for.
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     with suppress(ValueError, OSError):     # not even as it is, if it is above fs.nr_open
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     faulthandler.enable(2)              # a watchdog ends what hangs by SIGABRT: where was that?
     log = Log(options.daemon, options.logfile, options.verbose, options.log_format == JSON)
+    supervisor = None
     try:
+        supervisor = readers(options, secured)
         loop = Loop(log, certificates=secured)
         try:
             # Before the node: a port in use must not have changed anything.
             node = make(options, loop.listen(*options.bind))
             node.meter = Meter(__version__)
             listen(options, node, loop)
+            if supervisor is not None:
+                supervisor.attach(loop, node)
         except BaseException:
             loop.close()
             raise
@@ -83,8 +89,10 @@ def _serve(options, make, listen, secured):
         manager = ServiceManager(loop, node)
         if hasattr(node, 'engine'):
             node.engine.gets_on = manager.gets_on
-        return loop.run(node, lambda: _release(node, manager))
+        return loop.run(node, lambda: _release(node, manager, supervisor))
     finally:
+        if supervisor is not None:
+            supervisor.close()
         log.close()
 
 
@@ -105,10 +113,12 @@ def protection_of(options):
     return Protection.OPEN if exposed(options) else Protection.TRUSTED
 
 
-def _release(node, manager):
+def _release(node, manager, supervisor):
     """Close the database of a storage: what its log holds goes to the file, which is then all there
     is to be copied, and may be opened by the next one."""
     manager.stopping()
+    if supervisor is not None:
+        supervisor.close()
     engine = getattr(node, 'engine', None)
     if engine is not None:
         with suppress(EngineError):

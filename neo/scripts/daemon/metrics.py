@@ -97,6 +97,8 @@ def _of_storage(node: 'Storage') -> Figures:
     yield 'neo_storage_transactions', 'Open transactions', len(node.transactions.by_ttid)
     yield 'neo_storage_contended_objects', 'Objects with a contended lock', len(
         node.transactions.locks.contended)
+    yield 'neo_storage_readers', 'Running reader processes', (
+        node.meter.readers.running() if node.meter.readers else 0)
     free, size = node.disk()
     if size is not None:
         yield 'neo_storage_disk_free_bytes', 'Disk space available for writing', free

@@ -1,0 +1,210 @@
+"""The storage's side of its reader processes: it starts them, passes on connections and changes,
+and replaces those that exit or hang."""
+import logging
+import mmap
+import os
+import socket
+from collections import deque
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from ...cluster import events
+from ...protocol import limits
+from ...storage import trails
+from ...storage.node import Storage
+from ...storage.readers import shared
+from .. import clock
+from ..driver import IN, OUT
+from ..loop import Loop
+from ..meter import proportional
+from ..protection import Protection
+from . import channel
+from .launcher import Launcher
+from .process import serve
+
+
+class Slot:
+    """The place of one reader, which its successors take."""
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+        self.channel: Any = None        # while there is a process
+        self.queue: deque[tuple[Any, ...]] = deque()    # messages that the channel has not taken
+        self.pid = 0                    # once it has answered
+        self.processor = 0.0            # its CPU time
+        self.unanswered = 0             # pings
+        self.started = 0.0
+        self.delay = limits.READER_DELAY
+
+    def __str__(self) -> str:
+        return 'reader %d' % (self.number + 1)
+
+
+class Supervisor:
+    """Create this before the database is opened, and `attach` it once the node exists."""
+
+    _loop: Loop
+    _node: Storage
+
+    def __init__(self, count: int, secured: Protection) -> None:
+        self._memory = mmap.mmap(-1, shared.SIZE)
+        self._launcher = Launcher(
+            partial(serve, secured, self._memory, mmap.mmap(-1, trails.SIZE)), secured)
+        self._slots = deque(map(Slot, range(count)))    # the first one gets the next connection
+        self._source: Any = None        # what readers open; None: none are started
+        self._processor = 0.0           # the CPU time of those that are gone
+
+    def attach(self, loop: Loop, node: Storage) -> None:
+        self._loop, self._node, self._source = loop, node, node.engine.snapshot_source()
+        if self._source is None:
+            node.log('this database does not support readers: the storage serves all reads itself')
+            self.close()
+            return
+        node.readers.begin(self._memory, self._listen())
+        node.meter.readers = self
+        loop.hand_over, loop.on_reload = self._hand_over, self._reload
+        loop.on_effect(events.Publish, self._publish)
+        loop.watch(self._launcher.channel, IN, self._launcher_lost)
+        for slot in self._slots:
+            self._start(slot)
+        self._ping_later()
+
+    def close(self) -> None:
+        self._launcher.close()
+        for slot in self._slots:
+            if slot.channel is not None:
+                slot.channel.close()
+
+    # -- for the meter ------------------------------------------------------------------------
+    def running(self) -> int:
+        return sum([1 for slot in self._slots if slot.pid])
+
+    def processor(self) -> float:
+        return self._processor + sum([slot.processor for slot in self._slots])
+
+    def memory(self) -> int:
+        return sum([proportional(slot.pid) for slot in self._slots if slot.pid])
+
+    # -- connections and changes --------------------------------------------------------------
+    def _listen(self) -> str:
+        """Listen on a Unix socket; return its name, or '' if this process may not."""
+        name = 'neo-' + os.urandom(16).hex()
+        try:
+            self._loop.listen_for_reads(name)
+        except OSError as error:
+            self._node.log('local clients will read over TCP: cannot listen on a Unix socket: %s',
+                           error.strerror)
+            return ''
+        return name
+
+    def _hand_over(self, connection: socket.socket, greeting: bytes) -> None:
+        """Pass a connection to the next reader that responds.  Without one, the client sees the
+        connection close, and reads from the storage."""
+        for _ in range(len(self._slots)):
+            slot = self._slots[0]
+            self._slots.rotate(-1)
+            if slot.channel is not None and not slot.queue and slot.unanswered <= 1 and (
+                    channel.send(slot.channel, (channel.CONNECTION, greeting), connection)):
+                return
+
+    def _publish(self, effect: Any) -> None:
+        self._send_all(channel.message_of(effect.change))
+
+    def _reload(self) -> None:
+        self._launcher.reload()
+        self._send_all((channel.RELOAD,))
+
+    def _send_all(self, message: tuple[Any, ...]) -> None:
+        for slot in self._slots:
+            self._send(slot, message)
+
+    def _send(self, slot: Slot, message: tuple[Any, ...]) -> None:
+        if slot.channel is None or not slot.queue and channel.send(slot.channel, message):
+            return
+        slot.queue.append(message)
+        if len(slot.queue) == 1:
+            self._loop.rewatch(slot.channel, IN | OUT)
+        elif len(slot.queue) > limits.MAX_ANNOUNCED:
+            self._replace(slot, 'does not keep up with the storage')
+
+    def _ready(self, slot: Slot, mask: int, now: float) -> tuple[()]:
+        if slot.queue:
+            while slot.queue and channel.send(slot.channel, slot.queue[0]):
+                slot.queue.popleft()
+            if not slot.queue:
+                self._loop.rewatch(slot.channel, IN)
+        for _ in range(limits.PACKETS_PER_TURN):
+            try:
+                message, _ = channel.receive(slot.channel)
+            except EOFError:
+                self._replace(slot, 'has exited')
+                break
+            if message is None:
+                break
+            if message[0] == channel.LOG:
+                self._node.log('%s: %s', slot, message[2], level=message[1])
+                continue
+            if not slot.pid:
+                self._node.log('%s has started as process %d', slot, message[1])
+            slot.unanswered, slot.pid, slot.processor = 0, *message[1:]
+        return ()
+
+    # -- supervision --------------------------------------------------------------------------
+    def _start(self, slot: Slot) -> None:
+        if self._source is None:
+            return
+        slot.started = clock.now()
+        with suppress(OSError):         # too many open files
+            slot.channel = self._launcher.start(slot.number, self._source)
+        if slot.channel is None:
+            self._replace(slot, 'cannot be started')
+            return
+        self._loop.watch(slot.channel, IN, partial(self._ready, slot))
+        self._send(slot, (channel.PING,))
+        for change in self._node.readers.current():
+            self._send(slot, channel.message_of(change))
+
+    def _ping_later(self) -> None:
+        self._loop.deadlines.set(self._ping, clock.now() + limits.READER_PING)
+
+    def _ping(self) -> None:
+        """Count pings rather than time, so that a pause of the storage is not held against them."""
+        self._ping_later()
+        for slot in self._slots:
+            if slot.unanswered >= limits.READER_PINGS:
+                self._replace(slot, 'has not answered for %.0f s'
+                              % (limits.READER_PINGS * limits.READER_PING))
+            elif slot.channel is not None:
+                slot.unanswered += 1
+                self._send(slot, (channel.PING,))
+
+    def _replace(self, slot: Slot, reason: str) -> None:
+        self._stop(slot)
+        now = clock.now()
+        if now - slot.started >= limits.READER_DELAY_MAX:
+            slot.delay = limits.READER_DELAY
+        self._node.log('%s %s: it will be replaced in %g s', slot, reason, slot.delay,
+                       level=logging.WARNING)
+        self._loop.deadlines.set(partial(self._start, slot), now + slot.delay)
+        slot.delay = min(2 * slot.delay, limits.READER_DELAY_MAX)
+
+    def _stop(self, slot: Slot) -> None:
+        if slot.channel is not None:
+            self._loop.unwatch(slot.channel)
+            slot.channel.close()
+            self._launcher.stop(slot.number)
+        self._processor += slot.processor
+        slot.channel, slot.pid, slot.processor, slot.unanswered = None, 0, 0.0, 0
+        slot.queue.clear()
+
+    def _launcher_lost(self, mask: int, now: float) -> tuple[()]:
+        self._node.log('the process that starts readers has exited: the storage serves all reads'
+                       ' itself until it is restarted', level=logging.ERROR)
+        self._source = None
+        self._node.readers.end()
+        self._loop.unwatch(self._launcher.channel)
+        for slot in self._slots:
+            self._stop(slot)
+        self.close()
+        return ()
