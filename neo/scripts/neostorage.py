@@ -51,7 +51,7 @@ def _cluster_of(options, resetting):
 
 def make(options, address):
     database = engine.open_engine(options.adapter, options.database, options.engine,
-                                  options.wait)
+                                  options.wait, shared=options.readers > 0)
     try:
         return Storage(random.Random(), database, options.cluster, options.masters, address,
                        options.name, topology=options.topology, fill_rate=options.fill_rate,

@@ -253,11 +253,10 @@ class Storage(StorageBase):
             raise self.conditions.broken(error) from error
 
     def commit(self):
-        published = self.readers.hidden_from
-        if published is None or published == (hidden_from := self.engine.hidden_from()):
+        if self.engine.hidden_from() is None:
             self.stopwatch.commit()
         else:
-            self.readers.commit(hidden_from, self.stopwatch.commit)
+            self.readers.commit(self.stopwatch.commit)
 
     def disk(self):
         seen = self.space.seen

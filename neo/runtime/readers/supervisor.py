@@ -62,7 +62,7 @@ class Supervisor:
             self.close()
             return
         node.readers.begin(self._memory, self._listen())
-        node.meter.readers = self
+        node.meter.readers, node.engine.stop_readers = self, self._stop_all
         loop.hand_over, loop.on_reload = self._hand_over, self._reload
         loop.on_effect(events.Publish, self._publish)
         loop.watch(self._launcher.channel, IN, self._launcher_lost)
@@ -75,6 +75,7 @@ class Supervisor:
         for slot in self._slots:
             if slot.channel is not None:
                 slot.channel.close()
+                slot.channel = None
 
     # -- for the meter ------------------------------------------------------------------------
     def running(self) -> int:
@@ -178,6 +179,12 @@ class Supervisor:
             elif slot.channel is not None:
                 slot.unanswered += 1
                 self._send(slot, (channel.PING,))
+
+    def _stop_all(self) -> None:
+        """The engine calls this, perhaps during a commit, and cannot tell which reader it is."""
+        for slot in self._slots:
+            if slot.channel is not None:
+                self._replace(slot, 'may be blocking the database')
 
     def _replace(self, slot: Slot, reason: str) -> None:
         self._stop(slot)

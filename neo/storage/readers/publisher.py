@@ -8,7 +8,7 @@ from mmap import mmap
 from typing import Any
 
 from ...cluster.events import Publish
-from ...protocol.types import ClusterState
+from ...protocol.types import MAX_ID, ClusterState
 from ..base import Client, StorageBase
 from .shared import (CHANGES, COUNTS, GRANT, HIDDEN_FROM, PER_READER, Admitted, Change, Grant, Left,
                      Stopped, words)
@@ -20,7 +20,6 @@ class Publisher:
     def __init__(self, node: StorageBase, damaged: Callable[[], Collection[int]]) -> None:
         self._node, self._damaged = node, damaged
         self.socket_name: str | None = None     # for Identify.Answer
-        self.hidden_from: int | None = None     # as published; None: there are no readers
         self._words: Any = None
         self._grant: Grant | None = None
         self._reported = 0, 0
@@ -28,7 +27,7 @@ class Publisher:
     def begin(self, memory: mmap | bytearray, socket_name: str = '') -> None:
         """Offer readers, before the node starts.  `memory` is shared.SIZE bytes of zeros."""
         self._words, self.socket_name = words(memory), socket_name
-        self._hide_from(self._node.engine.hidden_from())
+        self._follow_hidden()
 
     def end(self) -> None:
         """Offer no readers to further clients."""
@@ -66,14 +65,11 @@ class Publisher:
     def left(self, client: Client) -> None:
         self._publish(Left(client.id))
 
-    def commit(self, hidden_from: int, commit: Callable[[], None]) -> None:
-        """Call `commit`, which changes the lowest hidden tid."""
-        if hidden_from < self._words[HIDDEN_FROM]:
-            self._hide_from(hidden_from)
-            commit()
-        else:
-            commit()
-            self._hide_from(hidden_from)
+    def commit(self, commit: Callable[[], None]) -> None:
+        """Call `commit`, while the engine has or has just had a hidden range."""
+        self._follow_hidden()           # lowers it
+        commit()
+        self._follow_hidden()           # raises it
 
     def activity(self) -> tuple[int, int]:
         """Return how many objects and bytes the readers have sent since the last call."""
@@ -90,9 +86,13 @@ class Publisher:
         self._words[CHANGES] += 1
         self._publish(grant or Stopped())
 
-    def _hide_from(self, tid: int) -> None:
-        self.hidden_from = self._words[HIDDEN_FROM] = tid
-        self._words[CHANGES] += 1
+    def _follow_hidden(self) -> None:
+        if self._words is not None:
+            tid = self._node.engine.hidden_from()
+            tid = MAX_ID if tid is None else tid
+            if tid != self._words[HIDDEN_FROM]:
+                self._words[HIDDEN_FROM] = tid
+                self._words[CHANGES] += 1
 
     def _publish(self, change: Change) -> None:
         if self._words is not None:

@@ -2,6 +2,7 @@
 
 Its events are those of any node, and the changes that the storage publishes.
 """
+import logging
 from collections.abc import Sequence
 from mmap import mmap
 from typing import Any
@@ -10,7 +11,7 @@ from ...cluster.node import Node, Peer, Refused, make_room
 from ...protocol import limits
 from ...protocol.packets import Identify, LeaveTrail, ReadSnapshot
 from ...protocol.types import ErrorCode, NodeKind
-from ..engine.interface import BrokenData
+from ..engine.interface import EngineError
 from ..engine.snapshot_reads import Row, SnapshotReads
 from ..trails import Trails
 from .shared import (CHANGES, COUNTS, GRANT, HIDDEN_FROM, PER_READER, Admitted, Grant, Left,
@@ -124,8 +125,10 @@ class Reader(Node):
                     oid is not None and grant.placement.of_oid(oid) in grant.readable) else []
                 if packet.others:
                     rows = [*rows, *self._small(packet.others, packet.before)]
-            except BrokenData:
-                rows = ()               # the client asks the storage, which reports and repairs it
+            except EngineError as error:
+                rows = ()               # the client asks the storage, which deals with it
+                if self._complaints.is_due(self.now, None, False, str(error)):
+                    self.log('%s', error, level=logging.WARNING)
             if shared[CHANGES] == changes:
                 if packet.before > hidden_from:
                     rows = [row for row in rows if row[1] < hidden_from]
@@ -141,8 +144,7 @@ class Reader(Node):
             rows, b'' if packet.trail_of is None else self._trails.after(packet.trail_of))
 
     def _small(self, oids: Sequence[int], before: int) -> list[Row]:
-        of_oid, readable = self._grant.placement.of_oid, self._grant.readable
-        here = [oid for oid in oids if of_oid(oid) in readable]
+        here = self._grant.placement.within(oids, self._grant.readable)
         rows: list[Row] = []
         for start in range(0, len(here), LOOKED_UP):
             if start and sum([len(row[4]) for row in rows]) >= limits.LARGEST_READ:

@@ -39,7 +39,7 @@ class Site:
 
     @property
     def core(self) -> Any:
-        return self.client._access.session().core
+        return self.client._access.core
 
     def links(self) -> list[Any]:
         return [link for link in self.core.links._links.values() if link.peer is not None]
@@ -161,7 +161,7 @@ def test_connections_end_with_their_client_and_with_the_term() -> None:
     with site_with() as site:
         other = site.cluster.client()
         other.load(z64)
-        hello = other._access.session().core.identification()
+        hello = other._access.core.identification()
         ours, theirs = site.connect(), site.connect(hello=hello)
         other.close()
         site.wait_closed(theirs)
