@@ -7,9 +7,9 @@ import pytest
 
 from ...cluster import events, roles
 from ...protocol import limits
-from ...protocol.packets import (Abort, ClusterStateChanged, DropLocked, Error, Identify, LeaveTrail,
-                                 Load, Lock, ReadSnapshot, RemoveAbove, RequestTerm, Settle,
-                                 TableChanged, TellActivity)
+from ...protocol.packets import (Abort, ClusterStateChanged, DropLocked, Error, Identify,
+                                 LeaveTrail, Load, Lock, ReadSnapshot, RemoveAbove, RequestTerm,
+                                 Settle, TableChanged, TellActivity)
 from ...protocol.types import Cell, CellState, ClusterState, ErrorCode, NodeKind
 from .script import CANDIDATE, HISTORY, ROWS, TTID, Script, record, table
 from .test_checking import broken
@@ -204,7 +204,7 @@ def truncated(script: WithReader) -> Any:
     script.m.ask(RequestTerm(2, CANDIDATE))
     script.write_table(script.m, table(2, 2))
     script.m.ask(Settle(()))
-    script.m.ask(RemoveAbove(100, 200, HISTORY))
+    script.m.ask(RemoveAbove(tid=100, last=200, history=HISTORY))
     script.m.say(ClusterStateChanged(ClusterState.RUNNING, ''))
     script.client('C1', 2)
     return script.reading(term=2)
