@@ -11,7 +11,9 @@
 A cell that shall go feeds until who comes for it is up to date: readable copies never get fewer
 than they were, or than are wanted.  All here is pure: tables in, tables out.
 """
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable
+from itertools import permutations, repeat
 
 from ..protocol.types import CellState
 from .formatting import rows_text
@@ -20,6 +22,7 @@ from .partition_table import READABLE, PartitionTable
 
 UP_TO_DATE, OUT_OF_DATE = CellState.UP_TO_DATE, CellState.OUT_OF_DATE
 FEEDING, CORRUPTED = CellState.FEEDING, CellState.CORRUPTED
+FEW = 3                 # with so few storages, an even load leaves no choice of partners
 
 
 class Impossible(ValueError):
@@ -98,11 +101,12 @@ def relieved(table, homes):
     storages that leave, as far as there are too few copies without them.  All other cells stay
     where they are, also on storages that are away.  Once there are enough, who leaves has none."""
     load = Counter(id for row in table.rows for id in row)
-    return [row if row.keys().isdisjoint(table.leaving) else
-            _relieved(row, table.leaving, table.replicas + 1, homes, load) for row in table.rows]
+    partners = Partners(table.rows if table.leaving else ())
+    return [row if row.keys().isdisjoint(table.leaving) else _relieved(
+        row, table.leaving, table.replicas + 1, homes, load, partners) for row in table.rows]
 
 
-def _relieved(row, leaving, copies, homes, load):
+def _relieved(row, leaving, copies, homes, load, partners):
     result = {id: state for id, state in row.items() if id not in leaving}
     while sum(state != FEEDING for state in result.values()) < copies:
         free = [id for id in homes if result.get(id, FEEDING) == FEEDING]
@@ -111,8 +115,10 @@ def _relieved(row, leaving, copies, homes, load):
         machines = Counter(homes[id] for id, state in result.items()
                            if id in homes and state != FEEDING)
         best = min(free, key=lambda id: (machines[homes[id]], id not in result, load[id],
-                                         node_order(id)))
-        load[best] += best not in result
+                                         partners.shared(id, result), node_order(id)))
+        if best not in result:
+            load[best] += 1
+            partners.count(best, result, 1)
         result[best] = UP_TO_DATE if best in result else OUT_OF_DATE
     if sum(state == UP_TO_DATE for state in result.values()) < copies:
         # One that is out of date soon is a copy again, if its storage was only started again.
@@ -160,11 +166,32 @@ def lacking(table):
 
 
 # -- who is to have what ----------------------------------------------------------------------
+class Partners:
+    """Counts the partitions that each two storages have in common."""
+
+    def __init__(self, partitions: Iterable[Iterable[str]] = ()) -> None:
+        self._common: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        for storages, count in Counter(map(tuple, partitions)).items():
+            for place, id in enumerate(storages):
+                self.count(id, storages[:place], count)
+
+    def count(self, id: str, others: Iterable[str], change: int) -> None:
+        """Record that this storage has `change` more partitions in common with each of `others`."""
+        for other in others:
+            self._common[id][other] += change
+            self._common[other][id] += change
+
+    def shared(self, id: str, others: Iterable[str]) -> int:
+        """Return how many copies `others` have of this storage's partitions."""
+        return sum(map(self._common[id].get, others, repeat(0)))
+
+
 class Assignment:
     """`rows[i]` are the storages that are to have row i: `copies` of those in `homes`.
 
     Of the copies of a row as few as possible are on one machine (`per_machine`); within that, each
     storage has as many rows as any other (`quota`), and what is there stays where it is if it can.
+    A new cell goes where it gives its storage new partners, and no consecutive partitions.
     """
 
     def __init__(self, table, homes, copies):
@@ -176,6 +203,8 @@ class Assignment:
         self.quota = _quotas(homes, copies, self.per_machine, self.held)
         self.load = Counter(dict.fromkeys(homes, 0))
         self.rows = [set() for row in table.rows]
+        self.partners = Partners()
+        self.spreads = len(homes) > FEW
         self._keep()
         self._complete()
         self._even_out()
@@ -198,20 +227,42 @@ class Assignment:
                         if other != instead_of) < self.per_machine)
 
     def _put(self, number, id):
+        self.partners.count(id, self.rows[number], 1)
         self.rows[number].add(id)
         self.load[id] += 1
+
+    def _remove(self, number, id):
+        self.rows[number].remove(id)
+        self.partners.count(id, self.rows[number], -1)
+        self.load[id] -= 1
+
+    def _neighbours(self, number, id):
+        """Return how many of the two adjacent partitions this storage has; the table is a ring."""
+        rows = self.rows
+        return (id in rows[number - 1]) + (id in rows[number + 1 - len(rows)])
 
     def _complete(self):
         """Rows with too few copies get others, of who has the fewest."""
         for number, storages in enumerate(self.rows):
             while len(storages) < self.copies:
                 free = [id for id in self.homes if self._has_room(number, id)]
-                self._put(number, min(free, key=lambda id: (
-                    self.load[id] >= self.quota[id], self.load[id], node_order(id))))
+                self._put(number, min(free, key=lambda id: self._rank(number, id)))
+
+    def _rank(self, number, id):
+        """Return how suitable this storage is for a new copy of the partition; lower is better."""
+        load = self.load[id]
+        if not self.spreads:
+            return load >= self.quota[id], load, node_order(id)
+        # In strict order of load, the last storages of each round would always be partners.
+        crowding = self.partners.shared(id, self.rows[number]) + self._neighbours(number, id)
+        return load >= self.quota[id], load + 2 * crowding, load, node_order(id)
 
     # -- even loads ---------------------------------------------------------------------------
     def _even_out(self):
         """Move rows from who has too many to who has too few: directly, or else through others."""
+        if self.spreads:
+            self._continue_moves()
+            self._share_out()
         for source, target in self._pairs():
             self._move(source, target, min(self.load[source] - self.quota[source],
                                            self.quota[target] - self.load[target]))
@@ -220,6 +271,30 @@ class Assignment:
                 path = self._path(source)
                 if path is None or not all([self._move(a, b, 1) for a, b in zip(path, path[1:])]):
                     break
+
+    def _continue_moves(self):
+        """Repeat the moves of an earlier tweak that are still useful, so that no copy restarts."""
+        load, quota = self.load, self.quota
+        for number, held in enumerate(self.held):
+            for source, target in permutations(held, 2) if FEEDING in held.values() else ():
+                if (held[source] == FEEDING and source in self.rows[number]
+                        and load[source] > quota[source] and load[target] < quota[target]
+                        and self._has_room(number, target, source)):
+                    self._remove(number, source)
+                    self._put(number, target)
+
+    def _share_out(self):
+        """Split each storage's surplus among all that have too few, in proportion to their lack."""
+        order = self._order()
+        for source in order:
+            lacks = {id: self.quota[id] - self.load[id] for id in order
+                     if self.load[id] < self.quota[id]}
+            total = sum(lacks.values())
+            for target, lack in lacks.items():
+                surplus = self.load[source] - self.quota[source]
+                if surplus > 0:
+                    self._move(source, target, min(lack, -(-surplus * lack // total)))
+                total -= lack
 
     def _pairs(self):
         """Those that have too many, and those that have too few at that moment."""
@@ -245,14 +320,27 @@ class Assignment:
 
     def _move(self, source, target, count):
         """So many rows, or as many as can be, those first that cost least; how many?"""
-        rows = sorted(self._movable(source, target), key=lambda number: self._cost(
-            number, source, target))[:count]
-        for number in rows:
-            self.rows[number].remove(source)
-            self.rows[number].add(target)
-        self.load[source] -= len(rows)
-        self.load[target] += len(rows)
-        return len(rows)
+        by_cost = defaultdict(list)
+        for number in self._movable(source, target):
+            by_cost[self._cost(number, source, target)].append(number)
+        moved = 0
+        for _, numbers in sorted(by_cost.items()):
+            some = min(count - moved, len(numbers))
+            for part in range(some):
+                # One from each part of the table, so that they are not consecutive.
+                number = numbers[part] if not self.spreads else min(
+                    numbers[part * len(numbers) // some:(part + 1) * len(numbers) // some],
+                    key=lambda number: self._crowding(number, source, target))
+                self._remove(number, source)
+                self._put(number, target)
+            moved += some
+        return moved
+
+    def _crowding(self, number, source, target):
+        """Return how far this move goes against new partners, then against new neighbours."""
+        others, shared = self.rows[number] - {source}, self.partners.shared
+        return (shared(target, others) - shared(source, others),
+                self._neighbours(number, target) - self._neighbours(number, source))
 
     def _path(self, source):
         """The shortest way of rows, from storage to storage, to one that has too few."""
@@ -311,6 +399,6 @@ def _shares(storages, total, held):
     if not storages:
         return {}
     share, more = divmod(total, len(storages))
-    have = Counter(id for row in held for id in row)
+    have = Counter(id for row in held for id, state in row.items() if state != FEEDING)
     order = sorted(storages, key=lambda id: (-have[id], node_order(id)))
     return {id: share + (place < more) for place, id in enumerate(order)}

@@ -40,7 +40,11 @@ class Sources:
         node, failures, found = self._node, self._failures, None
         skip = skip and all(id in failures and failures[id].corrupt
                             for id in feeding(node, partition))
-        for id in node.table.readable[partition]:
+        # Partitions with the same copies share a source, which then scans its history only once.
+        # Other partitions, and other storages, begin with another copy.
+        ids = node.table.readable[partition]
+        first = sum([int(id[1:]) for id in (node.id, *ids)]) % len(ids) if ids else 0
+        for id in ids[first:] + ids[:first]:
             if id != node.id and (id not in failures or node.now >= failures[id].until
                                   or skip and failures[id].skippable):
                 peer = self._links.reach(node, id)

@@ -320,3 +320,68 @@ def test_large_cluster_takes_no_time():
     after = balance.tweak(before, homes, ids[:3])
     assert process_time() - began < 20          # a second; a minute if it grows with the square
     assert len(all_filled(after).storages()) == 37
+
+
+# -- partners -------------------------------------------------------------------------------------
+def numbered(count, per_machine=1):
+    return {'S%d' % (n + 1): 'm%d' % (n // per_machine) for n in range(count)}
+
+
+def partners(table, id):
+    """Return how many partitions each other storage has in common with this one."""
+    return Counter(other for row in table.rows if id in row for other in row if other != id)
+
+
+def in_pairs(count):
+    """Return a table as NEO 2.1 created it."""
+    return PartitionTable(1, 1, 1, [{'S%d' % ((2 * row + n) % count + 1): U for n in range(2)}
+                                    for row in range(96)])
+
+
+@pytest.mark.parametrize('count, replicas, per_machine, fewest', [
+    (4, 1, 1, 3), (12, 1, 1, 11), (24, 1, 1, 8), (12, 2, 1, 11), (4, 1, 2, 2), (12, 1, 4, 8)])
+def test_new_cluster_spreads_partners(count, replicas, per_machine, fewest):
+    homes = numbered(count, per_machine)
+    new = balance.first(1, 100, replicas, homes)
+    for id in homes:
+        common = partners(new, id)
+        assert len(common) >= fewest and max(common.values()) - min(common.values()) <= 3
+    assert balance.may_lose(new, homes) == (replicas, replicas)
+
+
+@pytest.mark.parametrize('count, replicas', [(4, 0), (5, 1), (6, 1), (12, 1), (24, 1), (12, 2)])
+def test_consecutive_partitions_are_on_different_storages(count, replicas):
+    rows = balance.first(1, 100, replicas, numbered(count)).rows
+    assert all(one.keys().isdisjoint(other) for one, other in zip(rows, rows[1:]))
+
+
+def test_tweak_moves_nothing_only_to_spread_partners():
+    for count in 4, 12, 24:
+        assert balance.tweak(in_pairs(count), numbered(count)).rows == in_pairs(count).rows
+
+
+def test_added_storages_get_many_partners():
+    after = all_filled(balance.tweak(in_pairs(6), numbered(8)))
+    for id in 'S7', 'S8':
+        assert len(partners(after, id)) >= 6 and 'UUU' not in after.letters(id)
+
+
+def test_copies_of_a_lost_storage_are_rebuilt_by_many_from_many():
+    homes = numbered(12)
+    before = balance.first(1, 100, 1, homes)
+    del homes['S5']
+    for after in (balance.tweak(balance.dropped(before, ['S5']), homes),
+                  relieved(leaving(before, 'S5'), homes)):
+        sources = {id for rows in after.out_of_date.values() for row in rows
+                   for id in after.readable[row]}
+        assert len(sources - {'S5'}) == 11 and len(after.out_of_date) >= 9
+        assert all(max(partners(all_filled(after), id).values()) <= 3 for id in homes)
+
+
+def test_tweak_during_a_tweak_begins_no_other_copies():
+    for old, new in (2, 6), (4, 6), (6, 12), (12, 13):
+        moving = balance.tweak(in_pairs(old), numbered(new))
+        assert balance.tweak(moving, numbered(new)).rows == moving.rows
+        id, rows = next(iter(moving.out_of_date.items()))
+        moving = balance.settled(moving.filled([(row, id) for row in rows[::2]]))
+        assert balance.tweak(moving, numbered(new)).rows == moving.rows

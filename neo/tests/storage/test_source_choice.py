@@ -271,3 +271,24 @@ def test_where_a_source_has_its_copy_from_is_known_though_it_is_lost_half_way(sc
     assert filled(script)
     told = {it.storage for it in script.m.take(CopiedFrom).origins}
     assert told == {'S2', 'S3', 'S4'}
+
+
+def test_partitions_with_other_partners_are_copied_from_other_sources():
+    script = Script()
+    script.m = script.join()
+    script.recover(script.m, cells=Table(1, 1, 2, tuple(
+        (Cell('S1', int(CellState.OUT_OF_DATE)), Cell('S2', int(CellState.FEEDING)),
+         Cell('S%d' % (3 + row % 2), int(CellState.UP_TO_DATE)))
+        for row in range(PARTITIONS)), (), (), 0, NO_PACK))
+    sources = [Source(script), Source(script, 'S3', OTHER), Source(script, 'S4', ('::1', 30002))]
+    for source in sources:
+        source.announced()
+    fill(script, 13, 0, 1)
+    for source in reversed(sources):
+        source.connected()
+    for _ in range(20):
+        script.wait(.1)
+        for source in sources:
+            source.serve()
+    assert [{it.rows for it in source.asked} for source in sources] == [{(0,)}, set(), {(1,)}]
+    assert complete(script)[0] == complete(script)[1] == 13
