@@ -75,6 +75,9 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     `retry_after_vote` is false, `tpc_finish` raises FailedAfterVote instead of a retryable error.
     With `read_ahead`, loading an object also caches those that are likely to be needed next.
 
+    Reads prefer a copy on this machine, then one whose storage has the nearest `topology`, such as
+    'zone/machine'.
+
     If `pack_gc` is false, packs keep unreferenced objects, to which other databases may refer.  The
     cluster stores this setting, and applies it to every client's packs until an operator changes
     it.
@@ -99,7 +102,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
                  read_only=False, logfile=None, wait=True, wait_timeout=limits.WAIT_TIMEOUT,
                  server_sync=False, blob_dir=None, shared_blob_dir=False, blob_cache_size=None,
                  pack_gc=None, read_ahead=True, client=None, var=None, ca=None, cert=None,
-                 key=None, secret_file=None, slow_after=limits.SLOW, retry_after_vote=True):
+                 key=None, secret_file=None, slow_after=limits.SLOW, retry_after_vote=True,
+                 topology=None):
         if not here[0]:
             begin_anew()
         masters = parse_list(
@@ -118,6 +122,10 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
                 and name.isprintable()):
             raise ValueError('name must be the cluster name, 1 to %d printable characters, not %r'
                              % (limits.MAX_NAME, name))
+        if topology and not (isinstance(topology, str) and len(topology) <= limits.MAX_MACHINE
+                             and topology.isprintable()):
+            raise ValueError('topology must be a label of at most %d printable characters, not %r'
+                             % (limits.MAX_MACHINE, topology))
         blob_cache_size = None if blob_cache_size is None or shared_blob_dir else _amount(
             'blob_cache_size', int, blob_cache_size)
         try:
@@ -134,7 +142,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             random.Random(), name, masters, cache_size, wait_timeout,
             name='pid %d at %s' % (os.getpid(), socket.gethostname()),
             read_ahead=read_ahead, slow_after=slow_after,
-            read_only=read_only), self._log, secured)
+            read_only=read_only, topology=topology or ''), self._log, secured)
         self._restoring = Restoring(self._access)
         self._reads = Reads(self._access, self._restoring)
         self._history = History(self._access, self._restoring, self._reads)

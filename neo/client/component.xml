@@ -66,6 +66,13 @@
         automatically while those go unused.
       </description>
     </key>
+    <key name="topology" datatype=".config.label">
+      <description>
+        Where this application runs, such as `zone/machine`.  Reads prefer a copy on the same
+        machine, then the storage whose `topology` is equal or shares the most leading levels.
+        Default: none.
+      </description>
+    </key>
     <key name="ca" datatype=".config.path">
       <description>
         Certificate of the cluster's certificate authority (CA).  Together with `cert` and `key`, it
@@ -101,7 +108,7 @@
         fetched again when needed.  Default: no limit, or 1GB in a temporary directory.
       </description>
     </key>
-    <key name="client" datatype=".config.file_name">
+    <key name="client" datatype=".config.label">
       <description>
         Save the cache to a file with this name prefix, and load it at the next start.  Each process
         has its own file, no larger than `cache-size`.  Default: the cache is not saved.

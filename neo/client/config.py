@@ -49,8 +49,8 @@ def path(text):
     return text
 
 
-def file_name(text):
-    """The beginning of one."""
+def label(text):
+    """Return the text, unless it seems to contain quotes or a comment."""
     asked = question(text, False)
     if asked is not None:
         raise ValueError(asked)

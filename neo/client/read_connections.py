@@ -240,7 +240,6 @@ class ReadConnections:
         fault = why_not_be(connection.role, NodeKind.STORAGE)
         if fault or (answer.id, answer.cluster_id, answer.term, answer.session) != expected:
             raise ProtocolError(fault or 'another node answers at its address')
-        link.is_local = link.is_local or is_local
 
     # -- failures ---------------------------------------------------------------------------
     def _back_off(self, pool: Pool, error: BaseException) -> None:

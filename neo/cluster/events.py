@@ -20,7 +20,8 @@ def _slots(name, *fields, doc, optional=()):
 # -- events ---------------------------------------------------------------------------------
 Accepted = _slots('Accepted', 'connection', 'address', optional=['address'],
                   doc='Somebody has connected, from this (host, port).')
-Connected = _slots('Connected', 'connection', 'address', doc='What `Connect` asked for.')
+Connected = _slots('Connected', 'connection', 'address', 'local', optional=['local'],
+                   doc='What `Connect` asked for; `local`: the other side is on this machine.')
 ConnectFailed = _slots('ConnectFailed', 'address', 'reason', doc='What `Connect` asked for.')
 Received = _slots('Received', 'connection', 'packet', 'request_id', doc='A whole packet.')
 Closed = _slots('Closed', 'connection', 'reason', 'mismatch', optional=['mismatch'], doc="""The

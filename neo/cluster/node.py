@@ -50,7 +50,7 @@ class Peer:
 
     __slots__ = ('connection', 'address', 'outgoing', 'kind', 'id', 'identified', 'introduced',
                  'since', 'heard', 'pinged', 'silent', 'requests', 'last_request', 'unanswered',
-                 'data', 'version', 'role', 'mismatch')
+                 'data', 'version', 'role', 'mismatch', 'local')
 
     def __init__(self, connection, address, outgoing, now):
         self.connection = connection
@@ -70,6 +70,7 @@ class Peer:
         self.version = PRESENT      # of the protocol, which is spoken with it
         self.role = None            # of its certificate or secret; None: it has none
         self.mismatch = None        # see events.Closed
+        self.local = False          # an outgoing connection that stays on this machine
 
     @property
     def host(self):
@@ -200,6 +201,7 @@ class Node:
             self._accepted(Peer(event.connection, event.address, False, now))
         elif kind is events.Connected:
             peer = self.peers[event.connection] = Peer(event.connection, event.address, True, now)
+            peer.local = bool(event.local)
             self.connected(peer)
         elif kind is events.ConnectFailed:
             self.connect_failed(event.address, event.reason)

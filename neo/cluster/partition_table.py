@@ -10,6 +10,7 @@ from .placement import Placement
 
 READABLE = frozenset([CellState.UP_TO_DATE, CellState.FEEDING])
 WRITABLE = READABLE | {CellState.OUT_OF_DATE}
+STATES = {int(state): state for state in CellState}
 LETTERS = {CellState.UP_TO_DATE: 'U', CellState.OUT_OF_DATE: 'O', CellState.FEEDING: 'F',
            CellState.CORRUPTED: 'C'}
 
@@ -76,8 +77,8 @@ class PartitionTable:
         self.restoring = restoring
         self.key, self.partitions = TableKey(term, ptid), len(rows)
         self.placement = Placement(self.partitions)
-        self.rows = [dict(sorted(row.items(), key=lambda cell: node_order(cell[0])))
-                     for row in rows]
+        order = {id: node_order(id) for id in set().union(*rows)}.get
+        self.rows = [{id: row[id] for id in sorted(row, key=order)} for row in rows]
         self.disputes = tuple([it for it in disputes if it.row < self.partitions])
         # Tuples of storages per row, made once: every load and store looks here.
         self.readable = [tuple(s for s, state in row.items() if state in READABLE)
@@ -92,7 +93,7 @@ class PartitionTable:
     def unpack(cls, packed):
         """From the `Table` of the protocol."""
         return cls(packed.term, packed.ptid, packed.replicas,
-                   [{cell.storage: CellState(cell.state) for cell in row}
+                   [{cell.storage: STATES[cell.state] for cell in row}
                     for row in packed.rows], packed.masters, packed.cuts, packed.packed,
                    packed.last_pack, packed.leaving, packed.collects, packed.disputes,
                    packed.drained, packed.upstream, packed.restoring)

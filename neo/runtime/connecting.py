@@ -29,6 +29,7 @@ class Attempt:
         self.socket: Any = None
         self.sockaddr: Any = None                           # the candidate being tried
         self.reason = reason or 'the host name has no address'   # of the last failure
+        self.local = False              # it has connected to this machine
         self.timeout = limits.CONNECT_TIMEOUT / max(1, len(candidates))    # with each of them
         self._candidates = deque(candidates)
 
@@ -62,9 +63,12 @@ class Attempt:
             return None
         # If nothing listens on an ephemeral port, a socket can connect to itself there, and keep
         # the intended node from binding the port.
-        if peer == self.socket.getsockname():
+        own = self.socket.getsockname()
+        if peer == own:
             self.reason = 'nothing listens there'
             return False
+        # Connections to all of 127.0.0.0/8 come from 127.0.0.1.
+        self.local = peer[0] == own[0] or peer[0].startswith(('127.', '::ffff:127.'))
         tune(self.socket)
         return True
 
@@ -156,7 +160,7 @@ class Caller:
         connection = driver.add(partial(
             driver.connection, socket=attempt.socket, host=address[0],
             accepted=partial(self.reached.accepted, address, sockaddr)))
-        return [(now, events.Connected(connection.number, address))]
+        return [(now, events.Connected(connection.number, address, attempt.local))]
 
     def _late(self, attempt: Attempt) -> None:
         self._driver.unwatch(attempt.socket)

@@ -251,7 +251,7 @@ OPTIONS = [
     Option('database', 'd', path, 'SQLite file, or MySQL or MariaDB database', 'STRING',
            [STORAGE], default=DATABASE % ('CLUSTER', 'NAME')),
     Option('topology', None, machine, 'failure domain, such as a machine, rack or room. Copies of a'
-           ' partition are placed in different domains',
+           ' partition are placed in different domains, and clients prefer to read the nearest',
            'LABEL', [STORAGE], default='the host of its address'),
     Option('engine', 'e', choice('InnoDB', 'RocksDB'), 'storage engine for new MySQL or MariaDB'
            ' tables',

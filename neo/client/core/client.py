@@ -115,10 +115,9 @@ class Client(ClientNode):
         """Rows (None: all) grouped by a storage that can read them now: `[rows]`."""
         groups, readable, links = {}, self.table.readable, self.links
         for row in range(len(readable)) if rows is None else rows:
-            linked = [id for id in readable[row] if links.reach(id) is not None]
+            peer = links.any_of(readable[row], row)
             # One that nobody can read waits alone.
-            storage = next(iter([id for id in linked if not links.is_mute(id)]
-                                or linked or readable[row]), row)
+            storage = next(iter(readable[row]), row) if peer is None else peer.id
             groups.setdefault(storage, []).append(row)
         return [tuple(rows) for rows in groups.values()]
 

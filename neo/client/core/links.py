@@ -10,6 +10,7 @@ from ...cluster.node import check_announced
 from ...protocol import limits
 from ...protocol.packets import Abort, CannotReach, Ping
 from ...protocol.types import NodeKind, NodeState, Unreached
+from .reads.preference import FAR, nearness, preferences
 
 if TYPE_CHECKING:
     from .client import Client
@@ -21,7 +22,7 @@ class Link(Context):
     """A storage as it was announced, and the connection to it.  The context of Identify."""
 
     __slots__ = ('id', 'name', 'address', 'running', 'connecting', 'peer', 'session', 'back_off',
-                 'trouble', 'aborted', 'late', 'readers', 'is_local')
+                 'trouble', 'aborted', 'late', 'readers', 'topology', 'same_host', 'nearness')
 
     def __init__(self, info):
         self.id, self.name, self.address = info.id, info.name, info.address
@@ -34,7 +35,9 @@ class Link(Context):
         self.aborted = deque()          # (when, ttid): lately, on this connection
         self.late = False               # it keeps others waiting who do not need it
         self.readers = None             # as in its answer to Identify
-        self.is_local = False           # a read connection has reached its Unix socket
+        self.topology = ''
+        self.same_host = False          # its address is one of the client's machine
+        self.nearness = FAR
 
     def describe(self):
         """As people know it, and what is wrong with it."""
@@ -81,8 +84,13 @@ class CatchesUp(Context):
 
 class Links:
 
-    def __init__(self):
+    def __init__(self, topology=''):
+        self._topology = topology       # of this client
         self._links = {}                # id -> Link
+        # A table, and the storages of each partition in order of preference.  Other threads read
+        # this, so it is replaced and never changed.
+        self._ranked = None, ()
+        self._ranked_by = None          # the arguments of `preferences` that gave this order
         self._orphans = {}              # id -> ttids aborted while it was not connected
         self.mute = {}                  # id -> since when: nothing was heard, and a read has waited
         self.unreachable = UnreachableReport()
@@ -92,28 +100,54 @@ class Links:
         link = self._links.get(id)
         return None if link is None else link.peer
 
-    def any_of(self, ids, turn):
-        """The peer of one of these storages, or None: by turns, so that all copies are read from,
-        and who says nothing last."""
-        count, mute, links = len(ids), None, self._links
-        for i in range(count):
-            id = ids[(turn + i) % count]
+    # -- which copy is read ---------------------------------------------------------------------
+    def rank(self, client):
+        """Decide which copies to prefer, after the table or a storage may have changed."""
+        table, (_, order) = client.table, self._ranked
+        if table is None:
+            return
+        near = {id: link.nearness for id, link in self._links.items() if link.nearness != FAR}
+        inputs = table.readable, near, int(client.id[1:]) - 1 if client.id else 0
+        if inputs != self._ranked_by:
+            self._ranked_by, order = inputs, preferences(*inputs)
+        self._ranked = table, order
+
+    def for_reading(self, table, partition):
+        """Return the peer of the storage to read this partition from; None if all are disconnected
+        or mute.  Any thread may call this without the lock."""
+        ranked, order = self._ranked
+        for id in (order if table is ranked else table.readable)[partition]:
+            link = self._links.get(id)
+            peer = link and link.peer
+            if peer is not None:
+                since = self.mute.get(id)
+                if since is None or peer.heard > since:
+                    return peer
+        return None
+
+    def any_of(self, ids, partition):
+        """Return the peer of the one of these storages that is preferred for this partition, a mute
+        one last; None if none is connected."""
+        mute, links = None, self._links
+        for id in *self._ranked[1][partition], *ids:
             link = links.get(id)
-            if link is not None and link.peer is not None:
+            if link is not None and link.peer is not None and id in ids:
                 if not (self.mute and self.is_mute(id)):
                     return link.peer
                 mute = mute or link.peer
         return mute
 
-    def for_reading(self, table, partition):
-        """Return the peer of the storage to read this partition from, or None.  Any thread may call
-        this without the lock."""
-        for id in table.readable[partition]:
-            link = self._links.get(id)
-            if link is not None and link.peer is not None and id not in self.mute:
-                return link.peer
-        return None
+    def _locate(self, client, host, local):
+        """Record whether this host is the client's machine, for all its storages at once."""
+        changed = [link for link in self._links.values()
+                   if link.same_host != local and link.address and link.address[0] == host]
+        for link in changed:
+            link.same_host = local
+            link.nearness = nearness(local, self._topology, link.topology)
+        if changed:
+            self.rank(client)
 
+    # -- the state of a link --------------------------------------------------------------------
     def is_running(self, id):
         """Return whether the primary reports this storage as running, connected or not."""
         link = self._links.get(id)
@@ -183,7 +217,8 @@ class Links:
         if link is None:
             link = self._links[info.id] = Link(info)
             check_announced(self._links)
-        link.name, link.address = info.name, info.address
+        link.name, link.address, link.topology = info.name, info.address, info.topology
+        link.nearness = nearness(link.same_host, self._topology, link.topology)
         link.running = info.address is not None and (
             info.state in (NodeState.RUNNING, NodeState.PENDING))
         if not link.running:
@@ -222,6 +257,7 @@ class Links:
         for link in self._connecting_to(peer.address):
             if not any(other.data is link for other in client.peers.values()):
                 peer.kind, peer.data = NodeKind.STORAGE, link
+                self._locate(client, peer.host, peer.local)
                 client.greet(peer, link)
                 return
         client.close(peer)              # gone meanwhile

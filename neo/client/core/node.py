@@ -52,7 +52,7 @@ class ClientNode(Node):
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='',
-                 read_ahead=False, slow_after=limits.SLOW, read_only=False):
+                 read_ahead=False, slow_after=limits.SLOW, read_only=False, topology=''):
         super().__init__(rnd)
         self.phase = ClusterState.RECOVERING
         self.cluster, self.name, self.read_only = cluster, name, read_only
@@ -84,7 +84,7 @@ class ClientNode(Node):
         self.ttids = id_blocks.ttids(amounts.ttids_ahead)
         self.oids = id_blocks.oids(amounts.oids_ahead)
         self.links, self.operations, self.outcomes, self.imports = (
-            Links(), Operations(), Outcomes(), ImportQueue())
+            Links(topology), Operations(), Outcomes(), ImportQueue())
         self.promises = Promises()
         self.restoring = Batching()
         self.activity, self.slow = metrics.Activity(), metrics.Slow(slow_after)
@@ -266,6 +266,7 @@ class ClientNode(Node):
     # -- the table ----------------------------------------------------------------------------
     def use_table(self, table):
         former, self.table = self.table, table
+        self.links.rank(self)
         self.routing = Routing(table, self.links.takes)
         if self.taken is None:
             self.taken = table.key      # who joins has the present one

@@ -108,6 +108,7 @@ def nodes_changed(client, peer, packet, request_id):
             client.links.announced(client, info)
     for id in packet.removed:
         client.links.removed(client, id, 'it was removed')
+    client.links.rank(client)
 
 
 @handles(TableChanged, sender=NodeKind.MASTER)

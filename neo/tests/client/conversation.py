@@ -76,6 +76,7 @@ class Conversation(driven.Driven):
         self.connections = 0
         self.ids = ['S%d' % (i + 1) for i in range(storages)]
         self.table = first(1, partitions, replicas, {id: id for id in self.ids})
+        self.topologies = {}            # by storage
         self.next_ttid, self.next_oid = FIRST_TTID, 100
         self.start()
 
@@ -97,12 +98,12 @@ class Conversation(driven.Driven):
         """As ZODB does at the last snapshot."""
         return self.do('load_before', oid, self.client.last_tid + 1)
 
-    def accepts(self, address):
+    def accepts(self, address, local=False):
         """The connection that the client has asked for."""
         self.connecting.remove(address)
         self.connections += 1
         peer = self.parties[self.connections] = Peer(self, self.connections)
-        self.step(events.Connected(self.connections, address))
+        self.step(events.Connected(self.connections, address, local))
         return peer
 
     def address(self, id):
@@ -114,8 +115,8 @@ class Conversation(driven.Driven):
         _, answer = master.hears(Identify)
         answer(Identify.Answer('M1', id, CLUSTER_ID, history, term, 0, last_tid, 2))
         master.says(NodesChanged(tuple(
-            NodeInfo(id, NodeKind.STORAGE, self.address(id), NodeState.RUNNING, 'store-' + id, '',
-                     '', '')
+            NodeInfo(id, NodeKind.STORAGE, self.address(id), NodeState.RUNNING, 'store-' + id,
+                     self.topologies.get(id, ''), '', '')
             for id in self.ids), ()))
         master.says(TableChanged(self.table.pack()))
         return master
@@ -148,9 +149,9 @@ class Conversation(driven.Driven):
         self.gives_ids()
         return storages
 
-    def meet(self, id):
+    def meet(self, id, local=False):
         """Storage `id` accepts the client."""
-        peer = self.accepts(self.address(id))
+        peer = self.accepts(self.address(id), local)
         identify, answer = peer.hears(Identify)
         answer(Identify.Answer(id, identify.id, CLUSTER_ID, HISTORY, 1, 7, 0, 2))
         return peer

@@ -27,9 +27,10 @@ def test_copies_with_different_broken_records_mend_each_other(how: Any) -> None:
     sim = two()
     before = sim.primary().tables.in_force
     if how == 'read':
-        sim.kill('C1')                          # nothing is in its cache
-        sim.restart('C1')
-        sim.wait(sim.do('C1', read_all(sim)))
+        for _ in range(3):                      # successive clients read different copies
+            sim.kill('C1')                      # nothing is in its cache
+            sim.restart('C1')
+            sim.wait(sim.do('C1', read_all(sim)))
         sim.run_for(3)
     else:
         sim.neoctl.check(CheckedRow(0, 'S1' if 'reference' in how else None))

@@ -51,9 +51,11 @@ class Read(Operation):
         self.asked = 0.0                # … and when
         self.patient = limits.READ_PATIENCE     # seconds until another storage is tried
 
+    def partition(self, client: 'Client') -> int:
+        return client.table.placement.of_oid(self.id)
+
     def candidates(self, client: 'Client') -> Sequence[str]:
-        table = client.table
-        return table.readable[table.placement.of_oid(self.id)]
+        return client.table.readable[self.partition(client)]
 
     def ids(self) -> tuple[int, ...]:
         """Return the ids in the request, which is not sent if one is out of range."""
@@ -71,7 +73,7 @@ class Read(Operation):
         untried = candidates
         if self.tried:
             untried = [id for id in candidates if id not in self.tried]
-        peer = client.links.any_of(untried, self.id)
+        peer = client.links.any_of(untried, self.partition(client))
         if peer is None:
             self.nowhere(client, candidates)
         else:

@@ -133,8 +133,8 @@ class TransactionInfo(Read):
     def __init__(self, tid):
         super().__init__(None, tid)
 
-    def candidates(self, client):
-        return client.table.readable[client.table.placement.of_tid(self.id)]
+    def partition(self, client):
+        return client.table.placement.of_tid(self.id)
 
     def ids(self):
         return self.id, self.id + 1

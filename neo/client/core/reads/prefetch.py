@@ -41,10 +41,13 @@ class Prefetches:
         missing = [oid for oid in dict.fromkeys(oids) if 0 <= oid < CHUNKS and (
             oid not in self.coming and not cache.holds(oid, before, heard))]
         by_peer: dict[Peer | None, list[int]] = {}
-        for oid in missing:
-            peer = client.links.any_of(table.readable[table.placement.of_oid(oid)], oid) if (
-                client.phase == ClusterState.RUNNING) else None
-            by_peer.setdefault(peer, []).append(oid)
+        if client.phase == ClusterState.RUNNING:
+            partitions = table.placement.of_oids(missing)
+            peers = {it: client.links.any_of(table.readable[it], it) for it in set(partitions)}
+            for oid, partition in zip(missing, partitions):
+                by_peer.setdefault(peers[partition], []).append(oid)
+        else:
+            by_peer[None] = missing
         for peer, some in by_peer.items():
             if peer is not None and peer.knows(LoadSome):
                 for start in range(0, len(some), limits.LOADS_AT_ONCE):

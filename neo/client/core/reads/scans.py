@@ -33,6 +33,9 @@ class RowsRead(Read):
         super().__init__(packet, 0)
         self.partitions, self.storage = partitions, storage
 
+    def partition(self, client: 'Client') -> int:
+        return self.partitions[0]
+
     def candidates(self, client: 'Client') -> Sequence[str]:
         readable, partitions = client.table.readable, self.partitions
         found = [s for s in readable[partitions[0]] if all(s in readable[p] for p in partitions)]
