@@ -24,10 +24,10 @@ class Session:
 
     __slots__ = 'core', 'threads', 'readers', 'ready', 'inherited'
 
-    def __init__(self, core, threads, readers):
+    def __init__(self, core, threads, readers=None):
         self.core = core
         self.threads = threads
-        self.readers = readers          # its ReadConnections
+        self.readers = readers          # its ReadConnections; a standby's follower has none
         self.ready = False              # it has met the cluster, and ZODB knows what it said
         self.inherited = False          # by a child process
 
