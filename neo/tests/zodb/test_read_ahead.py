@@ -1,0 +1,85 @@
+"""Read-ahead through real readers: the round trips that cold clients need."""
+import random
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import transaction
+import ZODB
+from persistent.mapping import PersistentMapping
+from zc.zlibstorage import ZlibStorage
+
+from ...client.core.reads import snapshot_reads
+from ...client.core.reads.loads import LoadObject
+from ..counting import calls_of
+from ..daemons import Cluster, wait_for
+
+OBJECTS = 6000
+
+
+@pytest.fixture(scope='module')
+def site() -> Iterator[tuple[Cluster, list[bytes]]]:
+    """A cluster with compressed objects that refer to nothing, and their oids."""
+    with Cluster(storages=3, replicas=1) as cluster:
+        db = ZODB.DB(ZlibStorage(cluster.client()))
+        with db.transaction() as connection:
+            objects = [PersistentMapping(text='text %d ' % i * 20) for i in range(OBJECTS)]
+            for it in objects:
+                connection.add(it)
+        oids = [it._p_oid for it in objects]
+        db.close()
+        yield cluster, oids
+
+
+def trips(cluster: Cluster, oids: list[bytes], numbers: Any, **options: Any) -> int:
+    """Load these objects with a new client, and return how often it had to wait."""
+    db = ZODB.DB(ZlibStorage(cluster.client(**options)))
+    try:
+        connection = db.open(transaction.TransactionManager())
+        with calls_of(snapshot_reads.accept) as waits:
+            for number in numbers:
+                assert connection.get(oids[number])['text'] == 'text %d ' % number * 20
+        return len(waits)
+    finally:
+        db.close()
+
+
+def test_a_page_that_another_client_has_rendered(site: Any) -> None:
+    page = random.Random(1).sample(range(0, OBJECTS, 16), 300)
+    assert trips(*site, page) > 100
+    wait_for(lambda: trips(*site, page) <= 10, 'the readers to learn the trail')
+
+
+def test_consecutive_objects(site: Any) -> None:
+    assert 0 < trips(*site, range(3000, 4000)) <= 50
+
+
+def test_without_read_ahead_each_load_is_one_request_to_a_reader(site: Any) -> None:
+    with calls_of(LoadObject.__init__) as unexpected:
+        cluster, oids = site
+        storage = cluster.client(read_ahead=False)
+        before = (int.from_bytes(storage.lastTransaction(), 'big') + 1).to_bytes(8, 'big')
+        wait_for(lambda: all(map(storage._access.core.links.reach, ('S1', 'S2', 'S3'))), 'links')
+        for oid in oids[:200]:
+            storage.loadBefore(oid, before)
+    statistics = storage.cache_statistics()
+    assert not unexpected and (statistics['misses'], statistics['along']) == (200, 0)
+
+
+def test_an_object_that_was_read_ahead_follows_later_commits(site: Any) -> None:
+    cluster, oids = site
+    one, other = (ZODB.DB(ZlibStorage(cluster.client(server_sync=True))) for _ in range(2))
+    manager = transaction.TransactionManager()
+    old = one.open(manager)
+    for oid in oids[5000:5040]:
+        old.get(oid)._p_activate()
+    with other.transaction() as connection:
+        for oid in oids[5040:5200]:
+            connection.get(oid)['changed'] = True
+    with one.transaction() as connection:
+        assert all('changed' in connection.get(oid) for oid in oids[5040:5100])
+    assert not any('changed' in old.get(oid) for oid in oids[5040:5200])
+    manager.begin()
+    assert all('changed' in old.get(oid) for oid in oids[5040:5200])
+    one.close()
+    other.close()
