@@ -152,6 +152,21 @@ def test_an_impossible_record_is_ignored(record: Found) -> None:
     assert t.accept(t.plan(1, 13), answer(record)) is None and not len(t.client.cache)
 
 
+def test_impossible_guesses_are_ignored() -> None:
+    t = Thread()
+    t.accept(t.plan(1, expected=(1, 2, 3)), answer(found(2, 11), found(3), found(3), found(4)))
+    assert list(t.client.cache.newest) == [3] and len(t.client.cache) == 1
+
+
+def test_guesses_stay_within_the_cache_size_and_may_have_arrived_meanwhile() -> None:
+    t = Thread(cache_size=10_000)
+    planned = t.plan(1, expected=tuple(range(1, 100)))
+    t.reads(range(99, 100))
+    assert t.accept(planned, answer(*map(found, range(1, 100)))) == (5, None)
+    cache = t.client.cache
+    assert len(cache) == len(cache.newest) == 32 and cache.size <= 10_000
+
+
 def test_guesses_are_kept_although_the_needed_object_is_missing() -> None:
     t = Thread(storages=2)
     assert t.accept(t.plan(2, expected=(2, 3)), None, answer(found(3))) is None

@@ -176,6 +176,21 @@ class Cache:
             self._shrink()
         return new
 
+    def add_guesses(self, records):
+        """Keep the current revisions, as `Found`, of objects that were read ahead and are not
+        cached.  This is `add` for its most frequent case, in half the time."""
+        newest, small = self.newest, self._small
+        for oid, tid, encoding, checksum, data in records:
+            entry = Entry(oid, tid, None, encoding, checksum, data, None)
+            entry.uses, entry.queue = UNUSED, small
+            newest[oid] = entry
+            small.entries.append(entry)
+            small.size += entry.size
+        small.alive += len(records)
+        self.added += len(records)
+        self.along += len(records)
+        self._shrink()
+
     # -- what outlives the process ------------------------------------------------------------
     def entries(self):
         """All of them, and holes; those that would leave first are first."""

@@ -15,14 +15,14 @@ class Changes:
     def __init__(self, most: int = CHANGES) -> None:
         self.since = 0
         self._most = most
-        self._tids: dict[int, list[int]] = {}           # oid -> tids that have changed it, sorted
+        self.tids: dict[int, list[int]] = {}            # oid -> tids that have changed it, sorted
         self._order: deque[tuple[int, Sequence[int]]] = deque()
         self._count = 0                                 # of oids in it
 
     def forget(self, tid: int) -> None:
         """Record that the changes up to `tid` are unknown."""
         self.since = tid + 1
-        self._tids.clear()
+        self.tids.clear()
         self._order.clear()
         self._count = 0
 
@@ -32,7 +32,7 @@ class Changes:
         if len(oids) > self._most:
             self.forget(tid)
             return
-        tids = self._tids
+        tids = self.tids
         for oid in oids:
             if oid in tids:
                 tids[oid].append(tid)
@@ -48,15 +48,15 @@ class Changes:
         self.since = tid + 1
         self._count -= len(oids)
         for oid in oids:
-            changed = self._tids[oid]
+            changed = self.tids[oid]
             if len(changed) == 1:
-                del self._tids[oid]
+                del self.tids[oid]
             else:
                 del changed[0]
 
     def after(self, oid: int, tid: int) -> int | None:
         """Return the first transaction above `tid` that changed this object, or None."""
-        changed = self._tids.get(oid)
+        changed = self.tids.get(oid)
         if changed is None or changed[-1] <= tid:
             return None
         return changed[bisect_right(changed, tid)]

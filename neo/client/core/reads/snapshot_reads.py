@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 from ....cluster.node import Peer
 from ....protocol.limits import TRAIL
 from ....protocol.packets import LeaveTrail, ReadSnapshot
-from ....protocol.types import CHUNKS, ClusterState
+from ....protocol.types import CHUNKS, ClusterState, Found
+from .cache import Entry
 from .read_ahead import Walk
 
 if TYPE_CHECKING:
@@ -69,17 +70,12 @@ def accept(client: 'Client', walk: Walk, planned: tuple[Peer, Requests],
             continue
         if packet.trail_of is not None:
             walk.expected = answer.trail[:len(answer.trail) // 8 * 8]
-        asked = frozenset(packet.others)
-        for oid, tid, encoding, checksum, data in answer.records:
-            is_guess = oid in asked
-            if tid >= before or not is_guess and oid != packet.oid:
-                break
-            next_tid = changes.after(oid, tid)
-            if next_tid is not None and next_tid < before:
-                break           # this client knows better
-            entry = cache.add(oid, tid, next_tid, encoding, checksum, data, None, is_guess)
-            if not is_guess:
-                needed = entry, tid, next_tid, entry.encoding, entry.checksum, entry.data or data
+        records = answer.records
+        if records and records[0].oid == packet.oid:
+            entry = _keep(client, records[0], before, False)
+            if entry is not None:
+                needed = (entry, entry.tid, entry.next_tid, entry.encoding, entry.checksum,
+                          entry.data or records[0].data)        # it may have been evicted at once
                 seconds = client.now - began
                 cache.misses += 1
                 client.activity.reads.add(seconds)
@@ -87,7 +83,28 @@ def accept(client: 'Client', walk: Walk, planned: tuple[Peer, Requests],
                     client.slow.read_by_reader(client, entry, peer, seconds)
                 if packet.trail_of is not None or packet.others or len(requests) > 1:
                     walk.used.append(entry)
+        if packet.others:
+            asked, plain = set(packet.others), []
+            for record in records:
+                oid = record[0]
+                if oid in asked:
+                    asked.remove(oid)
+                    if oid in changes.tids or oid in cache.newest or record[1] >= before:
+                        _keep(client, record, before, True)
+                    else:
+                        plain.append(record)
+            cache.add_guesses(plain)
     return needed
+
+
+def _keep(client: 'Client', record: Found, before: int, is_guess: bool) -> Entry | None:
+    """Cache a revision, unless it cannot be the last one below `before`."""
+    oid, tid, encoding, checksum, data = record
+    next_tid = client.changes.after(oid, tid)
+    if tid >= before or next_tid is not None and next_tid < before:
+        return None
+    entry: Entry = client.cache.add(oid, tid, next_tid, encoding, checksum, data, None, is_guess)
+    return entry
 
 
 def trails(client: 'Client', walk: Walk, serves: Serves,
