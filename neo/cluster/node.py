@@ -152,6 +152,7 @@ class Node:
         self.waiting = {}
         self.watched = 0.0          # when silent peers were looked for
         self.batch = events.Batch()
+        self.holds_back = False     # some packets are delayed: see `send_held_back`
         self._complaints = Complaints()
         self._lines = Complaints(limits.MAX_CLIENT_LINES)   # about clients
         self._then = {}             # name of a timer -> what is called with this node when it comes
@@ -277,6 +278,9 @@ class Node:
     def timer(self, name):
         pass
 
+    def send_held_back(self, peer):
+        """Send the packets that were delayed for `peer`, which nothing may overtake."""
+
     def disk(self):
         """`(free, size)` in bytes; None where that is not known."""
         return None, None
@@ -301,6 +305,8 @@ class Node:
         """Nothing is sent to who does not know this packet."""
         if packet.introduced > peer.version:
             return
+        if self.holds_back:
+            self.send_held_back(peer)
         self.batch.effects.append(events.Send(peer.connection, packet, request_id))
 
     def ask(self, peer, packet, context=None):
@@ -313,10 +319,14 @@ class Node:
         peer.last_request += 1
         request_id = peer.last_request
         peer.requests[request_id] = packet.Answer.code, context
+        if self.holds_back:
+            self.send_held_back(peer)
         self.batch.effects.append(events.Send(peer.connection, packet, request_id))
 
     def answer(self, peer, request_id, packet):
         peer.unanswered -= 1
+        if self.holds_back:
+            self.send_held_back(peer)
         self.batch.effects.append(events.Send(peer.connection, packet, request_id))
 
     def refuse(self, peer, request_id, error, message):
@@ -342,6 +352,8 @@ class Node:
         """Close after what was sent; `lost` is not called, that of its requests is."""
         if self._take_out(peer.connection) is not None:
             self._orphan(peer)
+            if self.holds_back:
+                self.send_held_back(peer)
             self.batch.effects.append(events.Close(peer.connection))
 
     def part(self, peer, reason):

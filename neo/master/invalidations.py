@@ -20,13 +20,13 @@ TIMER = 'invalidations'
 
 class Invalidations:
     """The master calls `send_to` before it sends anything to a peer or closes it, `flush` before it
-    admits a client or exits, and `end_turn` at the end of a turn if some are `pending`."""
+    admits a client or exits, and `end_turn` at the end of a turn if it `holds_back`."""
 
     def __init__(self, node: Node, members: Members, amounts: limits.Amounts) -> None:
         self._node, self._members, self._amounts = node, members, amounts
-        self.pending: list[Shared] = []         # in tid order
+        self._pending: list[Shared] = []         # in tid order
         self._next: dict[Peer, int] = {}        # client -> index of the first one that it lacks
-        self._size = 0                  # transactions and oids in `pending`
+        self._size = 0                  # transactions and oids in `_pending`
         self._due = 0.0                 # until then, invalidations are held back
         self._timer_is_set = False
 
@@ -38,19 +38,20 @@ class Invalidations:
         size = sum([1 + len(oids) for _, oids in changes])
         if self._size + size > limits.INVALIDATIONS_HELD:
             self.flush()
-        if not self.pending:
+        if not self._pending:
             self._next = dict.fromkeys(clients.values(), 0)
-        self.pending += [Shared(Invalidate(tid, without_chunks(oids))) for tid, oids in changes]
+        self._pending += [Shared(Invalidate(tid, without_chunks(oids))) for tid, oids in changes]
         self._size += size
+        self._node.holds_back = True
         if author in self._next:
-            self._next[author] = len(self.pending)
+            self._next[author] = len(self._pending)
 
     def send_to(self, peer: Peer) -> None:
-        end = len(self.pending)
+        end = len(self._pending)
         start = self._next.get(peer, end)
         if start < end:
             self._next[peer] = end
-            self._node.batch.effects.append(Broadcast([peer.connection], self.pending[start:]))
+            self._node.batch.effects.append(Broadcast([peer.connection], self._pending[start:]))
 
     def end_turn(self) -> None:
         if self._node.now >= self._due or self._size > limits.INVALIDATIONS_HELD:
@@ -60,8 +61,9 @@ class Invalidations:
             self._node.set_timer(TIMER, self._due, lambda node: self.flush())
 
     def flush(self) -> None:
-        pending, starts = self.pending, self._next
-        self.pending, self._next, self._size, self._timer_is_set = [], {}, 0, False
+        pending, starts = self._pending, self._next
+        self._pending, self._next, self._size, self._timer_is_set = [], {}, 0, False
+        self._node.holds_back = False
         if not pending:
             return
         for start, peers in groupby(sorted(starts, key=starts.__getitem__), starts.__getitem__):

@@ -170,32 +170,16 @@ class Master(Node):
     decides_late = True
 
     def ready(self):
-        self._tell_orphans()
+        if self._orphans:
+            self._tell_orphans()
         while self.tables.hold_own():
             self._tell_orphans()
-        if self.invalidations.pending:
+        if self.holds_back:
             self.invalidations.end_turn()
         return super().ready()
 
-    # Nothing overtakes the invalidations that are held back for a client.
-    def send(self, peer, packet, request_id=0):
-        if self.invalidations.pending:
-            self.invalidations.send_to(peer)
-        super().send(peer, packet, request_id)
-
-    def ask(self, peer, packet, context=None):
-        if self.invalidations.pending:
-            self.invalidations.send_to(peer)
-        super().ask(peer, packet, context)
-
-    def answer(self, peer, request_id, packet):
-        if self.invalidations.pending:
-            self.invalidations.send_to(peer)
-        super().answer(peer, request_id, packet)
-
-    def close(self, peer):
+    def send_held_back(self, peer):
         self.invalidations.send_to(peer)
-        super().close(peer)
 
     def exit(self, status, message=''):
         self.invalidations.flush()

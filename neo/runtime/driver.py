@@ -120,7 +120,9 @@ class Driver:
             if connection is not None and mask == connection.mask == IN and not connection.held:
                 alone = self._receive(connection)
                 if alone is not None:
-                    self._turn_for_one(now, connection, *alone)
+                    node.step(now, events.Received(connection.number, *alone))
+                    if node.decides_late or node.has_effects():
+                        self.act()
                     return
                 ready = ()
                 self._backlog[connection.number] = connection
@@ -134,19 +136,22 @@ class Driver:
             if self._slices.next() <= clock.now():
                 self._slice(node.background[0])
 
-    def _turn_for_one(self, now, connection, packet, request_id):
-        node = self.node
-        node.step(now, events.Received(connection.number, packet, request_id))
-        if node.decides_late or node.has_effects():
-            self.act()
-
     def act(self):
         """Do what the node wants done of what was called on it."""
         batch = self.node.ready()
-        if len(batch.effects) == 1 and not batch.commit and self._send_alone(batch.effects[0]):
-            return
-        carry_out(batch, self.node.commit, self._do)
-        self._flush_all()
+        effects = batch.effects
+        if batch.commit:
+            self.node.commit()
+            batch.commit = False
+        # Somebody waits for the first packet: it leaves at once, unless it can share a write.
+        if effects and (len(effects) == 1 or type(effects[0]) is type(effects[1]) is events.Send
+                        and effects[0].connection != effects[1].connection
+                        and effects[0].packet is not effects[1].packet) and (
+                self._send_alone(effects[0])):
+            del effects[0]
+        if effects or self._unflushed:
+            carry_out(batch, self.node.commit, self._do)
+            self._flush_all()
 
     def show_life(self):
         """What takes long in a turn calls this again and again, as long as it gets on.  So nobody
@@ -282,8 +287,6 @@ class Driver:
         if connection.queued:
             self._added += len(frame)
             self._unflushed[connection.number] = connection
-        if self._unflushed:             # `show_life` may have left something
-            self._flush_all()
         return True
 
     def _refuse_to_send(self, connection, effect, reason):

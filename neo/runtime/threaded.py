@@ -95,11 +95,13 @@ class ThreadedNode(Background):
 
     def _take_in(self):
         # Not left to a thread that reads: it may have to wait for the processor before it does.
-        self._turn(self._driver.poll(0))
+        self.node.now = now = clock.now()
+        due = self._driver.next() <= now
         for _ in range(MOST_TURNS):     # each takes a part only, if there is much
             ready = self._driver.poll(0)
-            if not ready and not self._driver.has_more():
+            if not (ready or due or self._driver.has_more()):
                 break
+            due = False
             self._turn(ready)
         if self._polls:
             self._wake_reader()

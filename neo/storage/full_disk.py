@@ -38,8 +38,10 @@ def low(size: int) -> int:
 
 def _is_of_a_pack(records: Sequence[Record], transactions: Sequence[Metadata]) -> bool:
     """Recognize the deletions that a pack has to write before it can free any space."""
-    return (all([record.encoding == Encoding.COLLECTED for record in records])
-            and all([transaction.status == PACKED for transaction in transactions]))
+    for record in records:
+        if record.encoding != Encoding.COLLECTED:
+            return False
+    return all([transaction.status == PACKED for transaction in transactions])
 
 
 class Space:

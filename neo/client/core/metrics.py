@@ -76,6 +76,9 @@ class ConflictReports:
 
     def __init__(self) -> None:
         self._unsent: ConflictTable | None = None       # while there is one, the timer is set
+        # Further conflicts of objects in `_unsent`: oid -> [class name, met, microseconds].  Other
+        # transactions wait while a conflict is counted.
+        self._repeated: dict[int, list[Any]] = {}
 
     def met(self, client: 'Client', transaction: Transaction,
             conflicts: Sequence[tuple[Any, ...]]) -> None:
@@ -84,9 +87,17 @@ class ConflictReports:
         client.activity.conflicts += len(conflicts)
         waited = max(0.0, transaction.took - transaction.took_to_conflict)
         transaction.took_to_conflict = transaction.took
+        microseconds = int(waited * 1e6 / len(conflicts))
         for oid, *_ in conflicts:
-            self._add(client, Conflicts(oid, _class_of(client, transaction, oid), 1, 0,
-                                        int(waited * 1e6 / len(conflicts)) & MAX_ID))
+            repeated = self._repeated.get(oid)
+            if repeated is not None:
+                repeated[1] += 1
+                repeated[2] += microseconds
+                continue
+            name = _class_of(client, transaction, oid)
+            self._add(client, Conflicts(oid, name, 1, 0, microseconds & MAX_ID))
+            if name and len(self._repeated) < CONFLICTS_KEPT:
+                self._repeated[oid] = [name, 0, 0]
 
     def not_resolved(self, client: 'Client', transaction: Transaction, oid: int) -> None:
         """Record that the transaction fails because of a conflict that it has `met`."""
@@ -105,6 +116,10 @@ class ConflictReports:
         if client.primary is None:
             self._send_soon(client)
         elif self._unsent is not None:
+            for oid, (name, met, microseconds) in self._repeated.items():
+                if met:
+                    self._add(client, Conflicts(oid, name, met, 0, microseconds & MAX_ID))
+            self._repeated.clear()
             client.send(client.primary, ConflictsMet(self._unsent.most()))
             self._unsent = None
 

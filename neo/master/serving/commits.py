@@ -117,6 +117,8 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
 def check_oids(packet: Finish, most: int) -> int:
     """Return the highest oid written, chunks excluded.  Raises Refused if one is above `most`."""
     highest = 0
+    if not packet.imposed and (last := max(packet.oids, default=0)) <= most < CHUNKS:
+        return last                     # as nearly always: no import, and no chunks
     for oids in (packet.oids, *[imported.oids for imported in packet.imposed]):
         for written in oids, without_chunks(oids):
             last = max(written, default=0)

@@ -162,12 +162,14 @@ class SqlWrites(Engine):
     def _add_records(self, tid, records):
         inline, others = self._revisions(tid, records)
         oids = {oid for oid, at in (*inline, *others)}
-        self._count(oids - self._counted)
-        if len(self._counted) > COUNTED:
-            self._counted.clear()
-        self._counted |= oids
+        if not oids <= self._counted:
+            self._count(oids - self._counted)
+            if len(self._counted) > COUNTED:
+                self._counted.clear()
+            self._counted |= oids
         self._write_many(self._sql.add_inline, [key + row for key, row in inline.items()])
-        self._write_many(self._sql.add_record, [key + row for key, row in others.items()])
+        if others:
+            self._write_many(self._sql.add_record, [key + row for key, row in others.items()])
 
     def _add_metadata(self, ttid, tid, metadata):
         found = {}

@@ -4,9 +4,11 @@ from typing import Any
 import pytest
 
 from ...client.core.commit.retry import BeginAgain
+from ...cluster.references import class_name
 from ...protocol.checksum import checksum
 from ...protocol.packets import Conflict, ConflictsMet, Finish, Load, TellActivity, Vote
 from ...protocol.types import Conflicts, Durations, ErrorCode, ObjectSerial, Spent
+from ..counting import calls_of
 from .conversation import METADATA, Conversation, begun, record
 
 
@@ -172,6 +174,23 @@ def test_conflicts_are_told_with_their_class_and_the_time_that_they_took() -> No
                                         (None, 'app.Folder', 1, 1), (None, 'app.Page', 1, 0)]
     assert {round(it.microseconds / 1e6, 3) for it in found} == {.25}
     assert not reported(c)
+
+
+def test_the_class_of_a_hot_object_is_looked_up_once_per_report() -> None:
+    c, storage = up()
+    for _ in range(2):
+        with calls_of(class_name) as lookups:
+            for _ in range(3):
+                txn = c.begin()
+                c.do('store', txn, record(1, 5)._replace(data=b'capp\nPage\n.'))
+                c.do('vote', txn, METADATA)
+                later(c, .1)
+                storage.says(Conflict(txn.ttid, 0, (ObjectSerial(1, 8),)))
+                c.do('abort', txn)
+        found = reported(c)
+        assert len(lookups) == 1
+        assert [it[:4] for it in found] == [(1, 'app.Page', 3, 0), (None, 'app.Page', 3, 0)]
+        assert found[0].microseconds / 1e6 == pytest.approx(.3, abs=.02)
 
 
 def test_reads_that_the_application_has_waited_for() -> None:

@@ -176,7 +176,7 @@ class Transaction:
     def wait(self, client: 'Client', internal: bool) -> Operation:
         previous, operation = self.operation, Waiting(self, internal)
         self.operation = operation
-        if previous is not None:          # its thread may have been interrupted
+        if previous is not None and not previous.done:      # its thread may have been interrupted
             previous.fail(client, NEOStorageError('%r is now awaited by another call' % self))
         client.operations.wait_for(client, operation)
         return operation
