@@ -1,9 +1,12 @@
 """tools/bench works: one short round."""
 import json
+import os
 import re
+import shutil
 import subprocess
 import sys
 from importlib.util import find_spec
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 
@@ -12,6 +15,8 @@ import pytest
 pytest.importorskip('ZEO')
 
 BENCH = Path(__file__).resolve().parents[2] / 'tools' / 'bench'
+CAN_LINK = (os.access('/dev/net/tun', os.W_OK) and all(map(shutil.which, ['cc', 'ip', 'unshare']))
+            and not subprocess.run(['unshare', '--net', 'true'], capture_output=True).returncode)
 
 
 @pytest.fixture
@@ -97,6 +102,32 @@ def test_a_table():
     assert re.fullmatch(r'\| Catch-up of a storage, MB/s \| [\d.]+ \|', lines[6])
 
 
+def test_the_scaling_table():
+    lines = bench('--scaling', '--', 'link-counter' if CAN_LINK else 'commit').splitlines()
+    assert re.match(r'Python [\w.+]+ with(out)? PGO, ', lines[0])
+    assert lines[3] == '| | Storages | NEO | ZEO |'
+    assert re.fullmatch(r'\| [^|]+ \| 1 \| [\d.]+ \| [\d.]+ \(× [\d.]+\) \|', lines[5])
+    if CAN_LINK:
+        assert float(re.search(r'links: ([\d.]+) ms', lines[0])[1]) > 0.1
+
+
+@pytest.mark.skipif(not shutil.which('cc'), reason='needs a C compiler')
+def test_pages_and_fsyncs(modules):
+    """Each of two copies syncs for a commit, and the pages of a site can be loaded."""
+    from benchmarks import scaling_workloads
+    from benchmarks.peers import NEO2
+    from benchmarks.surroundings import LoggedSyncs
+    with type('NEO', (LoggedSyncs, NEO2), {})() as peer:
+        assert scaling_workloads.syncing_storages(peer, lambda count: 3) == [2]
+        assert min(scaling_workloads.pages()(peer, lambda count: 1)) > 0
+
+
+def test_the_interval_covers_differences_between_clusters(modules):
+    from benchmarks.rounds import Medians, comparison
+    ours = Medians([[speed] for speed in (94, 100, 106) for _ in range(10)], 3)
+    assert comparison('MB/s', 0, ours, Medians([[100]] * 30, 3)) == 'x 1.00 (0.86 to 1.16)'
+
+
 def test_a_check():
     """It ends; whether NEO is slower is not for a machine that runs tests."""
     done = subprocess.run(
@@ -126,14 +157,25 @@ def test_a_slowdown_among_noise(modules):
 
 def test_a_made_up_site(modules):
     """It has the shape that its docstring says."""
-    from benchmarks.site import LONG, SHORT, Site
+    from benchmarks.site import Site
     site = Site()
-    assert [len(page) for page in site.pages] == [*SHORT, *LONG]
+    assert [len(page) for page in site.pages[:3]] == [326, 326, 2073]
+    assert len({made.oid for made in site.objects}) == len(site.objects)
     follows = [any(number in site.objects[other].references for other in page[max(0, i - 50):i])
-               for page in site.pages for i, number in enumerate(page)]
+               for page in site.pages[:6] for i, number in enumerate(page)]
     assert 0.82 < sum(follows) / len(follows) < 0.88
-    again = Site()
-    assert again.pages == site.pages
+    assert len(set(site.pages[1]).difference(site.pages[0], *site.pages[2:])) == 20
+    assert Site().pages == site.pages
+
+    def oids():
+        return [site.objects[number].oid for number in site.pages[0]]
+    steps = [b - a for a, b in pairwise(oids())]
+    assert 0.17 < steps.count(1) / len(steps) < 0.26
+    assert 0.44 < sum(abs(step) <= 16 for step in steps) / len(steps) < 0.56
+    assert 70 <= len({oid // 16 for oid in oids()}) <= 110
+    assert 30 <= len({oid // 64 for oid in oids()}) <= 60
+    site.age()
+    assert len({oid // 64 for oid in oids()}) > 80
 
 
 def test_the_lag_of_a_follower():

@@ -9,7 +9,7 @@ import time
 from collections.abc import Generator
 from typing import Any
 
-from .peers import NEO, BenchError
+from .peers import NEO, BenchError, family
 
 from neo.client.core.client import Client
 from neo.cluster.addresses import parse_list
@@ -92,7 +92,8 @@ def memory(options: Any) -> None:
                 before, began = commits.done, time.perf_counter()
                 commits.run(options.memory * tenth // 10)
                 row = [commits.done, round((commits.done - before) / (time.perf_counter() - began)),
-                       *[round(resident(daemon.pid) / 1e6, 1) for daemon in daemons]]
+                       *[round(sum(map(resident, family(daemon.pid))) / 1e6, 1)
+                         for daemon in daemons]]
                 found.append(dict(zip(titles, row)))
                 if not options.json:
                     print('| %s |' % ' | '.join([f'{value:,}' for value in row]), flush=True)

@@ -6,7 +6,7 @@ another one commits, as it did for some seconds before.
 import time
 from pathlib import Path
 
-from .peers import worked
+from .peers import family, worked
 
 USUAL = 3.0                 # seconds in which commits are counted before the pack
 FIGURES = 'pack (s)', 'objects/s', 'commits/s before', 'commits/s meanwhile'
@@ -25,13 +25,15 @@ def commits(peer, meanwhile):
 
 def forget_peaks(peer):
     for process in peer.processes():
-        Path('/proc/%d/clear_refs' % process.pid).write_text('5')
+        for pid in family(process.pid):
+            Path('/proc/%d/clear_refs' % pid).write_text('5')
 
 
 def peak(process):
     """MB of memory, at most, since the last `forget_peaks`."""
-    status = Path('/proc/%d/status' % process.pid).read_text()
-    return int(status.partition('VmHWM:')[2].split()[0]) / 1000
+    statuses = [Path('/proc/%d/status' % pid).read_text() for pid in family(process.pid)]
+    return sum(int(status.partition('VmHWM:')[2].split()[0]) for status in statuses
+               if 'VmHWM:' in status) / 1000
 
 
 def measure(kind, profiler, count, usual):

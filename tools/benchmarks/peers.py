@@ -12,7 +12,10 @@ import sys
 import tempfile
 import threading
 import time
-from contextlib import contextmanager
+from collections import defaultdict
+from contextlib import contextmanager, nullcontext, suppress
+from functools import cache
+from itertools import count
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -35,6 +38,7 @@ PR_SET_PDEATHSIG = 1
 CPUCLOCK_SCHED = 2          # of Linux: see clock_getcpuclockid(3)
 DEFAULT_PARTITIONS = 100    # of neomaster
 WORK = Path(__file__).resolve().with_name('work.py')
+LOOPBACK = '127.0.0.1'
 STARTED_WITHIN = 30.0       # seconds
 STOPPED_WITHIN = 20.0
 COMPLETE_WITHIN = 120.0
@@ -53,16 +57,27 @@ def end_with_parent():
     LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
+def family(pid):
+    """Return the pids of a process and of its descendants, such as a storage's readers."""
+    found = [pid]
+    with suppress(OSError):
+        for path in Path('/proc/%d/task' % pid).glob('*/children'):
+            for child in path.read_text().split():
+                found += family(int(child))
+    return found
+
+
 def worked(process):
-    """Seconds of a processor that it, and those of its children that have ended, have used; 0 if it
-    is gone."""
-    try:
-        # By its clock: /proc counts hundredths.
-        own = time.clock_gettime(~process.pid << 3 | CPUCLOCK_SCHED)
-        fields = Path('/proc/%d/stat' % process.pid).read_text().rpartition(')')[2].split()
-    except OSError:
-        return 0
-    return own + (int(fields[13]) + int(fields[14])) / os.sysconf('SC_CLK_TCK')
+    """Return the CPU seconds of a process and of its descendants, running or ended; 0 if it is
+    gone."""
+    seconds = 0
+    for pid in family(process.pid):
+        with suppress(OSError):
+            # By its clock: /proc counts hundredths.
+            own = time.clock_gettime(~pid << 3 | CPUCLOCK_SCHED)
+            fields = Path('/proc/%d/stat' % pid).read_text().rpartition(')')[2].split()
+            seconds += own + (int(fields[13]) + int(fields[14])) / os.sysconf('SC_CLK_TCK')
+    return seconds
 
 
 class Peer:
@@ -70,12 +85,14 @@ class Peer:
 
     name = ''
     root = ROOT             # the checkout it is of
+    host = storage_host = LOOPBACK
 
     def __init__(self, profiler=None):
         self.profiler = profiler
         self.servers = []
         self.clients = []       # processes
         self.workers = []
+        self.turns = defaultdict(count)     # lets a workload use other data in each round
         self.late = False       # its clients were killed, since they took too long
         self.dir = tempfile.mkdtemp(prefix='bench-')
 
@@ -89,6 +106,10 @@ class Peer:
 
     def __exit__(self, *error):
         self.stop()
+
+    def on_storage_host(self):
+        """Return the context in which NEO's storages are started."""
+        return nullcontext()
 
     def run(self, name, *command):
         """Start a server; what it says is kept in its folder until the end."""
@@ -106,7 +127,7 @@ class Peer:
         deadline = time.monotonic() + STARTED_WITHIN
         while True:
             try:
-                socket.create_connection(('127.0.0.1', port), 1.0).close()
+                socket.create_connection((self.host, port), 1.0).close()
                 return
             except OSError:
                 self.check()
@@ -252,12 +273,13 @@ class Worker:
 class Spawn:
     """Starts commands of a checkout, as a neo.local.process.Child."""
 
-    def __init__(self, root):
-        self.root = root
+    def __init__(self, root, on_storage_host=nullcontext):
+        self.root, self.on_storage_host = root, on_storage_host
 
     def __call__(self, module, arguments, directory, output):
         command = str(self.root / module.rpartition('.')[2])
-        with open(output, 'ab') as log:
+        host = self.on_storage_host() if command.endswith('neostorage') else nullcontext()
+        with host, open(output, 'ab') as log:
             child = subprocess.Popen(
                 [sys.executable, command, *arguments], cwd=directory, stdin=subprocess.DEVNULL,
                 stdout=log, stderr=log, preexec_fn=end_with_parent)
@@ -293,8 +315,10 @@ def as_options(files):
 class Cluster(WatchedCluster):
     """Of a checkout, whose packets may be others than those of this one."""
 
-    def __init__(self, root, *args, **options):
-        super().__init__(*args, spawn=Spawn(root), **options)
+    def __init__(self, root, *args, storage_options=(), on_storage_host=nullcontext, **options):
+        super().__init__(*args, spawn=Spawn(root, on_storage_host), **options)
+        for storage in self.storages:
+            storage.arguments += storage_options
         self.neoctl = [sys.executable, str(root / 'neoctl'), '-a', str(self.admin_port),
                        *as_options(self.tls)]
 
@@ -310,12 +334,14 @@ class NEO(Peer):
     name = 'NEO'
     storages, replicas = 1, 0
     databases = cluster = tls = None
+    storage_options = ()
     knows_no_check = True
 
     def start(self):
-        cluster = self.cluster = Cluster(self.root, self.dir, self.storages, self.replicas,
-                                         DEFAULT_PARTITIONS, 'bench', databases=self.databases,
-                                         tls=self.tls)
+        cluster = self.cluster = Cluster(
+            self.root, self.dir, self.storages, self.replicas, DEFAULT_PARTITIONS, 'bench',
+            self.host, databases=self.databases, tls=self.tls, on_storage_host=self.on_storage_host,
+            storage_options=('--bind', self.storage_host, *self.storage_options))
         self.address = cluster.masters
         cluster.start()
         cluster.wait_running()
@@ -368,14 +394,28 @@ class NEO2(NEO):
     storages, replicas = 2, 1
 
 
+@cache
+def offers(root, command, option):
+    """Return whether a command of this checkout has the option."""
+    return option in subprocess.run([sys.executable, str(root / command), '--help'],
+                                    capture_output=True, text=True).stdout
+
+
 def of_checkout(root, kind):
     """The same kind of peer, of another checkout."""
-    title = '%s of %s' % (kind.name, root.name)
     # What others do not do is not measured; a checkout may be older than that.
-    usage = subprocess.run([sys.executable, str(root / 'neomigrate'), '--help'],
-                           capture_output=True, text=True).stdout
     return type(kind.__name__, (kind,), {
-        'name': title, 'root': root, 'knows_no_check': '--no-check' in usage})
+        'name': '%s of %s' % (kind.name, root.name), 'root': root,
+        'knows_no_check': offers(root, 'neomigrate', '--no-check')})
+
+
+class InProcess(Peer):
+    """A FileStorage in the client's process; `address` is its path."""
+
+    name = 'FileStorage'
+
+    def start(self):
+        self.address = os.path.join(self.dir, 'Data.fs')
 
 
 class ZEO(Peer):
@@ -384,7 +424,7 @@ class ZEO(Peer):
     name = 'ZEO'
 
     def start(self):
-        self.port = Port()
+        self.port = Port(self.host)
         self.address = str(self.port)
         self.run('server', sys.executable, '-m', 'ZEO.runzeo', '-a', self.address,
                  '-C', self._configuration(),
@@ -459,14 +499,15 @@ class RelStorageMySQL(Peer):
 
 
 class RelStoragePostgreSQL(Peer):
-    """`address` is the folder of the server's socket."""
+    """`address` is the directory of the server's socket, or its host if that is another one."""
 
     name = 'RelStorage, PostgreSQL'
     server = None
 
     def start(self):
-        self.address = os.path.join(self.dir, 'postgresql')
-        self.server = PostgreSQL(self.address)
+        directory = os.path.join(self.dir, 'postgresql')
+        host = '' if self.host == LOOPBACK else self.host
+        self.address, self.server = host or directory, PostgreSQL(directory, host)
         self.server.start()
 
     def processes(self):
@@ -502,7 +543,8 @@ class Profiler:
         output = self.folder / ('%03d-%s.txt' % (self.number, name.replace(', ', '-')))
         self.watching.append((pid, subprocess.Popen(
             [self.command, 'record', '--nonblocking', '-r', '250', '-f', 'raw', '-o', str(output),
-             '-p', str(pid)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)))
+             '--subprocesses', '-p', str(pid)],
+            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)))
 
     def ended(self):
         """Some of what was watched has ended, and so does who watched it."""

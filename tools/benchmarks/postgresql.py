@@ -36,12 +36,13 @@ def programs() -> Path:
 
 class PostgreSQL:
     """A server with the database and passwordless user `bench`, and its socket in the new
-    `directory`.  PostgreSQL refuses to run as root, so root runs it as `nobody`."""
+    `directory`.  With `host`, an address in a private network, it also listens there.  PostgreSQL
+    refuses to run as root, so root runs it as `nobody`."""
 
     name = 'postgresql'
 
-    def __init__(self, directory: str) -> None:
-        self.directory = directory
+    def __init__(self, directory: str, host: str = '') -> None:
+        self.directory, self._host = directory, host
         self._programs = programs()
         self._environment = {**os.environ, 'LC_ALL': 'C', 'LD_LIBRARY_PATH': os.pathsep.join(
             map(str, UNPACKED.glob('usr/lib/*-linux-*')))}
@@ -70,11 +71,16 @@ class PostgreSQL:
 
     def start(self) -> None:
         data = os.path.join(self.directory, 'data')
-        if not self._runs('initdb', '-D', data, '-A', 'trust', '-U', 'bench', '-E', 'UTF8'):
+        if not self._runs('initdb', '-D', data, '-A', 'trust', '-U', 'bench', '-E', 'UTF8',
+                          '--no-sync'):
             raise ClusterError('initdb failed:\n' + self.said())
+        if self._host:
+            with open(os.path.join(data, 'pg_hba.conf'), 'a') as file:
+                file.write('host bench bench samenet trust\n')
         # The same cache size as MariaDB; all other settings are defaults.
         self._server = self._start('postgres', '-D', data, '-k', self.directory,
-                                   '-c', 'listen_addresses=', '-c', 'shared_buffers=512MB')
+                                   '-c', 'listen_addresses=' + self._host,
+                                   '-c', 'shared_buffers=512MB')
         if not poll(lambda: self._server.poll() is not None or self._runs(
                 'createdb', '-h', self.directory, '-U', 'bench', 'bench'), STARTED_WITHIN) \
                 or self._server.poll() is not None:

@@ -1,9 +1,11 @@
 """The rounds of tools/bench: which servers run, in what order, and when to stop."""
+import math
 import os
 import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Collection
 from typing import Any, Self
 
 from .peers import BenchError, Peer, Profiler
@@ -11,7 +13,8 @@ from .work import make_file
 from .workloads import Scale, Workload
 
 ENOUGH = 600                # seconds that no round of a peer should take
-PAIRED = 10                 # rounds that are enough for a confidence interval
+# Student's t for a 95 % confidence interval, from 3 clusters on.
+STUDENT = 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26
 
 
 class Servers:
@@ -28,8 +31,7 @@ class Servers:
         return self
 
     def __exit__(self, *error: Any) -> None:
-        for kind in list(self._running):
-            self.stop(kind)
+        self.keep(())
         self._folder.cleanup()
 
     def of(self, kind: type[Peer]) -> Peer:
@@ -37,8 +39,10 @@ class Servers:
             self._running[kind] = kind(self._profiler).__enter__()
         return self._running[kind]
 
-    def stop(self, kind: type[Peer]) -> None:
-        self._running.pop(kind).stop()
+    def keep(self, kinds: Collection[type[Peer]]) -> None:
+        """Stop the servers of all other peers."""
+        for kind in [kind for kind in self._running if kind not in kinds]:
+            self._running.pop(kind).stop()
 
     def source(self, size: int) -> str:
         """Return the path of a FileStorage of about this many bytes."""
@@ -54,10 +58,11 @@ class Servers:
         if workload.fresh:
             with kind(self._profiler) as peer:
                 return self._run(workload, peer, seconds, scale, *args)
+        peer = self.of(kind)
         try:
-            return self._run(workload, self.of(kind), seconds, scale, *args)
+            return self._run(workload, peer, seconds, scale, *args)
         except BenchError:
-            self.of(kind).forget_clients()
+            peer.forget_clients()
             raise
 
     def _run(self, workload: Workload, peer: Peer, seconds: float, *args: Any) -> list[float]:
@@ -69,20 +74,24 @@ class Servers:
 
 
 class Medians(list[float]):
+    """The median of each figure.  The `rounds` ran on `clusters` sets of servers in turn."""
 
-    def __init__(self, rounds: list[list[float]]) -> None:
+    def __init__(self, rounds: list[list[float]], clusters: int = 1) -> None:
         super().__init__(statistics.median(figures) for figures in zip(*rounds))
-        self.rounds = rounds
+        self.rounds, self.clusters = rounds, clusters
 
 
 def measure(workload: Workload, kinds: list[type[Peer]], servers: Servers,
             options: Any) -> dict[str, Medians]:
     rounds = options.rounds or (1 if options.quick or options.profile else workload.rounds)
     found: dict[str, list[list[float]]] = {kind.name: [] for kind in kinds}
+    clusters = min(rounds, options.clusters)
     for number in range(rounds):
+        if number and number * clusters // rounds != (number - 1) * clusters // rounds:
+            servers.keep(())
         for kind in reversed(kinds) if number % 2 else kinds:
             found[kind.name].append(servers.round(workload, kind, options.scale))
-    return {name: Medians(rounds) for name, rounds in found.items()}
+    return {name: Medians(figures, clusters) for name, figures in found.items()}
 
 
 def measure_within(seconds: float, workload: Workload, kinds: list[type[Peer]], servers: Servers,
@@ -110,19 +119,26 @@ def measure_within(seconds: float, workload: Workload, kinds: list[type[Peer]], 
 
 
 def times_as_fast(unit: str, one: float, other: float) -> float:
-    return other / one if unit in ('ms', 's') else one / other
+    return other / one if unit in ('ms', 's', 'storages') else one / other
 
 
 def comparison(unit: str, number: int, ours: Medians, theirs: Medians) -> str:
-    """Format a speed ratio.  With many rounds, it is the median of the ratios within each round,
-    with its 95 % confidence interval: the speed of a shared machine drifts between rounds."""
-    if len(ours.rounds) < PAIRED:
-        return 'x %.2f' % times_as_fast(unit, ours[number], theirs[number])
-    ratios = sorted(times_as_fast(unit, one[number], other[number])
-                    for one, other in zip(ours.rounds, theirs.rounds))
-    outside = int((len(ratios) - 1.96 * len(ratios) ** .5) / 2) - 1
-    return 'x %.2f (%.2f to %.2f)' % (statistics.median(ratios), ratios[outside],
-                                      ratios[-1 - outside])
+    """Format a speed ratio, with its 95 % confidence interval if there were enough clusters.
+
+    Ratios are taken within each round, since the speed of a shared machine drifts.  Each cluster
+    counts once, since clusters of the same code differ by several percent for their whole life.
+    """
+    ratios: list[list[float]] = [[] for _ in range(ours.clusters)]
+    for i, (one, other) in enumerate(zip(ours.rounds, theirs.rounds)):
+        ratios[i * ours.clusters // len(ours.rounds)].append(
+            times_as_fast(unit, one[number], other[number]))
+    logs = [math.log(statistics.median(some)) for some in ratios]
+    mean = statistics.mean(logs)
+    if len(logs) < 3:
+        return 'x %.2f' % math.exp(mean)
+    error = STUDENT[:len(logs) - 2][-1] * statistics.stdev(logs) / len(logs) ** .5
+    return 'x %.2f (%.2f to %.2f)' % (
+        math.exp(mean), math.exp(mean - error), math.exp(mean + error))
 
 
 def figure(value: float) -> str:

@@ -3,7 +3,8 @@
     work.py PEER ADDRESS
 
 reads lines of JSON, [WORK, ARGUMENT…], and prints the result of each as JSON.  Data are random
-bytes, so that nobody gains by compressing them.
+bytes, so that nobody gains by compressing them.  A WORK is a method of Work, or a function of
+site_work.py or scaling_work.py.
 """
 import gc
 import json
@@ -16,9 +17,9 @@ import sys
 import tempfile
 import threading
 import time
+from functools import partial
 from pathlib import Path
 from random import Random
-from statistics import mean
 
 sys.path.pop(0)
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))    # tools, for this package
@@ -36,12 +37,11 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import p64, u64
 
-from benchmarks.site import SHORT, Site, text
+from benchmarks import scaling_work, site_work
 
 SIZE = 1024             # of each object
 FOLDER = 100            # small objects, one that refers to the others included
 PAGES = 3
-PART_SIZE, REFERENCE_SIZE = 62, 17      # of the record of a Part without text, and for each other
 WARM_UP = 5             # commits that are not counted
 
 
@@ -65,10 +65,6 @@ class Small(Persistent):
         self.numbers = list(range(20))
 
 
-class Part(Persistent):
-    """An object of a made-up site."""
-
-
 def open_storage(peer, address, **options):
     if peer.startswith('NEO'):
         if 'not ahead' in peer:
@@ -77,6 +73,8 @@ def open_storage(peer, address, **options):
         if peer == 'NEO, TLS':
             options.update(certificates())
         return Storage(master_nodes=address, name='bench', **options)
+    if peer == 'FileStorage':
+        return FileStorage(address, **options)
     if peer == 'ZEO':
         from ZEO.ClientStorage import ClientStorage
         host, port = address.split(':')
@@ -128,6 +126,15 @@ class Work:
             options = {'blob_dir': self.folder.name}
         self.storage = open_storage(peer, address, **options)
         self.manager = TransactionManager()
+
+    saved = staticmethod(saved)
+
+    def new_storage(self, **options):
+        return open_storage(self.peer, self.address, **options)
+
+    def another(self):
+        """Return a new client of the same database."""
+        return Work(self.peer, self.address)
 
     def open(self, cache=10_000):
         self.db = ZODB.DB(self.storage, cache_size=cache)
@@ -293,49 +300,11 @@ class Work:
         """So many objects of the container, per second, from empty caches."""
         last = saved(path) - 1
         self.open()
-        items, random = self.connection.root()['container'], Random(1)
+        items, random = self.connection.root()['container'], Random()
         start = time.perf_counter()
         for _ in range(int(count)):
             assert items['key-%06d' % random.randint(0, last)].id
         return int(count) / (time.perf_counter() - start)
-
-    def make_site(self):
-        """Store the objects of a Site; gives the oids that each page loads."""
-        self.open()
-        site, random = Site(), Random(1)
-        parts = [Part() for _ in site.objects]
-        for part, made in zip(parts, site.objects):
-            part.others = [parts[number] for number in made.references]
-            part.text = text(random, made.size - PART_SIZE - REFERENCE_SIZE * len(part.others))
-        for start in range(0, len(parts), 1000):
-            for part in parts[start:start + 1000]:
-                self.connection.add(part)
-            self.manager.commit()
-        return [[u64(parts[number]._p_oid) for number in page] for page in site.pages]
-
-    def read_site(self, path, short, long):
-        """Milliseconds that the loads of an average page take, from empty caches: of so many short
-        ones, and of so many long ones."""
-        pages = saved(path)
-        return [1000 * mean([self.read_cold(list(map(p64, oids))) for oids in some])
-                for some in (pages[:len(SHORT)][:int(short)], pages[len(SHORT):][:int(long)])]
-
-    def read_page_again(self, path, count):
-        """Seconds that the loads of the first page take, each time from empty caches."""
-        oids = list(map(p64, saved(path)[0]))
-        return [self.read_cold(oids) for _ in range(int(count))]
-
-    def read_cold(self, oids):
-        """Seconds."""
-        storage = open_storage(self.peer, self.address)
-        db = ZODB.DB(storage)
-        load = db.open(self.manager)._storage.load      # of a snapshot, as objects are loaded
-        start = time.perf_counter()
-        for oid in oids:
-            load(oid)
-        seconds = time.perf_counter() - start
-        db.close()
-        return seconds
 
     def count(self, count):
         """Increments of one counter that others count with, as `together`."""
@@ -532,7 +501,8 @@ def main():
         work, *args = json.loads(line)
         worker = Work(peer, address, work)
         try:
-            result = getattr(worker, work)(*args)
+            function = getattr(site_work, work, None) or getattr(scaling_work, work, None)
+            result = (partial(function, worker) if function else getattr(worker, work))(*args)
         finally:
             worker.close()
         del worker

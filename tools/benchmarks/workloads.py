@@ -29,8 +29,8 @@ def together(peer: Peer, processes: int, *work: Any) -> float:
 
 
 def made_once(peer: Peer, work: str, *args: Any) -> str:
-    """Run this work once per peer, and return the path of its result."""
-    path = os.path.join(peer.dir, work)
+    """Run this work once per peer and arguments, and return the path of its result."""
+    path = os.path.join(peer.dir, '-'.join([work, *map(str, args)]))
     if not os.path.exists(path):
         answer = peer.ask(work, *args)
         with open(path, 'w') as file:
@@ -95,7 +95,9 @@ def cold_pages(peer: Peer, scale: Scale) -> list[float]:
 
 
 def site(peer: Peer, scale: Scale) -> list[float]:
-    return peer.ask('read_site', made_once(peer, 'make_site'), scale(8), scale(4))
+    """Load the same pages in each round; every third one is long."""
+    times = peer.ask('read_site', made_once(peer, 'make_site'), 'fresh', 0, *range(3 * scale(4)))
+    return [1e3 * statistics.mean(some) for some in (times[0::3] + times[1::3], times[2::3])]
 
 
 def random_reads(peer: Peer, scale: Scale) -> list[float]:

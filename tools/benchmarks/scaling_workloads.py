@@ -1,0 +1,117 @@
+"""The workloads that only `tools/bench --scaling` runs; see workloads.py."""
+from collections.abc import Callable
+from statistics import mean, median
+from typing import Any, TypeVar
+
+from .peers import NEO, BenchError, Peer, family, worked
+from .site import PAGES
+from .workloads import Run, Scale, made_once, together
+
+T = TypeVar('T')
+BATCH = 3                   # pages: two short ones and a long one
+OBJECTS = 50_000            # for a full round of reads
+
+
+def objects(peer: Peer, scale: Scale) -> str:
+    return made_once(peer, 'fill', scale(OBJECTS))
+
+
+def beside(peer: Peer, neighbours: int, work: tuple[Any, ...],
+           measure: Callable[[], T]) -> tuple[T, list[Any]]:
+    """Return the result of `measure`, and the answers of the neighbours that ran meanwhile."""
+    workers = [peer.work(*work) for _ in range(neighbours)]
+    for worker in workers:
+        worker.hear()
+    found = measure()
+    for worker in workers:
+        worker.say()
+    return found, [worker.answer() for worker in workers]
+
+
+# -- reads --------------------------------------------------------------------------------------
+def pages(variant: str = 'fresh', rendering: float = 0) -> Run:
+    """Return a workload that loads a batch of new pages, and then the previous batch again."""
+    def run(peer: Peer, scale: Scale) -> list[float]:
+        path = made_once(peer, 'make_site', variant)
+
+        def batch(number: int) -> float:
+            if BATCH * (number + 1) > PAGES:
+                raise BenchError('the site has no unseen pages left: use fewer rounds')
+            return 1e3 * mean(peer.ask('read_site', path, variant, rendering,
+                                       *range(BATCH * number, BATCH * (number + 1))))
+        number = next(peer.turns[path])
+        if number == 0:
+            batch(0)
+        unseen = batch(number + 1)
+        return [batch(number), unseen]
+    return run
+
+
+def random_reads(processes: int, count: int) -> Run:
+    return lambda peer, scale: [processes * scale(count) / together(
+        peer, processes, 'read_cold', objects(peer, scale), scale(count))]
+
+
+def consecutive_reads(peer: Peer, scale: Scale) -> list[float]:
+    """Read another quarter of the objects in each round."""
+    count = scale(OBJECTS) // 4
+    first = next(peer.turns['consecutive']) % 4 * count
+    return [count / together(peer, 1, 'read_cold', objects(peer, scale), count, first)]
+
+
+def reads_beside_commits(peer: Peer, scale: Scale) -> list[float]:
+    paced = 'read_paced', objects(peer, scale), scale(750)
+    idle = peer.ask(*paced)
+    busy, (rate,) = beside(peer, 1, ('keep_committing',), lambda: peer.ask(*paced))
+    return [1e3 * median(idle), 1e3 * median(busy), rate]
+
+
+def reads_beside_blobs(peer: Peer, scale: Scale) -> list[float]:
+    paced = 'read_paced', objects(peer, scale), scale(2000)
+    times, _ = beside(peer, 1, ('keep_uploading_blobs',), lambda: sorted(peer.ask(*paced)))
+    return [1e3 * times[len(times) * 99 // 100]]
+
+
+# -- commits ------------------------------------------------------------------------------------
+def commits_beside_readers(peer: Peer, scale: Scale) -> list[float]:
+    times, rates = beside(peer, 2, ('keep_reading', objects(peer, scale)),
+                          lambda: peer.ask('commits', scale(500), 10))
+    return [len(times) / sum(times), sum(rates)]
+
+
+def syncing_storages(peer: Any, scale: Scale) -> list[float]:
+    commits = peer.ask('add_synced', scale(200), peer.sync_log)
+    storages = [set(family(storage.pid)) for storage in peer.cluster.storages]
+    return [mean(sum(not pids.isdisjoint(synced) for pids in storages) for synced in commits)]
+
+
+def commits_per_cpu_second(peer: Peer, daemons: list[Any], processes: int, threads: int,
+                           count: int, new: int) -> float:
+    """Return the commits per CPU second of the busiest of these daemons."""
+    peer.ask('fill', 1)         # create the root, or all would try at once
+    workers = [peer.work('write_in_threads', threads, count, new) for _ in range(processes)]
+    for worker in workers:
+        worker.hear()
+    before = [worked(daemon) for daemon in daemons]
+    for worker in workers:
+        worker.say()
+    for worker in workers:
+        worker.hear()
+    used = max(worked(daemon) - seconds for daemon, seconds in zip(daemons, before))
+    for worker in workers:
+        worker.say()
+        worker.answer()
+    return processes * threads * count / used
+
+
+def storage_capacity(peer: NEO, scale: Scale) -> list[float]:
+    assert peer.cluster is not None
+    return [commits_per_cpu_second(peer, peer.cluster.storages, 2, 4, scale(400), 10)]
+
+
+def primary_capacity(peer: NEO, scale: Scale) -> list[float]:
+    assert peer.cluster is not None
+    masters = peer.cluster.master_daemons
+    peer.ask('fill', 1)
+    return [beside(peer, 2, ('keep_listening', 50),
+                   lambda: commits_per_cpu_second(peer, masters, 4, 4, scale(125), 0))[0]]
