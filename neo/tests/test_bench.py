@@ -108,18 +108,23 @@ def test_the_scaling_table():
     assert lines[3] == '| | Storages | NEO | ZEO |'
     assert re.fullmatch(r'\| [^|]+ \| 1 \| [\d.]+ \| [\d.]+ \(× [\d.]+\) \|', lines[5])
     if CAN_LINK:
-        assert float(re.search(r'links: ([\d.]+) ms', lines[0])[1]) > 0.1
+        assert float(re.search(r'links: ([\d.]+) ms', lines[0])[1]) >= 0.25
 
 
 @pytest.mark.skipif(not shutil.which('cc'), reason='needs a C compiler')
-def test_pages_and_fsyncs(modules):
-    """Each of two copies syncs for a commit, and the pages of a site can be loaded."""
-    from benchmarks import scaling_workloads
+def test_each_copy_syncs(modules):
     from benchmarks.peers import NEO2
+    from benchmarks.scaling_workloads import syncing_storages
     from benchmarks.surroundings import LoggedSyncs
     with type('NEO', (LoggedSyncs, NEO2), {})() as peer:
-        assert scaling_workloads.syncing_storages(peer, lambda count: 3) == [2]
-        assert min(scaling_workloads.pages()(peer, lambda count: 1)) > 0
+        assert syncing_storages(peer, lambda count: 3) == [2]
+
+
+def test_pages_of_an_aged_site(modules):
+    from benchmarks.peers import InProcess
+    from benchmarks.scaling_workloads import pages
+    with InProcess() as peer:
+        assert min(pages('aged')(peer, lambda count: 1)) > 0
 
 
 def test_the_interval_covers_differences_between_clusters(modules):

@@ -51,7 +51,7 @@ class Network:
             with self._relay(relay, round_trip / 2, devices):
                 overhead = min(self._pings()) - round_trip
             self._stack.enter_context(
-                self._relay(relay, max(0, round_trip - overhead) / 2, devices))
+                self._relay(relay, max(round_trip / 2, round_trip - overhead) / 2, devices))
             self.round_trip = median(self._pings())
         except (OSError, subprocess.CalledProcessError) as e:
             self.close()

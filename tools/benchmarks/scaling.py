@@ -103,7 +103,7 @@ ROWS = {
 
 
 @cache
-def surrounded(kind: Kind, surroundings: Kind | None) -> Kind:
+def surrounded(kind: Any, surroundings: Any) -> Kind:
     return type(kind.__name__, (surroundings, kind), {}) if surroundings else kind
 
 
