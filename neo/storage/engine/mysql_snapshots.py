@@ -17,13 +17,11 @@ _LAST = f'{BY_OID} WHERE oid = %s AND tid < %%s ORDER BY oid DESC, tid DESC LIMI
 # Only the server with the storage's lock may answer: a proxy could choose one that lags.
 _VALID = (f'data_tid IS NULL AND encoding <= {max(Encoding):d} AND LENGTH(checksum) = 16'
           ' AND IS_USED_LOCK(%s) = %s')
-# With LIMIT, the server neither merges the inner query nor reads an older revision.
-ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(last.data, large.data) FROM'
-       f' (SELECT oid, tid, encoding, checksum, data, data_tid, large'
-       f" FROM {_LAST % '%s'}) AS last"
-       f' LEFT JOIN large ON id = last.large AND part = 0 WHERE {_VALID}'
-       ' AND NOT EXISTS (SELECT 1 FROM large AS more WHERE more.id = last.large AND more.part = 1)'
-       f' AND LENGTH(COALESCE(last.data, large.data)) <= {LARGEST_READ}')
+# The data is NULL for what is omitted: an outer query would need a temporary table on disk.
+ONE = (f'SELECT oid, tid, encoding, checksum, IF({_VALID}, COALESCE(data, (SELECT large.data'
+       ' FROM large WHERE id = obj.large AND part = 0'
+       ' AND NOT EXISTS (SELECT 1 FROM large AS more WHERE more.id = obj.large AND more.part = 1)'
+       f" AND LENGTH(large.data) <= {LARGEST_READ})), NULL) FROM {_LAST % '%s'}")
 SMALL = ('SELECT oid, tid, encoding, checksum, data'
          f" FROM (SELECT o, (SELECT tid FROM {_LAST % 'o'}) AS last"
          " FROM JSON_TABLE(%s, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted) AS found"
@@ -39,7 +37,8 @@ class MysqlSnapshots(SnapshotReads):
         self._is_closed = False
 
     def one(self, oid: int, before: int) -> list[Row]:
-        return self._ask(ONE, (oid, before, *self._lock))
+        rows = self._ask(ONE, (*self._lock, oid, before))
+        return rows if rows and rows[0][4] is not None else []
 
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
         return self._ask(SMALL, (before, str(list(oids)), *self._lock))

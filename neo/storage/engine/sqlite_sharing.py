@@ -163,7 +163,9 @@ class SharedLog:
     def commit(self) -> None:
         self._connection.execute('COMMIT')
         if self._size() >= self._due:
-            self.checkpoint()
+            # The commit has succeeded.  As with SQLite's own checkpoints, the next one tries again.
+            with suppress(sqlite3.Error):
+                self.checkpoint()
 
     def checkpoint(self) -> None:
         """Copy the log into the file so that it can be reused, unless readers take too long."""

@@ -32,8 +32,8 @@ SMALL = ('SELECT oid, tid, encoding, checksum, data FROM JSON_EACH(?1) AS wanted
 
 
 class SqliteSnapshots(SnapshotReads):
-    """All three files are opened read-only, so this connection can neither write, checkpoint nor
-    recover."""
+    """The file and the index of the log are opened read-only, so this connection can neither
+    write, checkpoint nor recover."""
 
     def __init__(self, path: str, cache_size: int) -> None:
         self._path = path

@@ -36,8 +36,8 @@ def write(disk: LossyDisk, lines: int, stop: int | None = None,
     """Transactions, until the process ends; gives the last one that was acknowledged.  `then` is
     called after so many."""
     last = 0
-    with subprocess.Popen([sys.executable, '-m', 'neo.tests.engine.writer', disk.files / NAME],
-                          stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
+    with subprocess.Popen([sys.executable, '-m', 'neo.tests.engine.writer', disk.files / NAME,
+                           'shared'], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
                           env=disk.environment(stop)) as writer:
         assert writer.stdout is not None
         for line in writer.stdout:

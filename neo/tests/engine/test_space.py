@@ -33,7 +33,7 @@ def path(disk):
 
 @pytest.fixture
 def engine(path):
-    engine = SqliteEngine(path)
+    engine = SqliteEngine(path, shared=True)
     yield engine
     engine.close()
 

@@ -7,6 +7,7 @@ import stat
 import subprocess
 import sys
 from functools import partial
+from itertools import cycle
 
 import pytest
 
@@ -435,8 +436,8 @@ def check_written(path, told):
 
 
 def test_a_killed_process_leaves_all_it_has_committed(path):
-    for lines in (1, 2, 7, 60, 300):
-        with subprocess.Popen([sys.executable, '-m', 'neo.tests.engine.writer', path],
+    for lines, mode in zip((1, 2, 7, 60, 300), cycle(['shared', 'exclusive'])):
+        with subprocess.Popen([sys.executable, '-m', 'neo.tests.engine.writer', path, mode],
                               stdout=subprocess.PIPE, text=True) as writer:
             try:
                 for _ in range(lines):

@@ -42,12 +42,12 @@ def old(path: Path, tmp_path: Path) -> Path:
     return Path(shutil.copy(path, tmp_path / 'old'))
 
 
-@pytest.fixture
-def engine(path: Path, old: Path) -> Iterator[Any]:
+@pytest.fixture(params=[False, True], ids=['exclusive', 'shared'])
+def engine(request: Any, path: Path, old: Path) -> Iterator[Any]:
     """Has transaction 2 in its file, and 3 in its log."""
     with closing(SqliteEngine(str(path))) as engine:
         commit(engine, 2)
-    with closing(SqliteEngine(str(path))) as engine:
+    with closing(SqliteEngine(str(path), shared=request.param)) as engine:
         commit(engine, 3)
         yield engine
 

@@ -24,8 +24,8 @@ def write(engine, n):
     engine.unlock(n)
 
 
-def main(path):
-    engine = SqliteEngine(path)
+def main(path, mode='exclusive'):
+    engine = SqliteEngine(path, shared=mode == 'shared')
     for locked in engine.locked():
         engine.unlock(locked.ttid)
     n = engine.last_tid()
@@ -40,4 +40,4 @@ def main(path):
 
 
 if __name__ == '__main__':
-    main(sys.argv[1])
+    main(*sys.argv[1:])
