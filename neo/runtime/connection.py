@@ -93,6 +93,13 @@ class Stream:
         return self.waits > limits.OUTPUT_LIMIT
 
     @property
+    def address(self):
+        """The peer's `(host, port)`; None on a Unix socket, or if the peer has gone already."""
+        with suppress(OSError):
+            address = self.socket.getpeername()
+            return address[:2] if type(address) is tuple else None
+
+    @property
     def waits(self):
         """Bytes of memory of what is queued."""
         return self.queued + limits.FRAME_OVERHEAD * len(self.output)
@@ -263,11 +270,7 @@ class Connection(Stream):
             self._accepted()
 
     def opened(self):
-        try:
-            address = self.socket.getpeername()[:2] or None     # a Unix socket has none
-        except OSError:
-            address = None              # it has gone already
-        return Accepted(self.number, address)
+        return Accepted(self.number, self.address)
 
     def closed(self, reason, mismatch=None):
         return Closed(self.number, reason, mismatch)

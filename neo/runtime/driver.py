@@ -376,10 +376,7 @@ class Driver:
 
     def _refuse(self, connection, reason):
         """Close who does not speak the protocol, telling why if that can be understood."""
-        try:
-            address = connection.socket.getpeername()[:2]
-        except OSError:
-            address = None              # it has gone already
+        address = connection.address
         if self._complaints.is_due(clock.now(), address, connection.outgoing, reason):
             self._log(logging.WARNING, 'a connection%s was closed: %s' % (
                 ' with ' + readable(address) if address else '', reason))

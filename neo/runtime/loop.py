@@ -13,6 +13,7 @@ import threading
 import traceback
 from contextlib import contextmanager, suppress
 from functools import partial
+from typing import Any
 
 from ..master.leading.state import StateError
 from ..protocol import limits
@@ -32,7 +33,8 @@ class Loop(Driver):
 
     # For a storage with readers: `hand_over(socket, the bytes sent on it)` passes a read connection
     # to one, and `on_reload()` is called on SIGHUP.
-    hand_over = on_reload = None
+    hand_over: Any = None
+    on_reload: Any = None
 
     def __init__(self, log, lookup=host_addresses.lookup, certificates=None):
         super().__init__(self._write, lookup, certificates)

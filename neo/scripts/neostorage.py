@@ -1,4 +1,5 @@
 """The command neostorage."""
+import logging
 import random
 import sys
 
@@ -62,7 +63,12 @@ def make(options, address):
 
 
 def readers(options, secured):
-    return Supervisor(options.readers, secured) if options.readers else None
+    try:
+        return Supervisor(options.readers, secured) if options.readers else None
+    except OSError as error:            # such as a limit on the number of processes
+        logging.warning('cannot start readers: %s; the storage serves all reads itself',
+                        error.strerror)
+        options.readers = 0
 
 
 def main(arguments=None):

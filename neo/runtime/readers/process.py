@@ -59,6 +59,8 @@ class StorageLog:
 
 class ReaderLoop(Loop):
 
+    node: Any
+
     def __init__(self, log: Any, secured: Protection, storage: socket.socket) -> None:
         super().__init__(log, certificates=secured)
         self._storage = storage

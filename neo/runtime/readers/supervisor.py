@@ -148,7 +148,7 @@ class Supervisor:
                 continue
             if not slot.pid:
                 self._node.log('%s has started as process %d', slot, message[1])
-            slot.unanswered, slot.pid, slot.processor = 0, *message[1:]
+            slot.unanswered, slot.pid, slot.processor = 0, message[1], message[2]
         return ()
 
     # -- supervision --------------------------------------------------------------------------

@@ -18,7 +18,7 @@ CHILD = re.compile(r'neo\.local\.child')
 
 
 def children_in(directory):
-    """Pids of daemons that work in `directory`."""
+    """Pids of daemons that work in `directory`, and of their readers."""
     found = []
     for pid in filter(str.isdecimal, os.listdir('/proc')):
         try:
@@ -79,7 +79,7 @@ def test_what_it_says_works_when_it_is_pasted(simple):
 
 @pytest.mark.parametrize('number', [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_stops_all_cleanly(simple, number, tmp_path):
-    assert len(children_in(tmp_path)) == 3
+    assert len(pids(tmp_path, 'neo')) == 3
     simple.send_signal(number)
     out, err = simple.communicate(timeout=TIMEOUT)
     assert (simple.returncode, err) == (0, '')
@@ -95,7 +95,8 @@ def test_nothing_is_left_when_it_is_killed(simple, tmp_path):
 
 def pids(directory, command):
     return [pid for pid in children_in(directory)
-            if command in open('/proc/%d/cmdline' % pid).read()]
+            if command in open('/proc/%d/cmdline' % pid).read()
+            and open('/proc/%d/comm' % pid).read() not in ('neo-launcher\n', 'neo-reader\n')]
 
 
 @pytest.mark.parametrize('command', ['neomaster', 'neostorage', 'neoadmin'])

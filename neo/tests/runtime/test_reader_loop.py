@@ -120,6 +120,28 @@ def test_requests_and_answers_in_parts_stay_in_order(reader: Any) -> None:
     assert answers[0][0].records[0].data == bytes(900_000)
 
 
+def test_a_unix_socket_with_a_name_can_be_refused(reader: Any) -> None:
+    loop, storage = reader
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        ours.bind('')                   # the kernel picks a name
+        assert channel.send(storage, (channel.CONNECTION, b''), theirs)
+        ours.sendall(b'nonsense')
+        until(lambda: loop.turn(loop.poll(0)) or loop._logs)
+    assert loop._logs[0][1].startswith('a connection was closed: this is not the NEO protocol')
+
+
+def test_an_error_of_the_database_omits_objects_and_is_logged_once(reader: Any) -> None:
+    loop = reader[0]
+    with Client(*reader) as client:
+        loop.node._reads.close()
+        for number in 1, 2:
+            client.send(ReadSnapshot(END, 1, (), None), number)
+            loop.turn(loop.poll(clock.now() + .001))
+            assert client.receive() == (ReadSnapshot.Answer((), b''), number)
+    assert len(loop._logs) == 1
+
+
 def test_the_largest_grant_reaches_a_reader_whole() -> None:
     most = limits.MAX_PARTITIONS
     grant = Grant(1, 'S1', 'x' * 255, b'c' * 16, b'h' * 16, 1, 1, Placement(most, 64),
