@@ -4,6 +4,7 @@ Nothing here takes a lock.  A thread owns a connection from the moment that it p
 list, and appends it again only after a complete answer.  The pool refers to connections in use only
 weakly, so one that an interrupt leaves behind closes itself.
 """
+import errno
 import logging
 from _socket import AF_INET, AF_INET6, AF_UNIX
 from collections import deque
@@ -27,6 +28,8 @@ from .core.client import Client
 
 SWEEP_INTERVAL = 0.2            # seconds, at least, between two passes over all connections
 LEAST_PATIENCE = 0.1            # seconds, however short the client's wait-timeout is
+LONGEST_NAME = 107              # bytes of the name of an abstract Unix socket
+TEMPORARY = errno.EAGAIN, errno.EMFILE, errno.ENFILE    # these do not show that a storage is remote
 
 Answer = ReadSnapshot.Answer | None
 
@@ -223,10 +226,10 @@ class ReadConnections:
         expected = link.id, hello.cluster_id, hello.term, link.session
         if pool.unix_name:
             try:
-                connection.connect(AF_UNIX, '\0' + pool.unix_name)
-            except BlockingIOError:
-                raise                   # the storage is local, but its backlog is full
-            except OSError:
+                connection.connect(AF_UNIX, b'\0' + pool.unix_name.encode()[:LONGEST_NAME])
+            except OSError as error:
+                if error.errno in TEMPORARY or not is_failure(error):
+                    raise
                 pool.unix_name = None
         is_local = bool(pool.unix_name)
         if not is_local:

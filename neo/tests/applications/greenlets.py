@@ -1,12 +1,14 @@
 """A process whose threads are greenlets, to be run by test_greenlets.py: it ends with status 0 if
 everything has gone as it has to.
 
-    python -m neo.tests.applications.greenlets MASTERS CLUSTER gevent|eventlet first|after
+    python -m neo.tests.applications.greenlets MASTERS CLUSTER gevent|eventlet first|after PID
+
+PID is that of the storage's reader.
 """
 import os
 import sys
 
-masters, cluster, library, order = sys.argv[1:]
+masters, cluster, library, order, reader_pid = sys.argv[1:]
 
 
 def patch() -> None:
@@ -31,7 +33,10 @@ from ZODB.POSException import ConflictError                                     
 from ZODB.utils import p64, z64                                                 # noqa: E402
 
 from neo.client.Storage import Storage                                          # noqa: E402
+from neo.protocol import limits                                                 # noqa: E402
+from neo.tests.daemons import wait_for                                          # noqa: E402
 from neo.tests.forks import fork                                                # noqa: E402
+from neo.tests.zodb.reading import Asker, frozen                                # noqa: E402
 
 if order == 'after':
     patch()
@@ -80,6 +85,23 @@ def wait_for_each_other(storage: Storage) -> None:
     assert ended and storage.load(p64(77))[0] == b'second'
 
 
+def wait_for_a_reader(storage: Storage) -> None:
+    """Others run meanwhile.  Few of them get a connection, and killing one costs only its own."""
+    asker = Asker(storage)
+    peer, request, answers = asker.peer(), asker.request(77), []
+
+    def ask() -> None:
+        answers.append(asker.readers.ask(peer, request))
+    wait_for(lambda: asker.readers.ask(peer, request), 'a reader answers')
+    with frozen(int(reader_pid)):
+        greenlets = [sys.modules[library].spawn(ask) for _ in range(1000)]
+        wait_for(lambda: len(answers) >= 1000 - limits.READ_CONNECTIONS, 'most get no connection')
+        greenlets[0].kill()
+        assert len(asker.connections()) == limits.READ_CONNECTIONS - 1 and not any(answers)
+    wait_for(lambda: len(answers) == 999, 'the others get their answers')
+    assert all(answers[1 - limits.READ_CONNECTIONS:]) and not asker.session.threads.lost
+
+
 def work_in_a_worker(database: ZODB.DB) -> None:
     """A server in C has forked it, and a thread of its own runs before it uses the database."""
     if library == 'gevent':
@@ -95,6 +117,7 @@ def work_in_a_worker(database: ZODB.DB) -> None:
 
 
 def main() -> None:
+    limits.READ_PATIENCE = 15           # the machine may be busy
     database = ZODB.DB(Storage(masters, cluster, server_sync=True))
     threads = [threading.Thread(target=count, args=(database, 5)) for _ in range(5)]
     for thread in threads:
@@ -102,6 +125,7 @@ def main() -> None:
     for thread in threads:
         thread.join(60)
     wait_for_each_other(database.storage)
+    wait_for_a_reader(database.storage)
     for make_child, work in (os.fork, count), (fork, work_in_a_worker):
         child = make_child()
         if not child:

@@ -6,6 +6,7 @@ import pytest
 
 from ..daemons import Cluster
 from ..forkserver import ROOT
+from ..zodb.reading import reader_of
 
 
 @pytest.mark.parametrize('order', ['first', 'after'])
@@ -14,5 +15,6 @@ def test_greenlets(library: str, order: str) -> None:
     with Cluster() as cluster:
         done = subprocess.run(
             [sys.executable, '-m', 'neo.tests.applications.greenlets', cluster.masters,
-             cluster.name, library, order], cwd=ROOT, capture_output=True, text=True, timeout=120)
+             cluster.name, library, order, str(reader_of(cluster.storages[0]))],
+            cwd=ROOT, capture_output=True, text=True, timeout=120)
         assert done.returncode == 0 and 'Traceback' not in done.stderr, done.stderr

@@ -1,0 +1,220 @@
+"""The client's read connections, with real storages: what they answer and cost, and who shares
+them.  Faults are in test_read_connection_faults.py."""
+import gc
+import os
+import socket
+import sys
+import warnings
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from types import FrameType
+from typing import Any
+
+import pytest
+from ZODB.utils import p64, z64
+
+from ...protocol import limits
+from ...protocol.packets import LeaveTrail, ReadSnapshot
+from ...scripts import neoctl
+from .. import former
+from ..alarms import before_line
+from ..daemons import Cluster, wait_for
+from ..forks import fork
+from .calls import commit, held_up, in_child, result, soon, switching_often
+from .reading import Asker, data_of, fill, relayed, sockets
+
+LARGE = 1000                    # an oid
+
+
+@pytest.fixture(scope='module')
+def filled() -> Iterator[Cluster]:
+    with Cluster(storages=2) as cluster:
+        fill(cluster.client())
+        yield cluster
+
+
+@pytest.fixture
+def asker(filled: Cluster) -> Iterator[Asker]:
+    filled.close_clients()
+    yield Asker(filled.client())
+    filled.close_clients()
+
+
+def elsewhere(asker: Asker) -> int:
+    """Return an oid that belongs to another storage than oid 0."""
+    return next(oid for oid in range(1 << 16) if asker.peer(oid) is not asker.peer(0))
+
+
+# -- answers --------------------------------------------------------------------------------------
+@pytest.mark.parametrize('is_local', [True, False])
+@pytest.mark.parametrize('protection', ['none', 'secret', 'tls'])
+def test_small_and_large_answers(tmp_path: Path, protection: str, is_local: bool) -> None:
+    files: dict[str, dict[str, str]] = {'node': {}, 'client': {}}
+    if protection == 'secret':
+        (tmp_path / 'secret').write_text('sixteen characters')
+        files = dict.fromkeys(files, {'secret_file': str(tmp_path / 'secret')})
+    elif protection == 'tls':
+        for typed in 'init', 'node node', 'client client':
+            assert neoctl.main(['cert', *typed.split(), '--dir', str(tmp_path)]) == 0
+        files = {name: {'ca': str(tmp_path / 'ca.crt'), 'cert': str(tmp_path / (name + '.crt')),
+                        'key': str(tmp_path / (name + '.key'))} for name in files}
+    with Cluster(tls=files['node']) as cluster:
+        storage, large = cluster.client(**files['client']), os.urandom(limits.LARGEST_READ // 2)
+        fill(storage)
+        commit(storage, (p64(LARGE), z64, large))
+        asker = Asker(storage)
+        peer = asker.peer()
+        if not is_local:
+            peer.data.readers += ' on another machine' * 10
+        assert asker.readers.serves(peer) and asker.connect().reads(1)
+        assert (asker.connections()[0]._socket.family == socket.AF_UNIX) == is_local
+        answers = asker.readers.ask_all([(peer, asker.request(oid)) for oid in (1, LARGE, 2)])
+        assert [it.records[0].data for it in answers] == [data_of(1), large, data_of(2)]
+        assert asker.readers.ask(peer, asker.request(LARGE)).records[0].data == large
+        assert len(asker.connections()) == 1
+
+
+def test_many_requests_for_several_storages(asker: Asker) -> None:
+    other = elsewhere(asker)
+    oids = [*range(3 * limits.READS_IN_FLIGHT), other]
+    expected = [[data_of(oid)] if oid < 24 else [] for oid in oids]
+    asker.connect()
+    answers = asker.readers.ask_all([(asker.peer(oid), asker.request(oid)) for oid in oids])
+    assert [[it.data for it in answer.records] for answer in answers] == expected
+    assert len(asker.connections()) == 2 and asker.readers.ask_all([]) == []
+
+
+def test_a_trail_is_sent_between_requests(asker: Asker) -> None:
+    peer, trail = asker.peer(), b''.join([oid.to_bytes(8, 'little') for oid in (0, 5, 3)])
+    asker.readers.tell(peer, LeaveTrail(trail))
+    assert not asker.connections()      # opening one would mean waiting
+    asker.connect().readers.tell(peer, LeaveTrail(trail))
+    assert asker.readers.ask(peer, ReadSnapshot(asker.before, None, (), 0)).trail == trail[8:]
+
+
+def test_the_readers_of_another_storage_are_not_used(asker: Asker, caplog: Any) -> None:
+    with relayed(asker.peer().data, asker.peer(elsewhere(asker)).data.readers):
+        assert not asker.reads()
+        wait_for(lambda: 'another node answers' in caplog.text, 'the client logs the reason')
+        assert not asker.readers.serves(asker.peer())
+
+
+@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
+def test_a_storage_of_2_1_has_no_readers() -> None:
+    with former.Releases() as releases:
+        releases.upgraded.add('master')
+        with Cluster(spawn=releases) as cluster:
+            fill(cluster.client())
+            asker = Asker(cluster.client())
+            assert not asker.readers.serves(asker.peer()) and not asker.reads()
+            assert asker.readers.ask_all([(asker.peer(), asker.request())]) == [None]
+            assert asker.storage.load(z64)[0] == data_of(0) and not asker.connections()
+
+
+# -- costs ----------------------------------------------------------------------------------------
+def test_a_request_takes_two_system_calls_and_few_python_calls(asker: Asker) -> None:
+    peer, request = asker.connect().peer(), asker.request()
+
+    def calls() -> tuple[int, list[str]]:
+        python, system = [], []
+
+        def profile(frame: FrameType, event: str, function: Any) -> None:
+            if event == 'call':
+                python.append(frame.f_code.co_name)
+            elif event == 'c_call' and function.__name__.startswith(('send', 'recv', 'poll')):
+                system.append(function.__name__)
+        sys.setprofile(profile)
+        try:
+            answer = asker.readers.ask(peer, request)
+        finally:
+            sys.setprofile(None)
+        assert answer.records
+        return len(python), system
+    # On a busy machine, some answers come too late for the first `recv`.
+    python, system = min([calls() for _ in range(50)])
+    assert python <= 11 and system == ['send', 'recv']
+
+
+def test_requests_do_not_wait_for_the_core(asker: Asker) -> None:
+    asker.connect()
+    with held_up(asker.storage), soon(3):
+        assert asker.reads()
+
+
+def test_threads_share_a_bounded_pool_that_shrinks(asker: Asker, monkeypatch: Any) -> None:
+    monkeypatch.setattr(limits, 'READ_CONNECTIONS', 3)
+    peer = asker.connect().peer()
+    oids, before = [oid for oid in range(24) if asker.peer(oid) is peer], sockets()
+
+    def work(number: int) -> int:
+        return sum([asker.reads(oids[number % len(oids)], peer) for _ in range(50)])
+    with switching_often(), ThreadPoolExecutor(20) as pool:
+        assert sum(pool.map(work, range(20))) >= 50
+    assert len(sockets() - before) <= 2 and asker.readers.serves(peer)
+    monkeypatch.setattr(limits, 'READ_IDLE', -limits.READ_PATIENCE)
+    wait_for(lambda: sockets() < before, 'idle connections are closed')
+    monkeypatch.undo()
+    assert asker.reads()
+
+
+def test_closing_the_storage_leaves_no_socket(filled: Cluster) -> None:
+    filled.close_clients()
+    before = sockets()
+    asker = Asker(filled.client()).connect()
+    peer = asker.peer()
+    asker.storage.close()
+    assert sockets() <= before and not asker.reads(0, peer) and sockets() <= before
+
+
+# -- forks and interrupts -------------------------------------------------------------------------
+@pytest.mark.parametrize('make_child', [os.fork, fork], ids=['python', 'c'])
+def test_a_child_leaves_the_connections_of_its_parent_alone(
+        asker: Asker, make_child: Callable[[], int]) -> None:
+    peer, (connection,) = asker.connect().peer(), asker.connections()
+    inherited = os.readlink('/proc/self/fd/%d' % connection._socket.fileno())
+
+    def work() -> tuple[bool, ...]:
+        asker.readers.tell(peer, LeaveTrail(b''))
+        found = asker.reads(0, peer), Asker(asker.storage).connect().reads(), inherited in sockets()
+        asker.storage.close()
+        return found
+    assert result(*in_child(work, make_child)) == repr((False, True, False))
+    assert asker.reads() and asker.connections() == [connection]
+
+
+def is_ours(code: Any) -> bool:
+    return bool(code.co_filename.endswith(('/client/read_connections.py', '/runtime/blocking.py')))
+
+
+@pytest.mark.parametrize('error', [KeyboardInterrupt, TimeoutError, None])
+def test_an_interrupt_at_any_line_costs_a_connection_at_most(asker: Asker, error: Any) -> None:
+    """Without an error, the handler reads too.  TimeoutError is an OSError, but not ours."""
+    peer = asker.connect().peer()
+    first, second = [oid for oid in range(24) if asker.peer(oid) is peer][:2]
+    number, struck, before = 0, [''], len(sockets())
+
+    def handler() -> None:
+        if error is not None:
+            raise error
+        assert asker.reads(second, peer)
+
+    def work() -> None:
+        assert asker.reads(first, peer)
+        asker.readers.tell(peer, LeaveTrail(b''))
+        answers = asker.readers.ask_all([(peer, asker.request(it)) for it in (first, second)])
+        assert [it.records[0].oid for it in answers] == [first, second]
+
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter('always', ResourceWarning)
+        while struck:
+            number += 1
+            asker.readers.hang_up()     # so that it is also interrupted while it connects
+            with before_line(number, is_ours, handler) as struck, suppress(error or ()):
+                work()
+                assert error is None or not struck, struck
+            assert asker.reads(second, peer) and asker.readers.serves(peer), struck
+        gc.collect()
+    assert number > 200 and len(sockets()) == before and not caught
+    assert asker.storage._access.current() is asker.session
