@@ -23,6 +23,8 @@ def of_first_version(packed):
 
 
 FORGETS = 'this node runs an older release, and the cluster uses newer features: upgrade it'
+MISPLACES = ('this cluster was created with --placement runs, which needs NEO 2.2: upgrade this'
+             ' node or client. Only a cluster created with --placement modulo serves older ones')
 DISPUTED = 'copies differ, or are being compared with a designated reference copy'
 
 
@@ -38,6 +40,7 @@ def newer_features(table):
         (NEO_2_1, 'the cluster is or was a standby', table.upstream),
         (NEO_2_1, DISPUTED, table.disputes),
         (NEO_2_2, 'a restore has not finished', table.restoring),
+        (NEO_2_2, 'the cluster was created with --placement runs', table.run > 1),
     ) if is_used}
 
 
@@ -47,6 +50,16 @@ def would_forget(peer, table):
     do not keep an upgrade waiting."""
     return table is not None and any(since > peer.version and feature != DISPUTED
                                      for feature, since in newer_features(table).items())
+
+
+def would_misplace(peer, table):
+    """Return whether `peer` is too old to find the objects by this table, or Placement."""
+    return table is not None and table.run > 1 and peer.version < NEO_2_2
+
+
+def too_old_text(table):
+    """Return why a node that `would_forget` a part of this table is refused."""
+    return MISPLACES if table.run > 1 else FORGETS
 
 
 def read_only_text(table):
@@ -61,12 +74,12 @@ class PartitionTable:
 
     __slots__ = ('term', 'ptid', 'key', 'replicas', 'rows', 'partitions', 'masters', 'cuts',
                  'packed', 'last_pack', 'leaving', 'collects', 'disputes', 'drained', 'readable',
-                 'writable', 'upstream', 'follows', 'restoring', 'placement',
+                 'writable', 'upstream', 'follows', 'restoring', 'run', 'placement',
                  '_storages', '_readers', '_packed', '_out_of_date', '_corrupted')
 
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
                  last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=(),
-                 upstream=None, restoring=False):
+                 upstream=None, restoring=False, run=1):
         self.term, self.ptid, self.replicas = term, ptid, replicas
         self.masters = tuple(sorted(masters, key=node_order))
         self.cuts = tuple(cuts)
@@ -74,9 +87,9 @@ class PartitionTable:
         self.leaving, self.collects = tuple(sorted(leaving, key=node_order)), collects
         self.drained = tuple([id for id in self.leaving if id in drained])
         self.upstream, self.follows = upstream, upstream is not None and upstream.ended is None
-        self.restoring = restoring
+        self.restoring, self.run = restoring, run
         self.key, self.partitions = TableKey(term, ptid), len(rows)
-        self.placement = Placement(self.partitions)
+        self.placement = Placement(self.partitions, run)
         order = {id: node_order(id) for id in set().union(*rows)}.get
         self.rows = [{id: row[id] for id in sorted(row, key=order)} for row in rows]
         self.disputes = tuple([it for it in disputes if it.row < self.partitions])
@@ -96,7 +109,7 @@ class PartitionTable:
                    [{cell.storage: STATES[cell.state] for cell in row}
                     for row in packed.rows], packed.masters, packed.cuts, packed.packed,
                    packed.last_pack, packed.leaving, packed.collects, packed.disputes,
-                   packed.drained, packed.upstream, packed.restoring)
+                   packed.drained, packed.upstream, packed.restoring, packed.run)
 
     def pack(self):
         if self._packed is None:
@@ -104,7 +117,7 @@ class PartitionTable:
                 tuple(Cell(storage, int(state)) for storage, state in row.items())
                 for row in self.rows), self.masters, self.cuts, self.packed, self.last_pack,
                 self.leaving, self.collects, self.disputes, self.drained, self.upstream,
-                self.restoring)
+                self.restoring, self.run)
         return self._packed
 
     def storages(self):
@@ -153,12 +166,17 @@ class PartitionTable:
         """The same cells, as the first table of the primary of `term`."""
         return self._changed(term=term)
 
+    def placed(self, run):
+        """Return the same table with this run length; only for the first one of a new cluster."""
+        return self._changed(ptid=self.ptid, run=run)
+
     def _changed(self, **changes):
         return PartitionTable(**dict(
             term=self.term, ptid=self.ptid + 1, replicas=self.replicas, rows=self.rows,
             masters=self.masters, cuts=self.cuts, packed=self.packed, last_pack=self.last_pack,
             leaving=self.leaving, collects=self.collects, disputes=self.disputes,
-            drained=self.drained, upstream=self.upstream, restoring=self.restoring) | changes)
+            drained=self.drained, upstream=self.upstream, restoring=self.restoring,
+            run=self.run) | changes)
 
     def outdated(self, cells):
         """The next one of the same primary, with these cells, (row, storage), out of date."""

@@ -13,6 +13,7 @@ from .facts import packed_so_far
 from .formatting import duration
 from .ids import moment, node_order, utc
 from .partition_table import PartitionTable
+from .placement import Placement
 
 Data = dict[str, Any]
 ID = '[MSAC][0-9]{1,11}'        # of a node
@@ -281,6 +282,8 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'storages_pending': sum(node['state'] == 'PENDING' for node in storages),
             'clients': sum(node['kind'] == 'client' for node in found),
             'partitions': description.partitions,
+            'placement': Placement(description.partitions, description.table.run).name
+            if description.table else None,
             'replicas': description.table[2] if description.table else None,
             'may_lose': may_lose(description),
             'lacking': balance.lacking(PartitionTable.unpack(description.table))

@@ -2,7 +2,7 @@
 from typing import Any
 
 from ..cluster.node import Peer, Refused, make_room
-from ..cluster.partition_table import FORGETS, would_forget
+from ..cluster.partition_table import FORGETS, MISPLACES, would_forget, would_misplace
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, ErrorCode, NodeKind
@@ -18,6 +18,8 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         raise Refused(ErrorCode.REFUSED, 'this is a master of cluster %s; neoctl is served by'
                       ' an admin node' % master.cluster.name)
     master.cluster.check_name(packet)
+    if would_misplace(peer, _last_table(master)):
+        raise Refused(ErrorCode.VERSION, MISPLACES)
     if packet.kind in (MASTER, STORAGE) and would_forget(peer, _last_table(master)):
         raise Refused(ErrorCode.VERSION, FORGETS)
     # Of whatever history a storage is: it may be the only way for others to hear of it.
@@ -101,6 +103,8 @@ def _admit_storage(master: Any, peer: Peer, packet: Identify, request_id: int) -
 def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:
     if master.cluster.is_another(packet):
         raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is another cluster of the same name')
+    if would_misplace(peer, master.tables.in_force):    # it came before the table was known
+        raise Refused(ErrorCode.VERSION, MISPLACES)
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'

@@ -19,7 +19,8 @@ class Joined:
     __slots__ = ('identity', 'address', 'name', 'topology', 'database', 'session', 'cluster_id',
                  'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled',
                  'condition', 'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful',
-                 'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk')
+                 'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk',
+                 'width', 'wide_below')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
@@ -40,7 +41,9 @@ class Joined:
         self.lacks = ()                         # of a storage: rows in which records are broken …
         self.without = ()                       # … and RowCopy: these do not have them either
         self.origins = {}                       # row -> {id: tids}: see CopiedFrom
-        self.ttids = {}                         # of a client: those it may finish, in order
+        self.ttids = {}                         # of a client: the `slot`s that it may finish
+        self.width = 1                          # ttids in each of its slots …
+        self.wide_below = 0                     # … that are below this ttid; the others have one
         self.taken = None                       # TableKey: it routes nothing by an older table
         self.may_be_ahead = False               # what it imports: see MayBeAhead
         self.broken = {}                        # of a storage: (oid, tid) found broken by clients
@@ -52,11 +55,17 @@ class Joined:
         self.given = 0, 0
         self.locks = Histogram()
 
-    def take(self, first, count):
+    def slot(self, ttid):
+        """Return the first of the ttids from which a transaction could choose this one."""
+        return ttid - ttid % self.width if ttid < self.wide_below else ttid
+
+    def take(self, first, count, width=1):
         """A client is given ttids.  Which of them it has aborted it does not tell: the oldest ones
         are forgotten when there are too many."""
         ttids = self.ttids
-        ttids.update(dict.fromkeys(range(first, first + count)))
+        ttids.update(dict.fromkeys(range(first, first + count * width, width)))
+        if width > 1:
+            self.width, self.wide_below = width, first + count * width
         if len(ttids) > MAX_TTIDS_OPEN:
             for ttid in list(islice(ttids, len(ttids) - MAX_TTIDS_OPEN)):
                 del ttids[ttid]
@@ -92,6 +101,11 @@ class Members:
         """{id: Peer} of the storages, and of the masters that can be asked."""
         return {**self.storages,
                 **{fellow.peer.id: fellow.peer for fellow in self.fellows.reached()}}
+
+    def daemons(self):
+        """Return the Peers of the storages, the reachable masters and the admin nodes."""
+        return [*self.reached().values(),
+                *[peer for peer in self.joined.values() if peer.kind == NodeKind.ADMIN]]
 
     def obedient(self):
         """Peers of the storages and other masters that obey the present term."""

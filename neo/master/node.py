@@ -23,6 +23,7 @@ from typing import cast
 from ..cluster import vitals
 from ..cluster.ids import tid_text
 from ..cluster.node import Node, handler_table
+from ..cluster.placement import Placement
 from ..cluster.quorum import agree, half
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
@@ -66,18 +67,19 @@ STAND = 'stand'                 # timer
 
 
 class Master(Node):
-    """`partitions`, `replicas` and `autostart` count for a new cluster only.  `masters` are the
-    addresses of all, `address` among them, unless this is the only one.  `store` keeps the State of
-    a master that votes; StateError says why it can't be that of this one.  `idle_timeout` are the
-    seconds for which a transaction may do nothing while others wait for it (0: no limit), and
-    `vote_timeout` those for one that has voted."""
+    """`partitions`, `replicas`, `autostart`, `run` and `needs_run` count for a new cluster only
+    (starting/creation.py).  `masters` are the addresses of all, `address` among them, unless this
+    is the only one.  `store` keeps the State of a master that votes; StateError says why it can't
+    be that of this one.  `idle_timeout` are the seconds for which a transaction may do nothing
+    while others wait for it (0: no limit), and `vote_timeout` those for one that has voted."""
 
     kind = NodeKind.MASTER
     verifies_addresses = False          # of storages (serving/address_checks.py); a daemon does
 
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
                  amounts=limits.AMOUNTS, masters=(), store=None,
-                 idle_timeout=limits.LOCK_PATIENCE, vote_timeout=limits.VOTE_TIMEOUT):
+                 idle_timeout=limits.LOCK_PATIENCE, vote_timeout=limits.VOTE_TIMEOUT, run=1,
+                 needs_run=False):
         super().__init__(rnd)
         self.address, self.name, self.amounts = address, name, amounts
         self.idle_timeout, self.vote_timeout = idle_timeout, vote_timeout
@@ -115,7 +117,8 @@ class Master(Node):
         self.candidate = Candidate(self, state, members, tables, self.voter)
         start_requests = self.start_requests = StartRequests(self, status)
         self.creation = Creation(
-            self, status, self.cluster, members, start_requests, partitions, replicas, autostart)
+            self, status, self.cluster, members, start_requests, Placement(partitions, run),
+            needs_run, replicas, autostart)
         self.verification = Verification(
             self, status, members, tables, start_requests, self.acknowledged, self.serve)
         self.recovery = Recovery(

@@ -45,6 +45,7 @@ MAX_DATABASE = 64
 # User, description and extension of one transaction.
 MAX_METADATA = 16 * MiB
 MAX_PARTITIONS = 10_000
+MAX_RUN = 1 << 16       # consecutive oids that share a partition
 MAX_REPLICAS = 15
 # Cells of one row of the table: copies, and those that are being filled or left, meanwhile.
 MAX_CELLS = 256

@@ -288,17 +288,20 @@ class FoundEqual:
 # -- transactions (docs/architecture.md, "Life of a transaction") ------------------------------
 @request(code=20, route='client -> master')
 class TakeTtids:
-    """Allocate `count` consecutive ttids for future transactions."""
+    """Allocate ttids for `count` future transactions.  Each gets `width` consecutive ttids, and
+    uses one of them.  `width` is 1, or the number of partitions: the client then chooses the
+    partition of the transaction's metadata."""
     count: Count
 
     class Answer:
         first: Ttid
         count: Count
+        width: New(Count, 1, since=3)
 
 
 @request(code=21, route='client -> master')
 class TakeOids:
-    """Allocate `count` consecutive oids, exclusively and permanently."""
+    """Allocate up to `count` consecutive oids, exclusively and permanently."""
     count: Count
 
     class Answer:

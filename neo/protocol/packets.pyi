@@ -178,6 +178,7 @@ class TakeTtids(_Packet):
     class Answer(_Packet):
         first: int
         count: int
+        width: int = ...
 
 class TakeOids(_Packet):
     count: int

@@ -185,6 +185,7 @@ VoterId = _id('VoterId', 'MS')
 Uuid = Type('Uuid', '(type({0}) is bytes and len({0}) == 16)', largest=HEADER + 16)
 Checksum = Type('Checksum', '(type({0}) is bytes and len({0}) == 16)', largest=HEADER + 16)
 Data = _sized('Data', 'bytes', limits.MAX_OBJECT)
+Run = Type('Run', '(type({0}) is int and 0 < {0} <= %d)' % limits.MAX_RUN, largest=HEADER)
 Trail = _sized('Trail', 'bytes', 8 * limits.TRAIL)      # oids of 8 bytes each, little-endian
 Bytes = _sized('Bytes', 'bytes', limits.MAX_METADATA)
 
@@ -385,7 +386,8 @@ Table = Struct('Table', """The partition table.  `masters` lists those with a st
 as do storages with a readable cell.  `cuts` lists the branch points, oldest first.  Nothing up to
 `packed` can be undone; `last_pack` is the pack that storages carry out.  Storages in `leaving` hand
 their partitions to others and then leave the cluster, except the `drained` ones, which stay without
-partitions.  `restoring` means that a restore is unfinished.""",
+partitions.  `restoring` means that a restore is unfinished.  `run` consecutive oids share a
+partition: 1 for the placement `modulo`.""",
                term=Term, ptid=Count, replicas=_integer('Replicas', limits.MAX_REPLICAS),
                rows=List(List(Cell, limits.MAX_CELLS), limits.MAX_PARTITIONS),
                masters=List(MasterId, limits.MAX_MASTERS), cuts=List(Cut, limits.MAX_CUTS),
@@ -393,7 +395,8 @@ partitions.  `restoring` means that a restore is unfinished.""",
                collects=New(Bool, True),
                disputes=New(List(Dispute, limits.MAX_PARTITIONS), ()),
                drained=New(List(StorageId, limits.MAX_NODES), ()),
-               upstream=New(Optional(Upstream), None), restoring=New(Bool, False, since=3))
+               upstream=New(Optional(Upstream), None), restoring=New(Bool, False, since=3),
+               run=New(Run, 1, since=3))
 Rows = List(Count, limits.MAX_PARTITIONS)       # of a partition table
 Member = Struct('Member', """Maps an id to a storage or master, which is recognized by its identity
 before it learns its id.  Its last name and address identify it to operators while it is down.  A

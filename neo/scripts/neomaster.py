@@ -4,6 +4,7 @@ import random
 import sys
 
 from ..cluster.addresses import readable
+from ..cluster.placement import MODULO, RUN, RUNS
 from ..master.leading.state import State, StateError
 from ..master.node import Master
 from ..runtime.statefile import SavedState, StateFile
@@ -36,7 +37,8 @@ def make(options, address):
         random.Random(), options.cluster, address, name=options.name,
         masters=options.masters if len(options.masters) > 1 else (), store=store,
         partitions=options.partitions, replicas=options.replicas, autostart=options.autostart,
-        idle_timeout=options.idle_timeout, vote_timeout=options.vote_timeout))
+        idle_timeout=options.idle_timeout, vote_timeout=options.vote_timeout,
+        run=1 if options.placement == MODULO else RUN, needs_run=options.placement == RUNS))
     master.verifies_addresses = True
     return master
 

@@ -11,6 +11,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 from .. import __version__
+from ..cluster.placement import MODULO, RUNS
 from ..cluster.roles import ADMIN, CLIENT, MASTER, OPERATOR, STORAGE
 from ..cluster.summary import summary
 from ..ctl.commands import AUTHORITY_LIFETIME, LIFETIME
@@ -49,6 +50,8 @@ def parser():
                         help='number of masters (default: %(default)s)')
     result.add_argument('--partitions', type=number(1, limits.MAX_PARTITIONS), default=12,
                         metavar='N', help='number of partitions (default: %(default)s)')
+    result.add_argument('--placement', choices=(RUNS, MODULO), metavar='runs|modulo',
+                        help='how a new cluster assigns objects to partitions (default: runs)')
     result.add_argument('--cluster', type=typed(cluster_name), default='test', metavar='NAME',
                         help='cluster name (default: %(default)s)')
     result.add_argument('--dir', metavar='DIR', help='directory in which to keep databases and logs'
@@ -230,7 +233,7 @@ def make(options, directory):
     return LocalCluster(
         directory, options.storages, options.replicas, options.partitions, options.cluster, host,
         port(options.port, MASTER_PORT), port(options.admin_port, ADMIN_PORT),
-        masters=options.masters, tls=tls)
+        masters=options.masters, tls=tls, placement=options.placement)
 
 
 def main(arguments=None):

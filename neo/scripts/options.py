@@ -12,6 +12,7 @@ from functools import partial, wraps
 
 from .. import __version__
 from ..cluster.addresses import parse, parse_list, readable
+from ..cluster.placement import MODULO, RUNS
 from ..cluster.quotes_and_comments import question, understood
 from ..protocol import limits
 from ..runtime.tls import ONLY, STAGES
@@ -232,6 +233,10 @@ OPTIONS = [
     Option('partitions', 'p', integer(1, limits.MAX_PARTITIONS),
            'number of partitions in a new cluster; it cannot be changed later', 'N',
            [MASTER], default=100),
+    Option('placement', None, choice(RUNS, MODULO),
+           'how a new cluster assigns objects to partitions; it cannot be changed later. `runs`'
+           ' keeps neighboring objects together, and needs NEO 2.2 on all nodes and clients',
+           'runs|modulo', [MASTER], default='runs; modulo if a node is older than NEO 2.2'),
     Option('autostart', 'A', integer(1, 10000),
            'create a new cluster as soon as this many storages have connected', 'N', [MASTER],
            default='wait for `neoctl start`'),

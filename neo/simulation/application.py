@@ -293,6 +293,7 @@ class Work:
     def finish(self):
         self.attempt.state = outcome.FINISHING
         self.attempt.began = self.application.world.now
+        self.attempt.ttid = self.transaction.ttid       # it has chosen one since it began
         return (yield self.client.finish(self.transaction))
 
     def vote(self, transaction):

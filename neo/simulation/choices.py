@@ -1,4 +1,6 @@
 """What a seed chooses of the cluster: its shape, and how much is done at once."""
+from random import Random
+
 from ..protocol.limits import Amounts
 
 # In a small run, nothing is ever large: the amounts shrink, so that transactions are spilled, sent
@@ -38,6 +40,11 @@ def choose_contested(rnd):
     return {'storages': storages, 'replicas': 1 if storages != 3 else rnd.choice([1, 2]),
             'partitions': rnd.randint(1, 3), 'clients': 2,
             'masters': masters, 'stateful': choose_stateful(rnd, masters, [0, .5, 1, 1, 1, 1])}
+
+
+def choose_run(seed):
+    """Return how many consecutive oids share a partition: few, as a simulation has few objects."""
+    return Random('placement %s' % seed).choice([1, 1, 1, 2, 3, 8])
 
 
 def choose_stateful(rnd, masters, chances=(0, .5, 1, 1)):

@@ -30,7 +30,7 @@ from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
 from .application import record_of
 from .besieged import check_memory, timed
-from .choices import choose_cluster
+from .choices import choose_cluster, choose_run
 from .mutations import Mutations, Seen
 from .process import Process
 from .simulation import Simulation
@@ -160,7 +160,7 @@ class Insiders:
         self.seed = seed
         rnd = self.rnd = Random('insiders %s' % seed)
         self.slow: list[str] = []
-        options = choose_cluster(rnd) | {'stray': False}
+        options = choose_cluster(rnd) | {'stray': False, 'run': choose_run(seed)}
         self.sim = Simulation(seed, show=show, nodes={
             'master': timed(Master, self.slow), 'storage': timed(Storage, self.slow),
             'admin': timed(Admin, self.slow), 'client': timed(Client, self.slow)}, **options)

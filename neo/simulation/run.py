@@ -32,7 +32,7 @@ from .ambush import Ambush
 from .application import load
 from .calm import Calm
 from .checks import Checks
-from .choices import choose_cluster, choose_contested
+from .choices import choose_cluster, choose_contested, choose_run
 from .collecting import Collecting
 from .copying import Copies
 from .damage import Damage
@@ -112,7 +112,7 @@ class Run:
             aimed = chosen
         if aimed:
             options = choose_contested(aim)
-        options |= overrides
+        options |= {'run': choose_run(seed)} | overrides
 
         def maybe(chance):
             """Is that so in this run?  Aimed faults are alone."""
@@ -221,6 +221,7 @@ class Run:
         everybody knows one master only."""
         self.upgraded = rnd.random() < .2
         if self.upgraded:
+            self.sim.run_length = 1     # an older release has created it
             older = NEO_2_1 if self.seed % 3 else NEO_2_0
             for machine in self.sim.world.machines.values():
                 if rnd.random() < .7:

@@ -70,12 +70,13 @@ class Simulation:
 
     def __init__(self, seed=0, storages=1, replicas=0, partitions=1, clients=1, show=None,
                  nodes=(), amounts=AMOUNTS, autostart=None, stray=False, disk=None, masters=1,
-                 stateful=(), beside=None, site=''):
+                 stateful=(), beside=None, site='', run=1):
         self.seed = seed
         self.nodes = {'master': Master, 'storage': Storage, 'admin': Admin,
                       'client': Client} | dict(nodes)
         self.amounts = amounts
         self.partitions, self.replicas = partitions, replicas
+        self.run_length = run
         self.autostart = autostart or storages
         self.storage_names = ['S%d%s' % (i + 1, site) for i in range(storages)]
         self.world = World(seed, show, beside and beside.world)
@@ -130,7 +131,8 @@ class Simulation:
         master = self.nodes['master'](
             rnd, CLUSTER, machine.address, self.partitions, self.replicas, self.autostart,
             machine.name, self.amounts, self.masters if len(self.masters) > 1 else (),
-            machine.store, LOCK_PATIENCE, LOCK_PATIENCE)        # runs are short
+            machine.store, LOCK_PATIENCE, LOCK_PATIENCE,        # runs are short
+            run=self.run_length)
         master.verifies_addresses = self.verifies_addresses
         return master
 

@@ -281,9 +281,11 @@ class Liar:
             strangers.last_oid = max(strangers.last_oid, oids[-1])
             self.oids = [*self.oids, *oids][-50:]
         elif kind is TakeTtids.Answer:
-            ttids = range(packet.first, packet.first + packet.count)
+            ttids = range(packet.first, packet.first + packet.count * packet.width)
             strangers.ttids.update(ttids)
-            self.ttids = [*self.ttids, *ttids][-50:]
+            # One of each transaction's ttids, in varying partitions.
+            self.ttids = [*self.ttids, *[first + place % packet.width for place, first in enumerate(
+                ttids[::packet.width])]][-50:]
         elif kind is Finish.Answer:
             strangers.last_tid = max(strangers.last_tid, packet.tid)
             self.serials.update(dict.fromkeys(self.writing.pop(packet.ttid, ()), packet.tid))
@@ -394,7 +396,7 @@ class Liar:
         ttid = self.ttids.pop(rnd.randrange(len(self.ttids)))
         oids = [oid + CHUNKS * (rnd.random() < .1)
                 for oid in rnd.sample(self.oids, min(len(self.oids), rnd.randint(1, 4)))]
-        placement = Placement(len(table.rows))
+        placement = Placement(len(table.rows), table.run)
         storages = {line.id: line for line in self.lines.values()
                     if line.receiver == STORAGE and line.answer is not None}
         steps: list[tuple[Line, Any]] = []

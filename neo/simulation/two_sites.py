@@ -23,6 +23,7 @@ from ..protocol.packets import Lock, SetClusterState, Truncate
 from ..protocol.types import CHUNKS, ClusterState, Encoding, Record
 from ..standby.follower import Follower
 from ..standby.sites import Core
+from .choices import choose_run
 from .run import Result
 from .simulation import CLUSTER, Simulation
 from .turns import Wait, in_turns
@@ -195,7 +196,8 @@ class TwoSites:
                 'partitions': rnd.randint(1, 5), 'masters': masters, 'show': show,
                 'stateful': ['M%d%s' % (i + 1, name) for i in range(masters)] * (masters > 1),
                 'amounts': AMOUNTS._replace(chunk_rows=rnd.choice([3, 20, 2000])),
-                'beside': sites[0].sim if sites else None, 'site': name, **shape})
+                'beside': sites[0].sim if sites else None, 'site': name,
+                'run': choose_run('%s%s' % (seed, name)), **shape})
             sites.append(Site(sim.start(), name, rnd))
         self.a, self.b = self.serving, self.following = sites
         self.run_for = self.a.sim.run_for

@@ -2,7 +2,7 @@
 promised its term last.  Of those that it was not given it is told by the others."""
 from ..cluster.discovery import TIMER, Seek
 from ..cluster.node import handles
-from ..cluster.partition_table import FORGETS, would_forget
+from ..cluster.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import MastersKnown
 from ..protocol.types import NodeKind
@@ -85,7 +85,7 @@ class Masters:
         """From masters that would lose what the table here says, if they led the cluster."""
         for link in self.joined():
             if would_forget(link.peer, node.state.table):
-                node.part(link.peer, FORGETS)
+                node.part(link.peer, too_old_text(node.state.table))
 
     def patience(self, peer):
         """Where there are others to be obeyed, a short one."""

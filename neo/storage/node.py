@@ -1,7 +1,7 @@
 """The storage: its connections, and in which phase it is."""
 from ..cluster import vitals
 from ..cluster.node import handler_table
-from ..cluster.partition_table import FORGETS, would_forget
+from ..cluster.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
@@ -136,7 +136,7 @@ class Storage(StorageBase):
 
     def joined(self, peer, id, session):
         if would_forget(peer, self.state.table):
-            self.part(peer, FORGETS)
+            self.part(peer, too_old_text(self.state.table))
             return
         link = peer.data
         link.peer, link.id, link.session, link.told = peer, id, session, ''

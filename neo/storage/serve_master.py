@@ -6,7 +6,6 @@ from ..cluster.ids import LETTERS, tid_text, without_chunks
 from ..cluster.moves import changes_text
 from ..cluster.node import Peer, Refused, handles
 from ..cluster.partition_table import PartitionTable
-from ..cluster.placement import Placement
 from ..cluster.quorum import grants_term
 from ..cluster.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
 from ..protocol.errors import ProtocolError
@@ -117,6 +116,8 @@ def write_table(node, peer, packet, request_id):
         if state.partitions != packet.partitions:
             raise Refused(ErrorCode.REFUSED, 'the cluster has %d partitions, not %d'
                           % (state.partitions, packet.partitions))
+        if state.table.run != table.run:
+            raise Refused(ErrorCode.REFUSED, 'the database has another placement than the table')
         if tuple(state.table_key) > tuple(key):
             raise Refused(ErrorCode.REFUSED, 'this storage has a newer partition table')
     if any(member.id == node.id and member.identity != state.identity
@@ -194,6 +195,8 @@ def table_changed(node, peer, packet, request_id):
         return                          # all is told again to who has written a table
     if len(packet.table.rows) != node.state.partitions:
         raise ProtocolError('unexpected table with %d partitions' % len(packet.table.rows))
+    if packet.table.run != node.state.table.run:
+        raise ProtocolError('unexpected table with another placement')
     node.use_table(PartitionTable.unpack(packet.table))
 
 
@@ -207,7 +210,7 @@ def settle(node, peer, packet, request_id):
     if transactions.kept and node.preparing.queue:
         raise Refused(ErrorCode.NOT_READY, 'unfinished transactions are already being resolved')
     node.reservations.committed([kept.ttid for kept in packet.keep])
-    left = transactions.settle(packet.keep, Placement(node.state.partitions))
+    left = transactions.settle(packet.keep, node.state.placement)
     node.tidy()
 
     def prepared(txn):

@@ -4,6 +4,7 @@ from typing import Any
 
 from ..cluster.downgrade import downgrade_text, obstacles_in, of_stored, oldest_reader, stored
 from ..cluster.partition_table import of_first_version
+from ..cluster.placement import Placement
 from ..protocol.types import NO_PACK, Member, TableKey
 from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
 from .engine.interface import EngineError
@@ -148,6 +149,10 @@ class State:
     def is_member(self):
         """Does it belong to a cluster?  One of which no table was ever in force was not created."""
         return self.in_force is not None
+
+    @property
+    def placement(self):
+        return Placement(self.partitions, self.table.run if self.table else 1)
 
     @property
     def table_key(self):

@@ -11,6 +11,7 @@ import tempfile
 from collections import deque
 from weakref import WeakSet
 
+from ..cluster.placement import MODULO
 from ..local.cluster import LocalCluster
 from ..local.mariadb import in_memory
 from ..local.process import POLL, Process, poll
@@ -41,15 +42,20 @@ class Cluster(LocalCluster):
     """A LocalCluster of processes that are forked, which need not be waited for; if there is a
     `network`, the masters and the storages are on its hosts, and the rest is at its operator.
     Storages of the numbers in `mysql`, from 1 on, have their data in MariaDB; None: see
-    databases.py.  `spawn` starts processes in another way (see LocalCluster)."""
+    databases.py.  `spawn` starts processes in another way (see LocalCluster).
+
+    Where storages hold different partitions, the `placement` is modulo unless it is given: a test
+    has few objects, and they have to reach all storages.  Other clusters get the usual default."""
 
     def __init__(self, storages=1, replicas=0, partitions=12, name='test', admin=False,
                  start=True, databases=None, directory=None, masters=1, network=None, mysql=None,
-                 spawn=Fork, tls=None):
+                 spawn=Fork, tls=None, placement=None):
         self._own_directory = None if directory else tempfile.mkdtemp(
             prefix='neo-', dir=in_memory())
         # Does each storage hold everything?
         self.replicated = storages == replicas + 1
+        if not self.replicated:
+            placement = placement or MODULO
         self._clients = []
         self.options = {}               # of clients, unless they are given others
         self.others = []                # processes to be ended with the cluster
@@ -58,6 +64,7 @@ class Cluster(LocalCluster):
         self._served = {number: server().database() for number in mysql}
         super().__init__(directory or self._own_directory, storages, replicas, partitions, name,
                          admin=admin, databases=databases, masters=masters, tls=tls,
+                         placement=placement,
                          **self._where(network, spawn))
         _open.add(self)
         try:

@@ -26,14 +26,17 @@ class Pool(Context):
         self.maximum = maximum
         self.is_valid = is_valid        # checks the first id and the end of a block
         self.left = 0
+        self.used = 0                   # since `keep_together`
+        self.width = 1                  # the last id taken stands for so many: see TakeTtids
         self.asked = False
-        self._blocks: deque[list[int]] = deque()        # [next id, end]
+        self._blocks: deque[list[int]] = deque()        # [next id, end, width]
 
     def take(self, client: 'Client') -> int:
         """Return the next id; one must be left."""
         block = self._blocks[0]
-        id = block[0]
-        block[0] += 1
+        id, _, self.width = block
+        block[0] += self.width
+        self.used += 1
         if block[0] == block[1]:
             self._blocks.popleft()
         self.left -= 1
@@ -41,9 +44,9 @@ class Pool(Context):
             self.refill(client)
         return id
 
-    def put(self, first: int, count: int) -> None:
+    def put(self, first: int, count: int, width: int = 1) -> None:
         if count:
-            self._blocks.append([first, first + count])
+            self._blocks.append([first, first + count * width, width])
             self.left += count
 
     def skip(self, ids: Iterable[int]) -> None:
@@ -56,6 +59,17 @@ class Pool(Context):
                     if block[0] == block[1]:
                         self._blocks.remove(block)
                     break
+
+    def keep_together(self, client: 'Client') -> None:
+        """Skip the rest of the current run of oids if it is too short for another small transaction
+        like the last one, whose new objects would otherwise be in two partitions."""
+        used, self.used, run = self.used, 0, client.table.run
+        if self._blocks and used <= run // 4:
+            next, end, _ = self._blocks[0]
+            rest = -next % run
+            if 0 < rest < used and next + rest <= end:
+                self.skip([next + rest - 1])
+                self.refill(client)
 
     def clear(self) -> None:
         self._blocks.clear()
@@ -74,12 +88,14 @@ class Pool(Context):
     def answered(self, client: 'Client', peer: Peer,
                  answer: TakeOids.Answer | TakeTtids.Answer) -> None:
         self.asked = False
-        end = answer.first + answer.count
-        if not (answer.count <= self.amount and self.is_valid(client, answer.first, end)):
+        width = answer.width if isinstance(answer, TakeTtids.Answer) else 1
+        end = answer.first + answer.count * width
+        if not (answer.count <= self.amount and self.is_valid(client, answer.first, end)
+                and (width == 1 or client.table and width == client.table.partitions)):
             client.operations.retry_soon(client)
             raise ProtocolError('the ids from %#x to %#x are not valid for this client'
                                 % (answer.first, end))
-        self.put(answer.first, answer.count)
+        self.put(answer.first, answer.count, width)
         client.operations.resume_stalled(client)
         self.refill(client)
 

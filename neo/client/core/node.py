@@ -299,6 +299,7 @@ class ClientNode(Node):
     def new_transaction(self, imposed=None):
         ttid = self.ttids.take(self)
         transaction = self.transactions[ttid] = Transaction(ttid, self.routing, imposed)
+        transaction.may_choose = self.ttids.width > 1
         return transaction
 
     def forget_transaction(self, transaction):

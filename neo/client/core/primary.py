@@ -119,6 +119,8 @@ def table_changed(client, peer, packet, request_id):
             len(packet.table.rows) != client.table.partitions):     # transactions are routed by it
         raise ProtocolError('the partition table had %d partitions, and now has %d' % (
             client.table.partitions, len(packet.table.rows)))
+    if client.phase != ClusterState.RECOVERING and packet.table.run != client.table.run:
+        raise ProtocolError('the partition table has another placement than before')
     client.use_table(PartitionTable.unpack(packet.table))
     if client.primary is peer and client.phase == ClusterState.RECOVERING:
         if client.catching_up is None:

@@ -11,7 +11,7 @@ from ...cluster.addresses import readable
 from ...cluster.context import Context
 from ...cluster.discovery import FINAL, BackOff
 from ...cluster.node import Node, Peer, Refused
-from ...cluster.partition_table import FORGETS, would_forget
+from ...cluster.partition_table import too_old_text, would_forget
 from ...protocol.packets import CompareMasters, Error, Identify, ProtectionTold
 from ...protocol.types import Address, ErrorCode, NodeKind
 from ..members import Members
@@ -70,7 +70,7 @@ class Links:
         node, state = self._node, self._state
         if would_forget(peer, state.table):
             node.close(peer)
-            self._failed(fellow, FORGETS)
+            self._failed(fellow, too_old_text(state.table))
         elif type(answer) is Identify.Answer:
             fellow.term = max(fellow.term, answer.term)
             node.accept(peer, MASTER, self._members.id_of(fellow))

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ...cluster.node import Node, Peer, Refused, handles
-from ...cluster.partition_table import FORGETS, would_forget
+from ...cluster.partition_table import too_old_text, would_forget
 from ...cluster.quorum import grants_term
 from ...protocol import limits
 from ...protocol.packets import (Canvass, ClusterStateChanged, CompareMasters, ConfirmTerm,
@@ -95,7 +95,7 @@ def confirm_term(master: 'Master', peer: Peer, packet: ConfirmTerm, request_id: 
 def request_term(master: 'Master', peer: Peer, packet: RequestTerm, request_id: int) -> None:
     state = master.state
     if would_forget(peer, state.table):
-        raise Refused(ErrorCode.VERSION, FORGETS)
+        raise Refused(ErrorCode.VERSION, too_old_text(state.table))
     granted = grants_term(packet, state.term, state.candidate)
     if granted:
         members = master.members

@@ -88,9 +88,10 @@ class BlockingClients:
             return
         self._answered[peer] = self._node.now
         self._asked.pop(peer, None)
-        ended = [ttid for ttid in dict.fromkeys(answer.ended) if ttid in peer.data.ttids]
+        slots = {peer.data.slot(ttid): ttid for ttid in answer.ended}
+        ended = [ttid for slot, ttid in slots.items() if slot in peer.data.ttids]
         for ttid in ended:
-            del peer.data.ttids[ttid]
+            del peer.data.ttids[peer.data.slot(ttid)]
             self._blocking.get(peer, {}).pop(ttid, None)
         if ended:
             self._node.log('%s has aborted transaction %#x%s, idle or failed, which held up %s',

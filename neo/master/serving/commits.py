@@ -43,9 +43,11 @@ def take_ttids(master: 'Master', peer: Peer, packet: TakeTtids, request_id: int)
     transactions = master.serving.transactions
     if not transactions.are_left(packet.count):
         raise Refused(ErrorCode.REFUSED, 'this primary has no ttids left: restart it')
-    first = transactions.take_ttids(packet.count)
-    peer.data.take(first, packet.count)
-    master.answer(peer, request_id, TakeTtids.Answer(first, packet.count))
+    placement = master.tables.in_force.placement
+    first, width = transactions.take_ttids(
+        packet.count, placement.partitions if placement.run > 1 else 1)
+    peer.data.take(first, packet.count, width)
+    master.answer(peer, request_id, TakeTtids.Answer(first, packet.count, width))
 
 
 @handles(TakeOids, sender=CLIENT, phase=RUNNING)
@@ -69,7 +71,8 @@ def sync(master: 'Master', peer: Peer, packet: Sync, request_id: int) -> None:
 def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> None:
     serving, tables = master.serving, master.tables
     transactions, ttid = serving.transactions, packet.ttid
-    if ttid not in peer.data.ttids:
+    slot = peer.data.slot(ttid)
+    if slot not in peer.data.ttids:
         raise Refused(ErrorCode.RETRY, 'transaction %#x was not begun by this client on this'
                       ' primary, or has ended' % ttid)
     if ttid in transactions.parked:
@@ -101,7 +104,7 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
             serving.clock.time(), table.placement)
     except OverflowError as error:
         raise Refused(ErrorCode.REFUSED, str(error))
-    del peer.data.ttids[ttid]
+    del peer.data.ttids[slot]
     serving.oids.seen(highest)
     first, last = transaction.changes[0][0], transaction.tid
     if table.out_of_date:

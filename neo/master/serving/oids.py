@@ -112,6 +112,9 @@ class Oids:
                 node.refuse(peer, request_id, ErrorCode.REFUSED,
                             'no oids are left above %#x' % self.next)
             else:
+                # A block ends with a run, so that the next client gets runs of its own.
+                beyond = (self.next + count) % self._tables.in_force.run
+                count -= beyond if beyond < count else 0
                 first = self.take(count)
                 if first is None:
                     self.reserve(count)

@@ -65,10 +65,10 @@ def what_became_of(master: 'Master', peer: Peer, packet: WhatBecameOf, request_i
     # A *finish* that is still on its way, on a connection that its client has given up, must not
     # contradict this answer.  The client keeps its identity when it reconnects.
     for client in master.members.clients.values():
-        if ttid in client.data.ttids:
+        if (slot := client.data.slot(ttid)) in client.data.ttids:
             # A client of NEO 2.0 changes its identity, but not its host.
             if client.data.identity != peer.data.identity and (
                     peer.version >= NEO_2_1 or peer.role == READER or client.host != peer.host):
                 raise Refused(ErrorCode.REFUSED, 'transaction %#x belongs to another client' % ttid)
-            del client.data.ttids[ttid]
+            del client.data.ttids[slot]
     outcomes.ask_storages(ttid, peer, request_id)

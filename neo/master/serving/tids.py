@@ -9,7 +9,7 @@ from ...cluster.ids import first_ttid, tid_after, time_of
 from ...cluster.node import Node, Peer, Refused
 from ...cluster.placement import Placement
 from ...protocol import limits
-from ...protocol.limits import CLOCK_TOLERANCE
+from ...protocol.limits import CLOCK_TOLERANCE, MAX_TTIDS_AHEAD
 from ...protocol.packets import DropLocked, Error, Finish, Lock
 from ...protocol.types import ErrorCode, Spent
 from ..tables import Tables
@@ -138,11 +138,15 @@ class Transactions:
     def are_left(self, count: int) -> bool:
         return self.next_ttid + count <= self.first_ttid + (1 << limits.TTID_BITS)
 
-    def take_ttids(self, count: int) -> int:
-        """Return the first of `count` consecutive ttids."""
-        first = self.next_ttid
-        self.next_ttid += count
-        return first
+    def take_ttids(self, count: int, width: int) -> tuple[int, int]:
+        """Allocate `count` slots of `width` ttids; return the first ttid, and the actual width.  In
+        the second half of the term's ttids the width is 1, so that they do not run out early."""
+        if self.next_ttid - self.first_ttid + (MAX_TTIDS_AHEAD + 1) * width > (
+                1 << limits.TTID_BITS - 1):
+            width = 1
+        first = -(-self.next_ttid // width) * width
+        self.next_ttid = first + count * width
+        return first, width
 
     def park(self, peer: Peer, packet: Finish, request_id: int) -> None:
         """Defer a *finish*.  Raises Refused if the client has implausibly many objects waiting."""

@@ -4,7 +4,8 @@ from typing import Any
 
 from ...cluster import balance
 from ...cluster.node import Node
-from ...cluster.partition_table import PartitionTable
+from ...cluster.partition_table import PartitionTable, would_misplace
+from ...cluster.placement import Placement
 from ..cluster import Cluster
 from ..members import Members
 from ..status import Status
@@ -13,22 +14,24 @@ from .start_requests import StartRequests
 
 
 class Creation:
-    """Creates a cluster with `partitions` and `replicas`: automatically once `autostart` storages
-    are connected, or on an operator's command if that is None."""
+    """Creates a cluster with `placement` and `replicas`: automatically once `autostart` storages
+    are connected, or on an operator's command if that is None.  While a node is connected that is
+    too old for the placement, it waits if it `needs_run`, and otherwise falls back to modulo."""
 
     def __init__(self, node: Node, status: Status, cluster: Cluster, members: Members,
-                 orders: StartRequests, partitions: int, replicas: int,
+                 orders: StartRequests, placement: Placement, needs_run: bool, replicas: int,
                  autostart: int | None) -> None:
         self._node, self._status, self._cluster = node, status, cluster
         self._members, self._orders = members, orders
-        self._partitions, self._replicas, self._autostart = partitions, replicas, autostart
+        self._placement, self._needs_run = placement, needs_run
+        self._replicas, self._autostart = replicas, autostart
 
     # -- rules ----------------------------------------------------------------------------------
     def first_table(self, term: int) -> PartitionTable | None:
         """Return the first table when no node has any, or None after reporting what is awaited."""
         members, status = self._members, self._status
         silent = [peer for peer in members.reached().values() if peer.data.grant is None]
-        lacks = self.lacks() or unsound(members, members.granted(), self._partitions)
+        lacks = self.lacks() or unsound(members, members.granted(), self._placement.partitions)
         if silent and (not lacks or any(
                 peer.data.cluster_id is not None for peer in members.storages.values())):
             # Their answers, usually immediate, trigger the next step.
@@ -91,7 +94,15 @@ class Creation:
             return 'a new cluster with %d replica%s needs at least %d storages; %d %s connected' % (
                 replicas, 's' * (replicas != 1), replicas + 1, count,
                 'is' if count == 1 else 'are')
+        if self._needs_run and (older := self._too_old()):
+            return ('--placement runs needs NEO 2.2 on every node: upgrade or stop %s, or use'
+                    ' --placement modulo' % older)
         return ''
+
+    def _too_old(self) -> str:
+        """Return the names of the connected nodes that do not know the placement."""
+        return ', '.join(self._members.describe(peer.id) for peer in self._members.daemons()
+                         if would_misplace(peer, self._placement))
 
     def _create(self, term: int) -> PartitionTable:
         members = self._members
@@ -105,4 +116,9 @@ class Creation:
         masters = members.enlist_masters()
         self._node.log('created a new cluster with %s', ', '.join(members.known))
         homes = {id: members.storages[id].data.topology for id in storages}
-        return balance.first(term, self._partitions, self._replicas, homes, masters)
+        partitions, run = self._placement
+        if older := self._too_old():
+            run = 1
+            self._node.log('the cluster gets --placement modulo, because these nodes are older than'
+                           ' NEO 2.2: %s', older, level=logging.WARNING)
+        return balance.first(term, partitions, self._replicas, homes, masters).placed(run)

@@ -18,7 +18,7 @@ PLACEMENTS = [Placement(1), Placement(12), Placement(1, RUN), Placement(5, 3), P
 OTHER_REMAINDERS = {
     ('backup/restore.py', 'PAGE'), ('client/blobs/directory.py', 'FOLDERS'),
     ('simulation/strangers.py', 'NEAR'), ('storage/trails.py', 'slots'),
-    ('storage/trails.py', 'len(self._index)')}
+    ('storage/trails.py', 'len(self._index)'), ('master/members.py', 'self.width')}
 
 
 def test_no_other_module_computes_a_partition() -> None:

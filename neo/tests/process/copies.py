@@ -1,7 +1,6 @@
 """What the storages of a cluster have: is it all, and is it the same?"""
 from contextlib import ExitStack, closing
 
-from neo.cluster.placement import Placement
 from ...cluster.downgrade import of_stored
 from ...cluster.partition_table import PartitionTable
 from ...protocol.limits import CHUNK, CHUNK_ROWS
@@ -53,19 +52,17 @@ def stop(cluster):
 
 
 # -- afterwards -------------------------------------------------------------------------------
-def _transactions(engine, partitions, row):
+def _transactions(engine, placement, row):
     start = 0
     while start is not None:
-        found, start = engine.transactions(start, MAX_TID, Placement(partitions), [row], CHUNK_ROWS,
-                                           CHUNK)
+        found, start = engine.transactions(start, MAX_TID, placement, [row], CHUNK_ROWS, CHUNK)
         yield from found
 
 
-def _records(engine, partitions, row):
+def _records(engine, placement, row):
     start, after = 0, None
     while True:
-        found, position = engine.records(start, after, MAX_TID, Placement(partitions), [row],
-                                         CHUNK_ROWS,
+        found, position = engine.records(start, after, MAX_TID, placement, [row], CHUNK_ROWS,
                                          CHUNK)
         yield from found
         if position is None:
@@ -73,9 +70,9 @@ def _records(engine, partitions, row):
         start, after = position.tid, position.after_oid
 
 
-def history(engine, partitions, row):
+def history(engine, placement, row):
     """All that is kept of a row, data included."""
-    return [*_transactions(engine, partitions, row), *_records(engine, partitions, row)]
+    return [*_transactions(engine, placement, row), *_records(engine, placement, row)]
 
 
 def differences(one, other):
@@ -97,7 +94,7 @@ def check_copies(cluster):
                      for engine in engines), key=lambda table: table.key)
         by_id = {engine.get('id'): engine for engine in engines}
         for row, readable in enumerate(table.readable):
-            first, *others = [(name, history(by_id[name], table.partitions, row))
+            first, *others = [(name, history(by_id[name], table.placement, row))
                               for name in readable]
             for name, found in others:
                 assert found == first[1], 'row %d of %s and %s: %s' % (

@@ -101,7 +101,7 @@ def test_there_and_back(tmp_path: Path) -> None:
         return str(text)
 
     with ExitStack() as stack:
-        paris = Site('paris', tmp_path, stack, storages=2, partitions=5)
+        paris = Site('paris', tmp_path, stack, storages=2, partitions=5, placement='modulo')
         lyon = Site('lyon', tmp_path, stack, storages=2, replicas=1, partitions=3)
         typed = commands.pop(0)[1]
         paris.cert(*typed.split()[1:])

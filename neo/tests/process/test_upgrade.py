@@ -85,7 +85,8 @@ def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) ->
 def test_no_way_back_while_a_newer_feature_is_used(releases: Releases) -> None:
     releases.upgraded.update(['master1', 'master2', 'master3', 'storage1', 'storage2', 'admin',
                               'ctl0', 'ctl1'])
-    with Cluster(storages=2, replicas=1, masters=3, admin=True, spawn=releases) as cluster:
+    with Cluster(storages=2, replicas=1, masters=3, admin=True, spawn=releases,
+                 placement='modulo') as cluster:
         wait_complete(cluster)
         files = {cluster.storages[0]: 'database', cluster.master_daemons[0]: 'state file'}
         assert cluster.ctl('set', 'pack-gc', 'false')[1] == 0

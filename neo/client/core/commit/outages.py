@@ -102,6 +102,8 @@ def set_deadline(client: 'Client', transaction: 'Transaction', parts: 'Iterable[
 def _set_timer(client: 'Client', transaction: 'Transaction') -> None:
     ends = [part.until for part in transaction.parts.values() if part.until is not None]
     if ends:
+        if transaction.may_choose:
+            transaction.choose_ttid(client)
         client.set_timer(DEADLINE + str(transaction.ttid), min(ends))
 
 

@@ -56,6 +56,8 @@ class Part(Context):
     def reach(self, client):
         """The peer to send to, or None while the storage is not connected."""
         if self.peer is None:
+            if self.transaction.may_choose:
+                self.transaction.choose_ttid(client)
             link = client.links.connected_to(self.storage)
             if link is not None:
                 self.peer, self.session = link.peer, link.session

@@ -33,6 +33,7 @@ class Transaction:
 
     def __init__(self, ttid: int, routing: Routing, imposed: int | None = None) -> None:
         self.ttid = ttid
+        self.may_choose = False         # its ttid: see `choose_ttid`
         self.routing = routing
         self.table = routing.table      # routes all of it, once `is_routed`
         self.is_routed = False          # it has written something, or begun an undo
@@ -92,6 +93,20 @@ class Transaction:
         if not self.is_routed:
             self.routing, self.table = client.routing, client.table
             self.is_routed, self.began = True, client.now
+
+    def choose_ttid(self, client: 'Client') -> None:
+        """Choose the ttid that puts the metadata into a partition that is written anyway.  Call
+        this before the ttid is first used (docs/design/placement.md)."""
+        self.may_choose = False
+        if self.imposed is not None or self.importing is not None or (
+                client.transactions.get(self.ttid) is not self):
+            return
+        placement, oids = self.table.placement, self.records or self.chunks or self.checks
+        # The highest oid is that of a new object, if there is one.  Empty transactions take turns.
+        like = placement.of_oid(max(oids)) if oids else self.ttid // placement.partitions
+        del client.transactions[self.ttid]
+        self.ttid = placement.tid_like(like, self.ttid)
+        client.transactions[self.ttid] = self
 
     def idle(self, client: 'Client') -> float:
         """Return the seconds for which it has been waiting for its application."""
@@ -198,6 +213,10 @@ class Transaction:
     # -- the vote -------------------------------------------------------------------------
     def describe(self, client: 'Client', metadata: Description) -> None:
         self.described, self.metadata = True, metadata
+        if self.may_choose:
+            self.choose_ttid(client)
+        if client.oids.used:
+            client.oids.keep_together(client)
         self.set_metadata(client, metadata, self.imposed, without_chunks(self.records))
 
     def set_metadata(self, client: 'Client', metadata: Description, tid: int | None,

@@ -1,0 +1,87 @@
+"""Clusters with the placement `runs` whose storages hold different partitions."""
+import json
+import time
+from pathlib import Path
+
+import ZODB
+from persistent.mapping import PersistentMapping
+
+from ..daemons import Cluster
+from ..former import Releases
+from .copies import check_copies, stop, wait_complete
+
+GROUPS, SIZE = 12, 70       # more than one run in each partition
+
+
+def write(cluster: Cluster, value: int) -> None:
+    db = ZODB.DB(cluster.client())
+    for group in range(GROUPS):
+        with db.transaction() as connection:
+            root = connection.root()
+            if group not in root:
+                root[group] = [PersistentMapping() for _ in range(SIZE)]
+            for mapping in root[group]:
+                mapping['value'] = value
+    db.close()
+
+
+def values(cluster: Cluster) -> list[int]:
+    db = ZODB.DB(cluster.client())
+    with db.transaction() as connection:
+        found = [it['value'] for group in connection.root().values() for it in group]
+    db.close()
+    return found
+
+
+def placement(cluster: Cluster) -> str:
+    wait_complete(cluster)
+    return str(json.loads(cluster.ctl('--json', 'print', 'summary')[0])['placement'])
+
+
+def test_replication_pack_check_and_migration() -> None:
+    with Cluster(storages=3, replicas=1, partitions=6, admin=True, mysql=[2],
+                 placement='runs') as cluster:
+        wait_complete(cluster)
+        assert 'placement  runs' in cluster.ctl('print', 'summary')[0]
+        write(cluster, 1)
+        for value, storage in enumerate(cluster.storages[:2], 2):
+            assert storage.stop() == 0
+            write(cluster, value)
+            storage.start()
+            wait_complete(cluster)
+        cluster.client().pack(time.time(), None, gc=False)
+        assert cluster.ctl('check', ':')[1] == 0
+        cluster.wait_log(cluster.master, 'all copies are equal')
+        with Cluster(storages=2, name='other', admin=True) as other:
+            assert placement(other) == 'modulo'
+            migration = cluster.process(
+                'migrate', 'neo.scripts.neomigrate', '-c', other.name, '-d', other.masters,
+                '-s', 'neo://%s@%s' % (cluster.name, cluster.masters))
+            assert migration.wait() == 0, migration.log()
+            assert values(other) == values(cluster) == [3] * GROUPS * SIZE
+        stop(cluster)
+        check_copies(cluster)
+
+
+def test_the_previous_release_is_refused_and_refuses_the_files(tmp_path: Path) -> None:
+    with Releases() as releases:
+        releases.upgraded.update(['master1', 'master2', 'storage1', 'admin', 'ctl0'])
+        with Cluster(masters=2, admin=True, spawn=releases) as cluster:
+            assert placement(cluster) == 'runs'
+            client = cluster.process('client', 'neo.scripts.neomigrate', '-c', cluster.name,
+                                     '-s', cluster.masters, '-d', tmp_path / 'Data.fs')
+            assert client.wait() != 0
+            assert 'this cluster was created with --placement runs' in client.log()
+            for daemon in cluster.storages[0], cluster.master:
+                assert daemon.stop() == 0
+                releases.upgraded.remove(daemon.name)
+                assert daemon.start().wait() != 0
+                assert 'written by a later version' in daemon.log()
+
+
+def test_a_cluster_created_with_a_storage_of_the_previous_release_gets_modulo() -> None:
+    with Releases() as releases:
+        releases.upgraded.update(['master', 'admin', 'ctl0'])
+        with Cluster(admin=True, spawn=releases) as cluster:
+            assert placement(cluster) == 'modulo'
+            assert 'the cluster gets --placement modulo, because' in cluster.master.log()
