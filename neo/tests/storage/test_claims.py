@@ -208,7 +208,8 @@ def any_value(rnd, type):
         return tuple(any_value(rnd, type.detail) for _ in range(rnd.choice([0, 0, 1, 1, 2])))
     if type.kind == 'Struct':
         return tuple(any_value(rnd, field) for field in type.detail.FIELDS.values())
-    return {'Checksum': checksum(b'data'), 'Data': b'data', 'Bytes': b'x'}.get(type.name, ' ')
+    return {'Checksum': checksum(b'data'), 'Data': b'data', 'Bytes': b'x',
+            'Trail': bytes(16)}.get(type.name, ' ')
 
 
 def any_packet(rnd):
