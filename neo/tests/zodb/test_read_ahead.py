@@ -31,9 +31,10 @@ def site() -> Iterator[tuple[Cluster, list[bytes]]]:
         yield cluster, oids
 
 
-def trips(cluster: Cluster, oids: list[bytes], numbers: Any, **options: Any) -> int:
+def trips(site: Any, numbers: Any) -> int:
     """Load these objects with a new client, and return how often it had to wait."""
-    db = ZODB.DB(ZlibStorage(cluster.client(**options)))
+    cluster, oids = site
+    db = ZODB.DB(ZlibStorage(cluster.client()))
     try:
         connection = db.open(transaction.TransactionManager())
         with calls_of(snapshot_reads.accept) as waits:
@@ -46,12 +47,12 @@ def trips(cluster: Cluster, oids: list[bytes], numbers: Any, **options: Any) -> 
 
 def test_a_page_that_another_client_has_rendered(site: Any) -> None:
     page = random.Random(1).sample(range(0, OBJECTS, 16), 300)
-    assert trips(*site, page) > 100
-    wait_for(lambda: trips(*site, page) <= 10, 'the readers to learn the trail')
+    assert trips(site, page) > 100
+    wait_for(lambda: trips(site, page) <= 10, 'the readers to learn the trail')
 
 
 def test_consecutive_objects(site: Any) -> None:
-    assert 0 < trips(*site, range(3000, 4000)) <= 50
+    assert 0 < trips(site, range(3000, 4000)) <= 50
 
 
 def test_without_read_ahead_each_load_is_one_request_to_a_reader(site: Any) -> None:
