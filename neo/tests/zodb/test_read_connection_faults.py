@@ -6,10 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
-from ZODB.utils import z64
+from ZODB.utils import p64, z64
 
 from ...protocol import limits
-from ...protocol.packets import LeaveTrail
+from ...protocol.packets import LeaveTrail, Load
 from ..daemons import Cluster, wait_for
 from .calls import TWO_EQUAL, soon
 from .reading import Asker, data_of, fill, frozen, reader_of, relayed, sockets
@@ -75,6 +75,19 @@ def test_the_next_read_avoids_a_frozen_storage(cluster: Cluster, impatient: Aske
         assert {asker.links.for_reading(table, it) for it in range(table.partitions)} == {other}
     wait_for(lambda: peer in {asker.links.for_reading(table, it) for it in range(table.partitions)},
              'the storage is read from again')
+
+
+@pytest.mark.parametrize('cluster', [TWO_EQUAL], indirect=True)
+def test_a_load_waits_for_a_frozen_storage_once(cluster: Cluster, impatient: Asker) -> None:
+    asker = Asker(cluster.client())
+    table = asker.session.core.table
+    wait_for(lambda: not asker.links.missing(table.readers()), 'the client has reached both')
+    peer = asker.links.for_reading(table, table.placement.of_oid(0))
+    daemon = daemon_of(cluster, peer)
+    with frozen(daemon.pid, reader_of(daemon)):
+        assert asker.storage.loadBefore(z64, p64(asker.before))[0] == data_of(0)
+        assert not asker.readers.serves(peer)
+        assert Load.Answer.code not in [code for code, _ in list(peer.requests.values())]
 
 
 def test_the_wait_is_shorter_than_the_wait_timeout(cluster: Cluster, monkeypatch: Any) -> None:

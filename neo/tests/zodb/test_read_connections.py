@@ -74,6 +74,10 @@ def test_small_and_large_answers(tmp_path: Path, protection: str, is_local: bool
         assert [it.records[0].data for it in answers] == [data_of(1), large, data_of(2)]
         assert asker.readers.ask(peer, asker.request(LARGE)).records[0].data == large
         assert len(asker.connections()) == 1
+        if protection == 'tls' and is_local:
+            asker.readers.hang_up()
+            peer.data.address = peer.data.address._replace(host='elsewhere.invalid')
+            assert not asker.reads()    # the certificate is not for that host
 
 
 def test_many_requests_for_several_storages(asker: Asker) -> None:
@@ -193,6 +197,7 @@ def test_an_interrupt_at_any_line_costs_a_connection_at_most(asker: Asker, error
     """Without an error, the handler reads too.  TimeoutError is an OSError, but not ours."""
     peer = asker.connect().peer()
     first, second = [oid for oid in range(24) if asker.peer(oid) is peer][:2]
+    expected = [] if error is None else [error]
     number, struck, before = 0, [''], len(sockets())
 
     def handler() -> None:
@@ -211,7 +216,7 @@ def test_an_interrupt_at_any_line_costs_a_connection_at_most(asker: Asker, error
         while struck:
             number += 1
             asker.readers.hang_up()     # so that it is also interrupted while it connects
-            with before_line(number, is_ours, handler) as struck, suppress(error or ()):
+            with before_line(number, is_ours, handler) as struck, suppress(*expected):
                 work()
                 assert error is None or not struck, struck
             assert asker.reads(second, peer) and asker.readers.serves(peer), struck
