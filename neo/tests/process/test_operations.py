@@ -88,7 +88,8 @@ def start_in_turn(cluster):
 
 
 def test_what_the_page_shows():
-    with Cluster(storages=3, replicas=1, partitions=12, admin=True, start=False) as cluster:
+    with Cluster(storages=3, replicas=1, partitions=12, admin=True, start=False,
+                 placement='runs') as cluster:
         cluster.storages = machines(cluster, 3)
         start_in_turn(cluster)
         ZODB.DB(cluster.client()).close()       # its root object is the only one

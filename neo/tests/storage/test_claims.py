@@ -190,9 +190,11 @@ def test_a_vote_while_it_is_being_voted(script):
 EDGES = [0, 1, 100, 200, TTID, MAX_TID, MAX_OID, MAX_ID]
 LIKELY = {'Ttid': [TTID, TTID + 1, TTID + 4, TTID + 5], 'Oid': [0, 0, 1, 2, 4], 'Count': [0, 1, 2],
           'Tid': [100, 100, 200, 300]}
+# The last two are only for read connections.
+NOT_SENT = 'Identify', 'Error', 'ReadSnapshot', 'LeaveTrail'
 SENT = [packet for packet in BY_CODE.values()
         if (NodeKind.CLIENT, NodeKind.STORAGE) in packet.routes
-        and not packet.is_answer and packet.__name__ not in ('Identify', 'Error')]
+        and not packet.is_answer and packet.__name__ not in NOT_SENT]
 
 
 def any_value(rnd, type):
@@ -208,8 +210,7 @@ def any_value(rnd, type):
         return tuple(any_value(rnd, type.detail) for _ in range(rnd.choice([0, 0, 1, 1, 2])))
     if type.kind == 'Struct':
         return tuple(any_value(rnd, field) for field in type.detail.FIELDS.values())
-    return {'Checksum': checksum(b'data'), 'Data': b'data', 'Bytes': b'x',
-            'Trail': bytes(16)}.get(type.name, ' ')
+    return {'Checksum': checksum(b'data'), 'Data': b'data', 'Bytes': b'x'}.get(type.name, ' ')
 
 
 def any_packet(rnd):
