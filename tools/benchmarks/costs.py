@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from .peers import NEO, worked
+from .peers import NEO, NEONotAhead, worked
 from .rounds import Servers
 from .work import Work
 
@@ -68,7 +68,7 @@ def costs(options: Any, servers: Servers) -> None:
     maker = Work('NEO', peer.address)
     oids = maker.fill(2 * scale(3000))
     maker.close()
-    work = Work('NEO', peer.address)
+    work = Work(NEONotAhead.name, peer.address)     # each read needs its own request
     work.open(len(oids) + 1000)
     found = {title: cheapest(samples, clocks) for title, samples in {
         'commit of one object of 1 KiB': commits(work, 1, 5, scale(80)),

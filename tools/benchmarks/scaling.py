@@ -25,7 +25,7 @@ from .workloads import WORKLOADS, Workload
 from neo.local.process import ClusterError
 
 PART = 5                    # a round here is this many times shorter
-RENDERING = 100e-6          # CPU seconds that Plone needs per loaded object
+RENDERING = 100e-6          # roughly the CPU seconds that Plone needs per loaded object
 Kind = type[Peer]
 PG = RelStoragePostgreSQL
 RIVALS = {PG: 'PG', ZEO: 'ZEO', InProcess: 'FileStorage'}
@@ -172,7 +172,7 @@ def setting(passes: int) -> str:
     pgo = any(flag in (sysconfig.get_config_var(name) or '') for name, flag in (
         ('CONFIG_ARGS', '--enable-optimizations'), ('PY_CORE_CFLAGS', '-fprofile-use')))
     trips = [1e3 * seconds for seconds in Distant.round_trips]
-    return 'Python %s %s PGO, %d cores, ZEO %s uvloop, medians of %d passes.%s' % (
+    return 'Python %s %s PGO, %d cores, ZEO %s uvloop, passes: %d.%s' % (
         platform.python_version(), 'with' if pgo else 'without', len(os.sched_getaffinity(0)),
         'with' if find_spec('uvloop') else 'without', passes,
         ' Measured round-trip time of the links: %.2f ms (%.2f–%.2f).' % (
@@ -195,7 +195,7 @@ def report(results: Results, passes: int, options: Any) -> None:
     peers = [peer for peer in ('NEO', 'against', *RIVALS.values())
              if any(peer in line[-1] for line in lines)]
     titles = [options.against.name if peer == 'against' else peer for peer in peers]
-    print('%s\n× 2 means that NEO is twice as fast; the range is that of the passes.\n'
+    print('%s\n× 2 means that NEO is twice as fast; medians and ranges are those of the passes.\n'
           % setting(passes))
     print('| | Storages | %s |\n|%s' % (' | '.join(titles), '---|' * (len(peers) + 2)))
     for _, shape, column, title, unit, found in lines:
