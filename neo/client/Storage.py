@@ -339,7 +339,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             raise ReadOnlyError()
         table = self._access.core.table
         if table is not None and table.follows:
-            self._access.run(Client.sync)       # the standby may have taken over just now
+            self._access.run(Client.check_promotion)
             table = self._history.table()
             if table.follows:
                 raise ReadOnlyError(read_only_text(table))

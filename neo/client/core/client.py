@@ -22,7 +22,7 @@ from .commit.transaction_waits import Begin
 from .metrics import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
-from .primary_requests import HeldInvalidations, PackRequest, Synchronization, WhenReady
+from .primary_requests import HeldInvalidations, PackRequest, PromotionCheck, Synchronization, WhenReady
 from .reads import cache_refresh, loads, measurement, scans
 
 
@@ -39,6 +39,10 @@ class Client(ClientNode):
     def hear_of(self, tid):
         """Try briefly to receive the invalidations up to `tid`, which a storage has shown."""
         return DONE if tid <= self.heard else self.attempt(HeldInvalidations())
+
+    def check_promotion(self):
+        """Bring a standby's table up to date, unless its primary is unreachable."""
+        return self.attempt(PromotionCheck())
 
     def forget(self, oid, tid):
         """The data of this revision are broken."""

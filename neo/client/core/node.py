@@ -63,6 +63,7 @@ class ClientNode(Node):
         self.cluster_id: bytes = None
         self.term = 0
         self.primary: Peer = None       # None while disconnected
+        self.lost_at = 0.0              # when the last one was lost
         self.reason = None              # why it does not accept this client yet
         self.awaits_start = False       # that reason is a missing `neoctl start`
         self.table: PartitionTable = None       # None until the first one arrives

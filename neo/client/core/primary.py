@@ -59,6 +59,7 @@ def lost(client, reason, final=False):
     """Nothing counts any more that was not in *finish*; all begins anew when one is back.  `final`:
     that master will never be of use."""
     if client.phase != ClusterState.RECOVERING:
+        client.lost_at = client.now
         client.log('the primary was lost (%s): reconnecting. Cached objects remain'
                    ' readable', reason)
     client.phase = ClusterState.RECOVERING

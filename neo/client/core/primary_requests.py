@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 KEEP = 'keep garbage'           # timer
 AGAIN = 60.0                    # seconds until a refused KeepGarbage is repeated
+PROMOTION = 5.0                 # seconds in which clients reconnect to a promoted standby
 REVERTED = 'the pack has stopped: the cluster was reverted to an earlier state. Run it again'
 
 
@@ -193,6 +194,25 @@ class HeldInvalidations(Operation):
     def look(self, client: 'Client') -> None:
         if client.now - self.since >= LOOK:     # its transaction still holds locks
             self.succeed(client)
+
+
+class PromotionCheck(Synchronization):
+    """Waits for a standby's current table.  A promotion disconnects the clients for a moment; if
+    the primary is away for longer than that takes, the last table stands."""
+
+    __slots__ = ()
+
+    def resume(self, client: 'Client') -> None:
+        if client.phase != ClusterState.RUNNING and client.now - client.lost_at >= PROMOTION:
+            self.succeed(client)
+        else:
+            super().resume(client)
+
+    def patience(self, client: 'Client') -> float:
+        return min(PROMOTION, float(client.wait_timeout))
+
+    def expired(self, client: 'Client') -> None:
+        self.succeed(client)
 
 
 class ReadFacts(PrimaryRequest):
