@@ -78,6 +78,9 @@ def parse(arguments):
         options.destination = options.masters
     elif options.source is None and options.destination is not None:
         options.source = options.masters
+    elif options.source is None and options.masters is not None:
+        reader.error('specify either -s/--source, to copy into the cluster, or -d/--destination, to'
+                     ' copy out of it')
     missing = ['-%s/--%s' % (name[0], name) for name in ('source', 'destination', 'cluster')
                if getattr(options, name) is None]
     if missing:

@@ -50,7 +50,8 @@ def test_the_omitted_side_is_the_cluster(typed: str, sides: tuple[str, str]) -> 
 
 
 @pytest.mark.parametrize('typed, said', [
-    ('-f neo.conf', 'required: -s/--source, -d/--destination'),
+    ('-f neo.conf', 'either -s/--source, to copy into the cluster, or -d/--destination'),
+    ('-c main', 'required: -s/--source, -d/--destination'),
     ('-s Data.fs', 'required: -d/--destination, -c/--cluster'),
     ('-s Data.fs -f none.conf', 'none.conf: No such file'),
     ('-s Data.fs -f bad.conf', 'bad.conf: masters: '),
