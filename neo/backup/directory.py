@@ -3,6 +3,7 @@ import fcntl
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
 
 from ..disk import fsync_path, make_directories
 from .branches import Branch, branches_of
@@ -38,7 +39,10 @@ class Directory:
 
     @contextmanager
     def writing(self) -> Iterator['Directory']:
-        """Create the directory if necessary, and lock it for writing."""
+        """Create the directory if necessary, and lock it for writing.  After a failure, the new
+        directories are removed again if nothing was written."""
+        path = Path(self.path).absolute()
+        new = [it for it in (path, *path.parents) if not os.path.lexists(it)]
         make_directories(self.path)
         with self.alone():
             for name in os.listdir(self.path):
@@ -46,7 +50,15 @@ class Directory:
                     os.remove(os.path.join(self.path, name))
             fsync_path(self.path)      # a killed writer may have left a name that is not durable
             self.refresh()
-            yield self
+            try:
+                yield self
+            except BaseException:
+                with suppress(OSError):
+                    if new and os.listdir(path) == [LOCK]:
+                        os.remove(path / LOCK)
+                        for directory in new:
+                            directory.rmdir()
+                raise
 
     @contextmanager
     def alone(self) -> Iterator[None]:

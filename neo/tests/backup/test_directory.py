@@ -1,5 +1,6 @@
 """What a Directory notices, reads, records and removes."""
 import os
+from pathlib import Path
 
 import pytest
 
@@ -9,6 +10,7 @@ from neo.backup.files import UNFINISHED, Extent
 from neo.backup.directory import Directory
 
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
+from .sites import Site, fails
 
 
 def extents(folder: Directory) -> set[Extent]:
@@ -97,3 +99,10 @@ def test_an_extent_is_removed_with_the_last_file_of_its_branch(folder: Directory
     assert on_disk(folder) == {first} and extents(folder) == {own, lost}
     assert folder.remove([first])
     assert not on_disk(folder) and extents(folder) == {lost}
+
+
+def test_a_wrong_cluster_name_leaves_no_directory(site: Site, tmp_path: Path) -> None:
+    (tmp_path / 'disk').mkdir()
+    for path in 'disk/new/backup', 'disk':
+        assert 'wrong' in fails(tmp_path / path, '-m', site.cluster.masters, '-c', 'wrong')
+        assert not (tmp_path / 'disk' / 'new').exists() and (tmp_path / 'disk').exists()
