@@ -22,7 +22,8 @@ from .commit.transaction_waits import Begin
 from .metrics import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
-from .primary_requests import HeldInvalidations, PackRequest, PromotionCheck, Synchronization, WhenReady
+from .primary_requests import (HeldInvalidations, PackRequest, PromotionCheck, Synchronization,
+                               WhenReady)
 from .reads import cache_refresh, loads, measurement, scans
 
 
