@@ -111,7 +111,7 @@ def test_one_that_refuses_or_sends_what_it_should_not_is_left_for_another(script
     assert filled(script)
     assert samples.all_records(script.engine) == samples.all_records(script.s3.engine)
     assert samples.all_transactions(script.engine) == samples.all_transactions(
-        script.s3.engine, partitions=PARTITIONS, rows=(0,))
+        script.s3.engine, placement=Placement(PARTITIONS), rows=(0,))
     assert script.s3.asked and party.open
 
 
