@@ -103,8 +103,8 @@ ROWS = {
 
 
 @cache
-def surrounded(kind: Any, surroundings: Any) -> Kind:
-    return type(kind.__name__, (surroundings, kind), {}) if surroundings else kind
+def combined(bases: tuple[Kind, ...]) -> Kind:
+    return type(bases[-1].__name__, bases, {})
 
 
 @cache
@@ -124,7 +124,8 @@ def columns(name: str, shape: Shape, options: Any) -> dict[str, Kind]:
                 root, 'neostorage', '--readers') else None)
     found.update({RIVALS[kind]: kind for kind in row.rivals
                   if kind is not PG or find_spec('psycopg2')})
-    return {title: surrounded(kind, row.surroundings) for title, kind in found.items()}
+    return {title: combined((row.surroundings, kind)) if row.surroundings else kind
+            for title, kind in found.items()}
 
 
 def kinds_of(name: str, options: Any) -> list[Kind]:
