@@ -102,9 +102,13 @@ ROWS = {
     'link-counter': Row(WORKLOADS['counter'], ONE, (ZEO,), Distant, LINK)}
 
 
-@cache
-def combined(bases: tuple[Kind, ...]) -> Kind:
-    return type(bases[-1].__name__, bases, {})
+SURROUNDED: dict[tuple[Kind, Kind], Kind] = {}
+
+
+def surrounded(kind: Kind, surroundings: Kind) -> Kind:
+    """Return the same class each time, so that rows share its servers."""
+    return SURROUNDED.setdefault(
+        (kind, surroundings), type(kind.__name__, (surroundings, kind), {}))
 
 
 @cache
@@ -124,7 +128,7 @@ def columns(name: str, shape: Shape, options: Any) -> dict[str, Kind]:
                 root, 'neostorage', '--readers') else None)
     found.update({RIVALS[kind]: kind for kind in row.rivals
                   if kind is not PG or find_spec('psycopg2')})
-    return {title: combined((row.surroundings, kind)) if row.surroundings else kind
+    return {title: surrounded(kind, row.surroundings) if row.surroundings else kind
             for title, kind in found.items()}
 
 
