@@ -39,6 +39,7 @@ class Application:
         self._waiting = {}              # id of an operation -> (operation, generator)
         self._delivering = self._welcomed = False
         self.slow = rnd.choice([.0001, .001, .02])      # threads don't run at once
+        self.reader_loads = None        # ReaderLoads, if it uses readers
         self._attach()
 
     def _attach(self):
@@ -151,6 +152,8 @@ class Work:
         self._pointers = {}             # oid -> tid of the revision that an undo restores
         self._values = {}               # oid -> value read
         self._serials = {}
+        if application.reader_loads is not None:
+            application.reader_loads.end_trail()
 
     def another(self):
         """One more of the same kind, by the same thread."""
@@ -424,12 +427,17 @@ def outcome_of(error):
 def load(application, oid, before):
     """Load and take notes of what was answered."""
     note = application.history.loads.append
-    found = application.client.at_hand(oid, before)
-    if found is not None:               # as Reads does it
-        entry, tid, next_tid, encoding, sum, data = found
-        application.client.cache.use(entry)
-        note((application.label, oid, before, tid, next_tid, data))
-        return tid, next_tid, encoding, sum, data, None
+    readers, found = application.reader_loads, application.client.at_hand(oid, before)
+    if readers is not None and found is None:           # as Reads does it
+        found = yield from readers.load(oid, before)
+    elif found is not None and application.client.cache.use(found[0]) and readers is not None:
+        readers.walk.used.append(found[0])
+    if found is not None:
+        _, tid, next_tid, encoding, sum, data = found
+        if sum in (None, checksum(data)):
+            note((application.label, oid, before, tid, next_tid, data))
+            return tid, next_tid, encoding, sum, data, None
+        application.client.forget(oid, tid)             # readers do not verify checksums
     try:
         record = yield application.client.load_before(oid, before)
     except (NoObject, NoRevision):
@@ -441,9 +449,10 @@ def load(application, oid, before):
 
 def load_latest(application, oid):
     """The tid of the current revision as of the call, or a later one; None: there is none."""
-    heard = application.client.heard
+    heard, readers = application.client.heard, application.reader_loads
+    found = readers and (yield from readers.load(oid, MAX_TID))     # which the rules must refuse
     try:
-        record = yield application.client.load_before(oid, MAX_TID)
+        record = found[1:] if found else (yield application.client.load_before(oid, MAX_TID))
     except NoObject:
         record = None, None, None, None, None
     application.history.latest.append((application.label, oid, heard, record[0], record[4]))

@@ -1,7 +1,7 @@
 """What a seed chooses of the cluster: its shape, and how much is done at once."""
 from random import Random
 
-from ..protocol.limits import Amounts
+from ..protocol.limits import CHANGES, Amounts
 
 # In a small run, nothing is ever large: the amounts shrink, so that transactions are spilled, sent
 # in several batches, wait for a window, and answers come in chunks.
@@ -51,6 +51,13 @@ def choose_stateful(rnd, masters, chances=(0, .5, 1, 1)):
     """Names of those that have a state file: none, most often all, or some."""
     chance = rnd.choice(chances)
     return ['M%d' % number for number in range(1, masters + 1) if rnd.random() < chance]
+
+
+def choose_readers(rnd, storages):
+    """Return the arguments of `Simulation.use_readers`: most often, all storages have readers."""
+    chance = rnd.choice([0, .5, 1, 1, 1])
+    return ([name for name in storages if rnd.random() < chance], rnd.choice([.3, .9, 1]),
+            rnd.choice([5, 50, CHANGES, CHANGES]))
 
 
 def choose_amounts(rnd):

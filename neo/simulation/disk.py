@@ -45,12 +45,15 @@ class Failing:
             self._fail_at = None
             super().commit()
             raise DiskFailure('planted failure after a commit')
+        on_commit = self.disk.on_commit or bool
+        on_commit(False)
         try:
             super().commit()
         except EngineError as error:
             assert not self.full or isinstance(error, DiskFailure), (
                 '%s, though all was promised' % error)
             raise
+        on_commit(True)
         self.disk.committed()
 
 
@@ -112,6 +115,7 @@ class Disk:
         self.copy = None            # of what was there
         self.copy_knows = None      # what `knows()` was then
         self.fills_at = None        # the call of the engine at which it becomes full
+        self.on_commit = None       # function(is_done), called just before and after each commit
         self.engine = None
         self._begin()
 

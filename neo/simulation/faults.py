@@ -135,8 +135,9 @@ class Faults:
             self._later(self.world.start, machine.name)
 
     def stray(self):
-        """A storage of another cluster of the same name tries to join."""
-        if self.sim.stray is not None:
+        """A storage of another cluster of the same name tries to join.  Before ours is created, a
+        master would rightly take that cluster for its own."""
+        if self.sim.stray is not None and self.world.in_force is not None:
             self.world.start(self.sim.stray)
             self._later(self.world.kill, self.sim.stray, 'it was a mistake')
 

@@ -110,8 +110,9 @@ class History:
         left.attempts = [_without(attempt, cuts) for attempt in self.attempts]
         left.imported = {tid: left.attempts[attempt.number]
                          for tid, attempt in self.imported.items()}
+        # A removed revision may be read only in a removed snapshot.
         left.loads = [it for it in self.loads if not (
-            gone(it[3]) or gone(it[4]) or it[3] is None and gone(it[2] - 1) or seen(it[2]))]
+            (it[3] is None or gone(it[3])) and gone(it[2] - 1) or gone(it[4]) or seen(it[2]))]
         left.latest = [it for it in self.latest if it[3] is not None and not (
             gone(it[3]) or seen(it[2] + 1))]
         left.chunks = [(*place, _present(transactions, gone), records and {

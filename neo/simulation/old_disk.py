@@ -76,6 +76,9 @@ class OldDisk:
     def _all_is_elsewhere(self):
         """Have the others been running, and no doubt about what was told?"""
         told = self.sim.history.told()
+        primary = self.sim.primary()    # its acknowledgments may still be in transit
+        last = primary.serving.transactions.last_told if primary and primary.serving else 0
         return all(process is not None and not process.dead and not process.node.engine.changed
-                   and told.isdisjoint(locked.tid for locked in process.node.engine.locked())
+                   and not any(locked.tid in told or locked.tid <= last
+                               for locked in process.node.engine.locked())
                    for process in self._others)

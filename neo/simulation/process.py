@@ -38,6 +38,7 @@ class Process:
         self.ends = {}              # connection -> End
         self.after_step = None      # function called in each turn before the effects
         self.on_interrupt = None    # function that puts another node in the place of this one
+        self.readers = None         # Readers, if it is a storage that has any
         self._timers = {}
         self._last_connection = 0
         self._turn_comes = False
@@ -46,7 +47,8 @@ class Process:
             events.Send: self._send, events.Connect: self._connect, events.Close: self._close,
             events.Raise: self._raise, events.Later: lambda effect: self._comes(effect.event),
             events.SetTimer: self._set_timer, events.Log: self._log, events.Exit: self._exit,
-            events.Broadcast: self._broadcast}
+            events.Broadcast: self._broadcast,
+            events.Publish: lambda effect: self.readers.publish(effect.change)}
 
     def now(self):
         return EPOCH + self.offset + self.world.scheduler.now
@@ -284,6 +286,8 @@ class Process:
         """Stop at once.  The system closes its connections, unless the machine is gone too; who is
         `leaving` has sent all before."""
         self.dead = True
+        if self.readers is not None:
+            self.readers.close()
         self.inbox.clear()
         for entry in self._timers.values():
             self.world.scheduler.cancel(entry)

@@ -32,7 +32,7 @@ from .ambush import Ambush
 from .application import load
 from .calm import Calm
 from .checks import Checks
-from .choices import choose_cluster, choose_contested, choose_run
+from .choices import choose_cluster, choose_contested, choose_readers, choose_run
 from .collecting import Collecting
 from .copying import Copies
 from .damage import Damage
@@ -100,9 +100,10 @@ class Failed(Exception):
 class Run:
     """`overrides` of `Simulation` replace what the seed chooses; `seconds` is how long it is
     disturbed.  Where the faults are `aimed` (None: the seed decides), they are those of Ambush, and
-    the cluster is one in which they matter."""
+    the cluster is one in which they matter.  If the operator `truncates`, it does so often."""
 
-    def __init__(self, seed, show=None, seconds=None, faults=True, aimed=None, **overrides):
+    def __init__(self, seed, show=None, seconds=None, faults=True, aimed=None, truncates=False,
+                 **overrides):
         self.seed = seed
         rnd = self.rnd = Random('run %s' % seed)
         options = choose_cluster(rnd)
@@ -127,6 +128,7 @@ class Run:
         sim.world.trace.note('%s %s' % (options, self.seconds))
         sim.world.restart_after_exit = 1.0
         sim.verifies_addresses = not options.get('nodes')       # planted bugs lie elsewhere
+        sim.use_readers(*choose_readers(Random('readers %s' % seed), sim.storage_names))
         self._choose_versions(Random('versions %s' % seed))
         sim.world.slice_rows = rnd.choice([1, 10, SLICE])
         sim.world.network.mean_delay = rnd.choice([.0002, .001, .005])
@@ -143,7 +145,10 @@ class Run:
         self.workers = Workers(sim, self.calm, rnd)
         if aimed:
             self.workers.threads, self.workers.think = 1, .5    # few events between two ambushes
-        self.operator = Operator(sim, self.calm, rnd, self._lowest) if maybe(.4) else None
+        self.operator = Operator(sim, self.calm, rnd, self._lowest) if (
+            maybe(.4) or truncates) else None
+        if truncates:
+            self.operator.truncations, self.operator.pause = 3, OFTEN
         # What moves, and who stops, would wait for them for as long as that may take.
         self.workers.hang_voted = self.operator is None and not self.upgraded
         self.stops = rnd.random() < .5

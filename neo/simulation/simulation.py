@@ -3,17 +3,22 @@ from random import Random
 
 from ..admin.node import Admin
 from ..client.core.client import Client
+from ..client.core.reads import snapshot_reads
+from ..client.core.reads.changes import Changes
 from ..cluster.downgrade import stored
 from ..master.node import Master
-from ..protocol.limits import AMOUNTS, LOCK_PATIENCE
+from ..protocol.limits import AMOUNTS, CHANGES, LOCK_PATIENCE
 from ..protocol.types import ClusterState
 from ..storage.node import Storage
+from ..storage.readers.reader import Reader
 from . import oracles
 from .again import Work
 from .application import Application
 from .disk import Disk
 from .history import History
 from .past import read_past
+from .reader_loads import ReaderLoads
+from .readers import Readers
 from .world import Machine, World
 
 CLUSTER = 'simulated'
@@ -62,8 +67,9 @@ class Outcome:
 
 class Simulation:
     """Masters M1…, of which `stateful` are those with a state file, storages S1…, an admin A1,
-    clients C1…; `nodes` may replace the classes of nodes by kind: 'master', 'storage', 'admin' and
-    'client'.  `disk(random, name)` gives the Disk of a storage, if that is not in memory.
+    clients C1…; `nodes` may replace the classes of nodes by kind: 'master', 'storage', 'admin',
+    'client' and 'reader', and the client's 'snapshot_reads'.  `disk(random, name)` gives the Disk
+    of a storage, if that is not in memory.  Nobody has readers before `use_readers`.
 
     A second cluster is `beside` another Simulation: they share time and network, and the names of
     its machines end with its `site`."""
@@ -73,7 +79,8 @@ class Simulation:
                  stateful=(), beside=None, site='', run=1):
         self.seed = seed
         self.nodes = {'master': Master, 'storage': Storage, 'admin': Admin,
-                      'client': Client} | dict(nodes)
+                      'client': Client, 'reader': Reader,
+                      'snapshot_reads': snapshot_reads} | dict(nodes)
         self.amounts = amounts
         self.partitions, self.replicas = partitions, replicas
         self.run_length = run
@@ -103,6 +110,13 @@ class Simulation:
             self.world.add(Machine('C%d%s' % (i + 1, site), None, self._client))
         self.stray = self._add_stray() if stray else None
         self.strangers = None           # Strangers, if there are any
+        self._with_readers, self._read_share, self._changes = (), 0, CHANGES
+
+    def use_readers(self, storages, share=1.0, changes=CHANGES):
+        """Give readers to these storages, before anything starts.  `share` of the loads try one,
+        and clients remember so many `changes`."""
+        self._with_readers, self._read_share, self._changes = storages, share, changes
+        return self
 
     def _add_stray(self):
         """A storage of another cluster of the same name, without the rest of it."""
@@ -158,18 +172,33 @@ class Simulation:
 
     def _died(self, process):
         self.history.died(process.label)
+        self._close_loads(process.name)
         if process.name in self._operators:
             self._operators[process.name](process)
 
+    def _close_loads(self, name):
+        if self._read_share and name in self.applications:
+            self.applications[name].reader_loads.close()
+
     def _client(self, machine, rnd):
-        return self.nodes['client'](rnd, CLUSTER, self.masters_given(machine),
-                                    rnd.choice([2000, 20 << 20]), amounts=self.amounts,
-                                    read_ahead=True)
+        client = self.nodes['client'](rnd, CLUSTER, self.masters_given(machine),
+                                      rnd.choice([2000, 20 << 20]), amounts=self.amounts,
+                                      read_ahead=True)
+        client.changes = Changes(self._changes)
+        return client
 
     def _started(self, process):
+        rnd = Random('readers %s %s' % (self.seed, process.label))
+        if process.name in self._with_readers:
+            with process.machine.disk.unobserved() as engine:
+                process.readers = Readers(process, engine.snapshot_reads(), self.nodes['reader'],
+                                          rnd)
         if process.name[0] == 'C':
             application = self.applications[process.name] = Application(
                 self.world, process, self.history, Random(self._rnd.random()))
+            if self._read_share:
+                application.reader_loads = ReaderLoads(
+                    application, self.nodes['snapshot_reads'], self._read_share, rnd)
             if self.on_application is not None:
                 self.on_application(application)
 
@@ -257,6 +286,11 @@ class Simulation:
         return [tid for tid, _ in self.history.heard.get(label, ())]
 
     def close(self):
+        for name in self.applications:
+            self._close_loads(name)
+        for process in self.world.processes():
+            if process.readers is not None:
+                process.readers.close()
         for name in self.storage_names:
             self.world.machines[name].disk.close()
 

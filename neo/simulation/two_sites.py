@@ -23,7 +23,8 @@ from ..protocol.packets import Lock, SetClusterState, Truncate
 from ..protocol.types import CHUNKS, ClusterState, Encoding, Record
 from ..standby.follower import Follower
 from ..standby.sites import Core
-from .choices import choose_run
+from .application import load
+from .choices import choose_readers, choose_run
 from .run import Result
 from .simulation import CLUSTER, Simulation
 from .turns import Wait, in_turns
@@ -96,7 +97,7 @@ class Site:
 
     def _load(self, oid: int, before: int) -> Thread:
         try:
-            return (yield self.client.load_before(oid, before))
+            return (yield from load(self.sim.applications['C1' + self.name], oid, before))
         except (NoObject, NoRevision):
             return None
 
@@ -185,7 +186,7 @@ class TwoSites:
     """Initially, site `a` serves and `b` is empty.  `shape` overrides the random shape of both."""
 
     def __init__(self, seed: int, show: Any = None, kind: type[Follower] = Follower,
-                 batch: int | None = None, **shape: Any) -> None:
+                 batch: int | None = None, readers: bool = False, **shape: Any) -> None:
         self.seed, rnd = seed, Random('two sites %s' % seed)
         self._rnd = rnd
         sites: list[Site] = []
@@ -198,6 +199,8 @@ class TwoSites:
                 'amounts': AMOUNTS._replace(chunk_rows=rnd.choice([3, 20, 2000])),
                 'beside': sites[0].sim if sites else None, 'site': name,
                 'run': choose_run('%s%s' % (seed, name)), **shape})
+            if readers:
+                sim.use_readers(*choose_readers(Random('readers ' + sim.seed), sim.storage_names))
             sites.append(Site(sim.start(), name, rnd))
         self.a, self.b = self.serving, self.following = sites
         self.run_for = self.a.sim.run_for
@@ -320,7 +323,8 @@ class TwoSites:
 
 
 def run_two_sites(seed: int, show: Any = None) -> Result:
-    with closing(TwoSites(seed, show)) as sites:
+    with closing(TwoSites(seed, show, readers=True)) as sites, closing(sites.a.sim), closing(
+            sites.b.sim):
         violations = sites.run()
     result = Result(SimpleNamespace(seed=seed, sim=sites.a.sim))
     result.violations, result.counts = violations, sites.counts

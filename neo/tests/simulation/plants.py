@@ -1,5 +1,8 @@
 """Nodes with a bug each, to see whether the oracles find it."""
+from types import SimpleNamespace
+
 from neo.client.core.client import Client
+from neo.client.core.reads import snapshot_reads
 from neo.client.core.reads.changes import Changes
 from neo.cluster.events import Send
 from neo.cluster.ids import first_ttid
@@ -14,10 +17,13 @@ from neo.master.tables import Tables
 from neo.protocol.packets import (Digest, Finish, GiveWay, Lock, NodesChanged, RequestTerm,
                                   PrepareUndo, ReserveOids, Settle, TableChanged, Vote,
                                   WhatBecameOf)
-from neo.protocol.types import ClusterState, NodeKind, Unfinished
+from neo.protocol.types import MAX_ID, ClusterState, NodeKind, Unfinished
 from neo.storage import serve_master, undo
 from neo.storage.node import Storage
 from neo.storage.pack_slices import PACK, PackSlices
+from neo.storage.readers import shared
+from neo.storage.readers.publisher import Publisher
+from neo.storage.readers.reader import Reader
 from neo.storage.replication.watermarks import Cells
 
 MASTER, CLIENT = NodeKind.MASTER, NodeKind.CLIENT
@@ -586,7 +592,81 @@ class WithoutPointers(Storage):
             txn, [record._replace(data_tid=None) for record in records], checks)
 
 
+# -- readers -------------------------------------------------------------------------------------
+def with_rules(**functions):
+    """The client's rules for snapshot reads, with one of them replaced."""
+    return SimpleNamespace(**vars(snapshot_reads) | functions)
+
+
+def plan_any_snapshot(client, walk, oid, before, serves):
+    planned = snapshot_reads.plan(client, walk, oid, min(before, client.last_tid + 1), serves)
+    for _, packet in planned[1] if planned else ():
+        packet.before = before
+    return planned
+
+
+def accept_from_any_term(client, walk, planned, *rest):
+    return snapshot_reads.accept(client, walk, (client.primary, planned[1]), *rest)
+
+
+def accept_beyond_the_changes(client, *rest):
+    since, client.changes.since = client.changes.since, 0
+    found = snapshot_reads.accept(client, *rest)
+    client.changes.since = since
+    return found
+
+
+def with_word(word, value):
+    """A reader for which one word of the shared memory always is `value(reader)`."""
+    class Words:
+
+        def __init__(self, reader):
+            self.reader, self.words = reader, reader._words
+
+        def __getitem__(self, index):
+            return value(self.reader) if index == word else self.words[index]
+
+    class WrongReader(Reader):
+
+        def __init__(self, *args):
+            super().__init__(*args)
+            self._words = Words(self)
+    return WrongReader
+
+
+class LatePublisher(Publisher):
+
+    def update(self):
+        self._node.is_update_due = True
+        self._node.durable()
+
+
+class WithdrawsLate(Storage):
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self.readers.__class__, self.is_update_due = LatePublisher, False
+
+    def commit(self):
+        super().commit()
+        if self.is_update_due:
+            self.is_update_due = False
+            Publisher.update(self.readers)
+
+
 PLANTS = {
+    'a reader is asked above the last tid': {'snapshot_reads': with_rules(plan=plan_any_snapshot)},
+    'read-ahead is kept across a truncation': {
+        'snapshot_reads': with_rules(accept=accept_from_any_term)},
+    'read-ahead is kept beyond the known changes': {
+        'snapshot_reads': with_rules(accept=accept_beyond_the_changes)},
+    'only a message withdraws a partition': {
+        'reader': with_word(shared.GRANT, lambda reader: reader._grant.number)},
+    'a partition is withdrawn after the commit': {'storage': WithdrawsLate},
+    'a reader ignores changes during its query': {
+        'reader': with_word(shared.CHANGES, lambda reader: 0)},
+    'a reader ignores hidden ranges': {
+        'reader': with_word(shared.HIDDEN_FROM, lambda reader: MAX_ID)},
     'what is current as of a pack goes': {'storage': PackedTooFar},
     'what is filled after a pack is not packed': {'storage': PackedOnlyOnce},
     'an undo deletes': {'storage': WithoutPointers},
@@ -646,9 +726,14 @@ AIMED = {
     'half of the voters elect', 'settled before others are out of date',
     'a deposed primary commits', 'a late store of a gone client is taken'}
 
+# Those that show only after a truncation.
+TRUNCATED = {'read-ahead is kept across a truncation', 'a reader ignores hidden ranges'}
+
 # Seeds that have found those for which it takes many: they are tried first.  When the code changes,
 # it may take longer again.
 LIKELY = {
+    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 5,
+    'read-ahead is kept beyond the known changes': 7, 'a reader ignores hidden ranges': 13,
     'what is filled after a pack is not packed': 71, 'an undo loses later changes': 11,
     'a serial check is not locked': 5, 'locks of gone clients stay': 14, 'oids are not reserved': 2,
     'a committed transaction is denied': 21, 'recovery drops what is locked': 2,

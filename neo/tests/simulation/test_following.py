@@ -12,7 +12,7 @@ from neo.protocol.limits import AMOUNTS, OID_MARGIN
 from neo.protocol.packets import DescribeCluster, ForceStart, PlanFollowing, SetPackGc, Truncate
 from neo.protocol.types import CHUNKS, Encoding, Record
 from neo.protocol.versions import NEO_2_0, PRESENT
-from neo.simulation.two_sites import START, STOP, Site, TwoSites
+from neo.simulation.two_sites import START, STOP, Site, TwoSites, run_two_sites
 from neo.standby.follower import Follower
 
 
@@ -41,9 +41,9 @@ def following(site: Site) -> Any:
 
 @pytest.mark.parametrize('seed', [1, 2, 3, 10])
 def test_seeds(seed: int) -> None:
-    with closing(TwoSites(seed)) as sites:
-        assert sites.run() == []
-        assert sites.counts['states seen in a follower']
+    result = run_two_sites(seed)
+    assert result.violations == []
+    assert result.counts['states seen in a follower']
 
 
 def fall_behind_a_pack(sites: TwoSites) -> int:

@@ -7,13 +7,14 @@ import pytest
 from neo.simulation.run import Run
 
 from . import plants
-from .plants import AIMED, LIKELY, PLANTS
+from .plants import AIMED, LIKELY, PLANTS, TRUNCATED
 
 
 @pytest.mark.parametrize('bug', PLANTS)
 def test_a_planted_bug_is_found(bug):
     for seed in (LIKELY.get(bug, 1), *range(1, 201)):
-        violations = Run(seed, nodes=PLANTS[bug], aimed=bug in AIMED)().violations
+        violations = Run(seed, nodes=PLANTS[bug], aimed=bug in AIMED,
+                         truncates=bug in TRUNCATED)().violations
         if violations:
             # An oracle has found it, and not the interpreter.
             assert not re.search(r' raised .*\b(Type|Attribute|Name)Error: ', str(violations))

@@ -2,6 +2,7 @@
 import os
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -20,8 +21,14 @@ def simulate(*arguments, hash_seed='random'):
 
 @pytest.mark.parametrize('first', range(1, 201, 20))
 def test_20_seeds(first):
+    counts = Counter()
     for seed in range(first, first + 20):
-        assert not Run(seed)().violations, 'see tools/simulate --seed %d --trace' % seed
+        result = Run(seed)()
+        assert not result.violations, 'see tools/simulate --seed %d --trace' % seed
+        counts += result.counts
+    assert counts['reads served by readers'] > 2 * counts['reads omitted by readers'] > 0
+    assert counts['objects read ahead'] and counts['trails received']
+    assert counts['reads continued within a turn']
 
 
 @pytest.mark.parametrize('seed', range(501, 505))
