@@ -5,7 +5,7 @@ After each step, the oracle checks that:
 - a cluster that serves has exactly the state that the model expects;
 - a standby, a backup or a request offers only a state that once existed;
 - no reachable reference dangles, or leads to another object;
-- no request has taken effect twice, and no daemon has crashed.
+- no request has taken effect twice, and no daemon or reader has crashed.
 
 To add an operation, write a function with `@operation` in one of the modules of `operations`.  The
 seed decides the steps, but the daemons are real: a race may need several runs.
@@ -23,7 +23,7 @@ from transaction.interfaces import TransientError
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64
 
-from ...local.process import Process
+from ...local.process import Process, poll
 from .clocks import Clock
 from .model import EMPTY, Model, Version, Violation, dangling
 from .requests import Request
@@ -120,6 +120,7 @@ class Life:
             if OPERATIONS[name].when(self):
                 self.do(name)
         self.check()
+        self.check_readers()
 
     def _begin(self) -> None:
         for site in *self.sites, self.catalog:
@@ -206,6 +207,9 @@ class Life:
     def check(self) -> None:
         for site in *self.sites, self.catalog:
             site.cluster.check()
+            for storage in site.cluster.storages:
+                if 'Traceback' in storage.log():
+                    raise Violation('crash', storage.tail(20))
             if site.copier and site.connected and not site.copier.runs:
                 raise Violation('crash', site.copier.tail(20))
         for site in self.sites:
@@ -222,6 +226,12 @@ class Life:
                 if counts.get(name) != 1:
                     raise Violation('not exactly once', 'the catalog has counted %s %d times' % (
                         name, counts.get(name, 0)))
+
+    def check_readers(self) -> None:
+        """Readers must serve, or the other checks would cover only the ordinary path."""
+        site = self.live
+        if not poll(lambda: site.is_served_by_readers(site.head.state), DEADLINE, .05):
+            raise Violation('no readers', 'the readers of %s serve nothing' % site)
 
     def offered_by(self, site: Site) -> Version:
         """Return the version that a new client finds."""

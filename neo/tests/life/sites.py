@@ -1,14 +1,16 @@
 """A cluster of real daemons, with its application, and what the model expects of it."""
+from collections.abc import Iterable
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
 import ZODB
-from ZODB.utils import u64
+from ZODB.utils import u64, z64
 
 from ...client.Storage import Storage
 from ...local.process import Process, poll
 from ...protocol.types import NodeKind
+from ...runtime import clock
 from ...runtime.ask import NoAnswer
 from ..daemons import Cluster
 from ..process.copies import wait_complete
@@ -129,6 +131,21 @@ class Site:
     def last_tid(self) -> int:
         with closing(self.client(read_only=True)) as storage:
             return int(u64(storage.lastTransaction()))
+
+    def is_served_by_readers(self, oids: Iterable[int]) -> bool:
+        """Return whether a new client gets any of these objects from a reader."""
+        with closing(self.client(read_only=True)) as storage:
+            storage.load(z64)           # waits for a connection to a storage
+            before = u64(storage.lastTransaction()) + 1
+            load, session = storage._reads.from_readers.load, storage._access.session
+            return any(load(session, oid, before, clock.now()) for oid in oids)
+
+    def empty_caches(self) -> None:
+        """Make the application's next request load its objects from the storages."""
+        for connection in self.db.pool:
+            if not connection.opened:
+                connection.cacheMinimize()
+        self.db.storage._access.call(lambda core: core.cache.clear())
 
     @property
     def db(self) -> Any:

@@ -97,3 +97,9 @@ def test_clocks_reach_the_daemons(life: Life) -> None:
     life.live.clock.offset = 10 * DAY
     life.live.restart()
     assert 9 * DAY < time_of(life.serve(Request.add).tid) - life.clock.now() < 11 * DAY
+
+
+def test_requests_survive_killed_and_stopped_readers(life: Life) -> None:
+    for name in 'kill_readers', 'stop_readers':
+        life.do(name)
+        life.check()
