@@ -16,19 +16,20 @@ SUFFIXES = '', '-wal', '-shm'
 RACES = sqlite3.SQLITE_READONLY_RECOVERY, sqlite3.SQLITE_READONLY_CANTINIT
 ATTEMPTS = 5
 
-# The inner query descends the index once, however long the history is.
-_LAST = ('obj.rowid = (SELECT rowid FROM obj WHERE oid = %s AND tid < ?2'
+# The inner query descends the index once, however long the history is.  The outer one does so
+# again, and takes the key from there: the row's copy has no checksum, and no check reads it.
+_LAST = ('oid = {0} AND tid = (SELECT tid FROM obj WHERE oid = {0} AND tid < ?2'
          ' ORDER BY tid DESC LIMIT 1)')
 # TYPEOF and LENGTH do not read the data.
 _VALID = ("data_tid IS NULL AND TYPEOF(oid) = 'integer' AND TYPEOF(tid) = 'integer' AND tid >= 0"
           " AND TYPEOF(encoding) = 'integer' AND encoding BETWEEN 0 AND %d"
           " AND TYPEOF(checksum) = 'blob' AND LENGTH(checksum) = 16" % max(Encoding))
 ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(obj.data, large.data) FROM obj'
-       f" LEFT JOIN large ON id = large WHERE {_LAST % '?1'} AND {_VALID}"
+       f" LEFT JOIN large ON id = large WHERE {_LAST.format('?1')} AND {_VALID}"
        " AND (TYPEOF(obj.data) = 'blob' OR obj.data IS NULL AND TYPEOF(large.data) = 'blob'"
        f' AND LENGTH(large.data) <= {LARGEST_READ})')
 SMALL = ('SELECT oid, tid, encoding, checksum, data FROM JSON_EACH(?1) AS wanted CROSS JOIN obj'
-         f" ON {_LAST % 'wanted.value'} WHERE {_VALID} AND TYPEOF(data) = 'blob'")
+         f" ON {_LAST.format('wanted.value')} WHERE {_VALID} AND TYPEOF(data) = 'blob'")
 
 
 class SqliteSnapshots(SnapshotReads):

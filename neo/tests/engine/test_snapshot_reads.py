@@ -1,4 +1,5 @@
 """What readers see of each engine."""
+import struct
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -163,3 +164,21 @@ def test_mysql_reconnects_but_only_serves_beside_its_storage(mariadb: Any) -> No
         with pytest.raises(EngineError, match='large'):
             reads.one(1, 2)
     mariadb().empty(database)
+
+
+@pytest.mark.parametrize('oid, tid', [(0x1235, 0x5679), (0x1234, 0x5678)])
+def test_a_corrupt_key_in_a_row_is_ignored(tmp_path: Path, oid: int, tid: int) -> None:
+    """The storage takes keys from the indexes, so no check would find this damage."""
+    path, data = tmp_path / 'data.sqlite', b'its own data'
+    with closing(open_engine('SQLite', str(path))) as engine:
+        add(engine, 1, 0x5679, records=[record(0x1234, data)])
+        engine.commit()
+    content, rest = path.read_bytes(), checksum(data) + data
+    intact = struct.pack('>HH', 0x1234, 0x5679) + rest
+    assert intact in content
+    path.write_bytes(content.replace(intact, struct.pack('>HH', oid, tid) + rest))
+    with closing(open_engine('SQLite', str(path), shared=True)) as engine, closing(
+            engine.snapshot_reads()) as reads:
+        assert engine.load(0x1234, MAX_ID)[0] == 0x5679
+        assert reads.one(0x1234, MAX_ID) == reads.small([0x1234, 0x1235], MAX_ID) == [
+            row(0x1234, 0x5679, data)]
