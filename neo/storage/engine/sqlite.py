@@ -3,6 +3,7 @@
 The choices made here are explained in docs/design/databases.md.
 """
 import errno
+import fcntl
 import logging
 import os
 import sqlite3
@@ -22,7 +23,7 @@ from .free_space import Reserve
 from .guard import guard
 from .interface import LARGE_COMMIT, EngineError
 from .sql import SqlEngine
-from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
+from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind, lock_log
 from .sqlite_sharing import Gate, SharedLog
 from .sqlite_snapshots import SqliteSnapshots
 
@@ -129,13 +130,18 @@ def _is_full(error):
                                                         sqlite3.SQLITE_IOERR_SHMSIZE)
 
 
+def _is_in_use(error):
+    code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
+    return code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED) or type(error) is BlockingIOError
+
+
 def _explain(path, error):
     """The EngineError for what sqlite3 or the system has raised."""
+    if _is_in_use(error):
+        return EngineError('%s is used by another process' % path)
     if isinstance(error, OSError):
         return EngineError('%s: %s' % (path, error.strerror))
     code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
-    if code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED):
-        return EngineError('%s is used by another process' % path)
     if _is_full(error):
         return EngineError('%s: the disk is full' % path)
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
@@ -165,10 +171,8 @@ class SqliteEngine(SqlEngine):
             _renew_log_anyway(self.path)
             if shared and settings['journal_mode'] == 'WAL':
                 self._share(settings, wait)
-            if self._connection is None:
-                self._connection = _connect(self.path, settings, wait)
-                with suppress(FileNotFoundError):
-                    os.unlink(self.path + '-shm')
+            else:
+                self._keep_private(settings, wait)
             self._execute = self._connection.execute
             self._sql = sql = DIALECT.statements()
             self._together = {one: _together(one) for one in (
@@ -187,15 +191,22 @@ class SqliteEngine(SqlEngine):
                 raise _explain(self.path, error) from error
             raise
 
+    def _keep_private(self, settings, wait):
+        self._connection = _connect(self.path, settings, wait)
+        with suppress(FileNotFoundError):
+            os.unlink(self.path + '-shm')
+
     def _share(self, settings, wait):
-        """Connect so that readers can too, unless there is no room for the index of the log."""
+        """Connect so that readers can too, unless the index of the log cannot be in a file: the
+        disk may be full, or its file system may be unable to map files."""
         try:
             self._connection = _connect(self.path, settings, wait, shared=True)
         except sqlite3.Error as error:
-            if not _is_full(error):
+            if _is_in_use(error):
                 raise
-            LOGGER.warning('%s: the disk is full, so this storage has no reader processes until it'
-                           ' is restarted', self.path)
+            self._keep_private(settings, wait)          # raises any other problem again
+            self._warn_unshared('the disk is full' if _is_full(error) else
+                                'its file %s-shm is unusable (%s)' % (self.path, error))
             return
         self._gate = Gate(self.path)
         if not self._gate.lock():
@@ -210,8 +221,14 @@ class SqliteEngine(SqlEngine):
         try:
             return 'SQLite', self.path, self._cache_size, self._gate.address(), (
                 *self._files.inodes(), self._log.index_status().st_ino)
-        except OSError as error:
-            raise _explain(self.path, error) from error
+        except (OSError, RuntimeError) as error:        # the gate gets no socket, or no thread
+            self._gate.stop_admitting()
+            self._warn_unshared(getattr(error, 'strerror', None) or error)
+            return None
+
+    def _warn_unshared(self, reason):
+        LOGGER.warning('%s cannot be shared with readers: %s; this storage has no reader processes'
+                       ' until it is restarted', self.path, reason)
 
     def snapshot_reads(self):
         """The gate does not stop this process.  The result is closed with the engine."""
@@ -454,8 +471,8 @@ def _renew_log(path):
         connection.execute('BEGIN')
         connection.execute('SELECT 1 FROM sqlite_master').fetchone()
         _write_again(log)
-    except sqlite3.Error as error:
-        is_in_use = error.sqlite_errorcode & 0xff == sqlite3.SQLITE_BUSY
+    except (sqlite3.Error, OSError) as error:
+        is_in_use = _is_in_use(error)
         raise
     finally:
         connection.close()
@@ -479,9 +496,11 @@ def _renew_log_anyway(path):
 
 
 def _write_again(path):
-    """The same bytes at the same places: it may be cut off at any moment."""
+    """The same bytes at the same places: it may be cut off at any moment.  Raise BlockingIOError if
+    a running storage has this log: SQLite's locks do not show that while it lets a reader in."""
     descriptor, place = os.open(path, os.O_RDWR | os.O_CLOEXEC), 0
     try:
+        lock_log(descriptor, fcntl.LOCK_EX)
         while data := os.pread(descriptor, MiB, place):
             place += os.pwrite(descriptor, data, place)
         os.fsync(descriptor)
@@ -643,7 +662,7 @@ def _delete(path):
             # A log that outlives its database stands in the way of the next one.
             connection.execute('PRAGMA wal_checkpoint(TRUNCATE)')
         except sqlite3.DatabaseError as error:
-            if error.sqlite_errorcode & 0xff in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED):
+            if _is_in_use(error):
                 raise
             # Corrupted: a reason to delete it.  It was locked before that showed.
         os.unlink(path)

@@ -5,6 +5,7 @@ SQLite continues to write to files that have lost their names, and a restart wou
 commits.  The open file may be the last copy of the whole database, so it is saved before the
 process exits.
 """
+import fcntl
 import glob
 import logging
 import os
@@ -28,6 +29,16 @@ _state = attrgetter('st_size', 'st_mtime_ns')
 def left_behind(path: str) -> list[str]:
     return sorted(name for kind in (RESCUED, OVERWRITTEN)
                   for name in glob.glob(glob.escape(path + kind) + '*[0-9]'))
+
+
+def lock_log(descriptor: int, mode: int) -> None:
+    """Lock a write-ahead log until it is closed; raise BlockingIOError if another process has."""
+    try:
+        fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise
+    except OSError:
+        pass                            # this file system has no such locks
 
 
 class OpenFile:
@@ -63,6 +74,8 @@ class Log(OpenFile):
     def __init__(self, path: str) -> None:
         super().__init__(path, os.O_RDONLY)     # SQLite holds no locks on the log
         self.written = self.size()
+        with suppress(BlockingIOError):
+            lock_log(self.descriptor, fcntl.LOCK_SH)    # a second storage must not rewrite it
 
     def size(self) -> int:
         return os.lseek(self.descriptor, 0, os.SEEK_END)

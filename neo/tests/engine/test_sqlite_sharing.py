@@ -202,3 +202,25 @@ def test_a_start_on_a_full_disk_goes_without_readers(tmp_path: Path, caplog: Any
         with closing(SqliteEngine(path, shared=True)) as engine:
             assert engine.snapshot_source() is None and engine.last_tid() == 0
     assert 'has no reader processes' in caplog.text
+
+
+def test_a_start_without_a_usable_index_goes_without_readers(path: Path, caplog: Any) -> None:
+    """As on a file system that cannot map files."""
+    SqliteEngine(str(path)).close()
+    os.symlink('nowhere', '%s-shm' % path)
+    with closing(SqliteEngine(str(path), shared=True)) as engine:
+        commit(engine, 1)
+        assert engine.snapshot_source() is None
+    assert 'has no reader processes' in caplog.text and last_tid(path) == 1
+
+
+def test_a_second_storage_changes_nothing_while_a_reader_is_let_in(path: Path, engine: Any) -> None:
+    os.utime('%s-wal' % path, (1, 1))
+    with sqlite_sharing.admitted(engine.snapshot_source()[3]):
+        printed = python('import sys\n'
+                         'from neo.storage.engine import sqlite\n'
+                         'sqlite.READERS_EXIT = 0.01\n'
+                         'try: sqlite.SqliteEngine(sys.argv[1], shared=True)\n'
+                         'except Exception as error: print(error)\n', path)
+    assert printed == '%s is used by another process\n' % path
+    assert os.path.getmtime('%s-wal' % path) == 1 and os.path.exists('%s-shm' % path)
