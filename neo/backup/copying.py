@@ -82,7 +82,7 @@ class Copying:
             return self._new_copy()
         tip = self._forked(current, state)
         if tip:
-            self._notify('the cluster was rolled back: branch %d continues from %s' % (
+            self._notify('the cluster was rolled back or promoted: branch %d continues from %s' % (
                 tip.branch, tid_text(tip.fork)))
             return tip
         self._notify('%s; starting a new full backup' % (

@@ -270,7 +270,7 @@ OPTIONS = [
            ' background work, such as packs and checks', 'PERCENT', [STORAGE],
            default=int(100 * limits.SLICE_SHARE)),
     Option('readers', None, integer(0, limits.MAX_READERS), 'number of processes that serve reads'
-           ' beside the one that commits; 0 means none', 'N', [STORAGE], default=1),
+           ' in addition to the one that commits; 0 means none', 'N', [STORAGE], default=1),
     Option('reset', None, boolean, 'delete the database, if it exists, and exit', None,
            [STORAGE], in_file=False),
     Option('backup-max-age', None, period, 'warn if there is no backup, or the last one is older'

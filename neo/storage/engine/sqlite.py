@@ -296,7 +296,7 @@ class SqliteEngine(SqlEngine):
         deadline = time.monotonic() + RESCUE_TIMEOUT
         while not self._log.empty():
             if time.monotonic() > deadline:
-                raise TimeoutError('a reader process does not finish its read')
+                raise TimeoutError('a reader process has not finished its read')
             LOGGER.error('%s cannot be saved until its reader processes finish or exit', self.path)
             self.stop_readers()
             self.gets_on()

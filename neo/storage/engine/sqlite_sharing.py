@@ -176,7 +176,7 @@ class SharedLog:
             return
         self._due = size + self._interval
         if is_urgent:
-            LOGGER.warning('%s-wal has grown to %d MiB, because a reader process does not finish'
+            LOGGER.warning('%s-wal has grown to %d MiB, because a reader process has not finished'
                            ' its read', self._path, size // MiB)
             self._stop_readers()
 

@@ -165,7 +165,7 @@ def test_a_reader_that_hangs_is_stopped(path: Path, engine: Any, monkeypatch: An
             commit(engine, tid)
             assert log_size(path) < 2 * MiB
         assert other.process.poll() is not None
-    assert caplog.text.count('a reader process does not finish') == 1
+    assert caplog.text.count('a reader process has not finished') == 1
 
 
 def test_a_reader_that_hangs_cannot_spoil_a_rescue(path: Path, engine: Any,

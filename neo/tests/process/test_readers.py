@@ -260,7 +260,7 @@ def test_the_storage_serves_without_its_launcher() -> None:
     with site_with() as site:
         pid, = site.readers()
         os.kill(int(status(pid)[1]), signal.SIGKILL)
-        site.cluster.wait_log(site.daemon, 'the process that starts readers has exited')
+        site.cluster.wait_log(site.daemon, 'the launcher of the reader processes has exited')
         wait_gone(pid)
         for local in False, True:
             with pytest.raises(ENDED):
