@@ -194,7 +194,7 @@ def test_monitoring_warns_until_a_restore_is_finished_or_abandoned(site: Site, c
     site.commit({0: b'root'})
     site.commit({0: b'later'})
     site.back_up()
-    with Cluster(admin=True) as other:
+    with Cluster(admin=True, placement='modulo') as other:
         def wait_for_status(text: str) -> None:
             wait_for(lambda: other.ctl('print', 'summary', '--check')[0].startswith(text), text)
         interrupt_restore(site, other, copied)

@@ -124,8 +124,8 @@ def test_data_that_are_missing_or_point_in_a_circle(engine):
     for oid, tid in (5, 10), (6, 10), (7, 20):
         for read, *args in [(engine.load, oid, 100), (engine.history, oid, 100, 1),
                             (engine.outlines, [(oid, 100)]),
-                            (engine.records, tid, oid - 1, 100, 1, (0,), 9, 999),
-                            (engine.objects, oid, 100, 1, (0,), 9, 999)]:
+                            (engine.records, tid, oid - 1, 100, Placement(1), (0,), 9, 999),
+                            (engine.objects, oid, 100, Placement(1), (0,), 9, 999)]:
             with pytest.raises(BrokenData, match='that this undo restores is missing') as caught:
                 read(*args)
             assert caught.value.position == (tid, oid)

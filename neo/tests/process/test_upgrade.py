@@ -88,6 +88,9 @@ def test_no_way_back_while_a_newer_feature_is_used(releases: Releases) -> None:
     with Cluster(storages=2, replicas=1, masters=3, admin=True, spawn=releases,
                  placement='modulo') as cluster:
         wait_complete(cluster)
+        for master in cluster.master_daemons:       # older releases do not know the option
+            at = master.arguments.index('--placement')
+            del master.arguments[at:at + 2]
         files = {cluster.storages[0]: 'database', cluster.master_daemons[0]: 'state file'}
         assert cluster.ctl('set', 'pack-gc', 'false')[1] == 0
         for daemon, file in files.items():
