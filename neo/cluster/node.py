@@ -332,6 +332,11 @@ class Node:
     def refuse(self, peer, request_id, error, message):
         self.answer(peer, request_id, Error(error, message[:limits.MAX_MESSAGE]))
 
+    def warn_of(self, peer, message):
+        """Log a warning about a peer that may come back again and again."""
+        if self._complaints.is_due(self.now, peer.address, peer.outgoing, message):
+            self.log('%s: %s', peer, message, level=logging.WARNING)
+
     def accept(self, peer, kind, id):
         """From now on `peer` is this node."""
         peer.kind, peer.id, peer.identified = kind, id, True

@@ -19,6 +19,7 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
                       ' an admin node' % master.cluster.name)
     master.cluster.check_name(packet)
     if would_misplace(peer, _last_table(master)):
+        master.warn_of(peer, 'refused a node older than NEO 2.2, which lacks --placement runs')
         raise Refused(ErrorCode.VERSION, MISPLACES)
     if packet.kind in (MASTER, STORAGE) and would_forget(peer, _last_table(master)):
         raise Refused(ErrorCode.VERSION, FORGETS)

@@ -423,6 +423,7 @@ class Master(Node):
         members, tables = self.members, self.tables
         self.serving = serving = Serving(self, last_told, last_given, next_oid)
         self.status.change(RUNNING)
+        self.creation.compare(tables.in_force)
         for peer in [*tables.holders(), *members.admins.values()]:
             self.announcements.describe_to(peer)
         serving.oids.reserve()

@@ -72,10 +72,9 @@ class Client(ClientNode):
             return succeeded(entry.record())
         load, coming = loads.LoadObject(oid, before), self.prefetches.coming.get(oid)
         if coming is None or before > self.heard + 1:       # what comes is no answer to that
-            self.operations.attempt(self, load)
             if began is not None:
-                load.since = began
-            return load
+                load.for_reader = self.now - began
+            return self.operations.attempt(self, load)
         return coming.wait(self, load)
 
     def at_hand(self, oid, before):

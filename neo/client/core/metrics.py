@@ -184,8 +184,11 @@ class Slow:
         where = 'with others' if load.peer is None else 'from %s' % load.peer.id
         if load.tried:
             where += ', after %s' % ', '.join(sorted(load.tried))
+        if load.for_reader >= SHOWN:
+            where += ', after %.2f s for a reader' % load.for_reader
         if load.peer is not None:
-            where += _parts(seconds, load.spent, missed=bool(load.tried or load.waited))
+            where += _parts(seconds - load.for_reader, load.spent,
+                            missed=bool(load.tried or load.waited))
         self._read(client, load.id, class_name(encoding, data), where, seconds)
 
     def read_by_reader(self, client: 'Client', entry: Entry, peer: Peer, seconds: float) -> None:

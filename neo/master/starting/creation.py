@@ -46,6 +46,13 @@ class Creation:
             self._wait()
         return None
 
+    def compare(self, table: PartitionTable) -> None:
+        """Warn once if the operator has asked for a placement that the cluster does not have."""
+        if self._needs_run and table.placement.run == 1:
+            self._needs_run = False
+            self._node.log('--placement runs applies only to a new cluster, and this one keeps'
+                           ' modulo: see docs/repartitioning.md', level=logging.WARNING)
+
     def _starts_alone(self) -> bool:
         """Return whether to autostart; never while an absent master may create another cluster."""
         # A cluster whose nodes have connected here is never replaced automatically.

@@ -206,8 +206,9 @@ class Supervisor:
         slot.queue.clear()
 
     def _launcher_lost(self, mask: int, now: float) -> tuple[()]:
-        self._node.log('the launcher of the reader processes has exited: the storage serves all'
-                       ' reads itself until it is restarted', level=logging.ERROR)
+        self._node.conditions.change('readers', (
+            'the launcher of the reader processes has exited: the storage serves all reads itself'
+            ' until it is restarted'))
         self._source = None
         self._node.readers.end()
         self._loop.unwatch(self._launcher.channel)

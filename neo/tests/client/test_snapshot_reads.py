@@ -179,6 +179,14 @@ def test_a_slow_reader_is_reported() -> None:
     assert [(it.oid, it.where) for it in t.client.slow.drain()] == [(1, 'from a reader of S1')]
 
 
+def test_the_wait_for_a_silent_reader_is_not_blamed_on_the_storage_that_answers() -> None:
+    t = Conversation()
+    storage, = t.up(last_tid=10)
+    t.do('load_before', 1, 11, t.now - 2)
+    storage.loads(5)
+    assert [it.where for it in t.client.slow.drain()] == ['from S1, after 2.00 s for a reader']
+
+
 def test_trails_go_to_all_copies_in_parts_that_overlap() -> None:
     t = Thread(storages=2, replicas=1)
     oids = range(0, 100 * (limits.TRAIL + 20), 100)

@@ -72,6 +72,7 @@ def test_the_previous_release_is_refused_and_refuses_the_files(tmp_path: Path) -
                                      '-s', cluster.masters, '-d', tmp_path / 'Data.fs')
             assert client.wait() != 0
             assert 'this cluster was created with --placement runs' in client.log()
+            cluster.wait_log(cluster.master, 'refused a node older than NEO 2.2')
             for daemon in cluster.storages[0], cluster.master:
                 assert daemon.stop() == 0
                 releases.upgraded.remove(daemon.name)
@@ -85,3 +86,7 @@ def test_a_cluster_created_with_a_storage_of_the_previous_release_gets_modulo() 
         with Cluster(admin=True, spawn=releases) as cluster:
             assert placement(cluster) == 'modulo'
             assert 'the cluster gets --placement modulo, because' in cluster.master.log()
+            cluster.master.stop()
+            cluster.master.arguments += ['--placement', 'runs']
+            cluster.master.start()
+            cluster.wait_log(cluster.master, 'this one keeps modulo')

@@ -257,10 +257,12 @@ def test_readers_end_with_the_storage(number: int) -> None:
 
 
 def test_the_storage_serves_without_its_launcher() -> None:
-    with site_with() as site:
+    with site_with(admin=True) as site:
         pid, = site.readers()
         os.kill(int(status(pid)[1]), signal.SIGKILL)
         site.cluster.wait_log(site.daemon, 'the launcher of the reader processes has exited')
+        wait_for(lambda: any('launcher' in it.condition for it in site.cluster.describe().nodes),
+                 'monitoring to warn')
         wait_gone(pid)
         for local in False, True:
             with pytest.raises(ENDED):

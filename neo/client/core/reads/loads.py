@@ -12,7 +12,7 @@ from .failover import Read
 class LoadObject(Read):
     """Result: `(tid, next tid or None, encoding, checksum, data, tid of the data or None)`."""
 
-    __slots__ = 'known', 'entry', 'internal', 'reported', 'spent'
+    __slots__ = 'known', 'entry', 'internal', 'reported', 'spent', 'for_reader'
 
     def __init__(self, oid, before):
         # What its base classes would set as well, in one call: nothing is made as often.
@@ -21,6 +21,7 @@ class LoadObject(Read):
         self.tried = self.broken = self.peer = self.spent = None
         self.asked, self.patient = 0.0, limits.READ_PATIENCE
         self.internal = False
+        self.for_reader = 0.0           # seconds spent in vain before this load
         # All transactions from this tid on had been heard of when it was sent, or were heard since.
         self.known = 0
         self.entry = None               # in the cache: its checksum may be taken away once verified
@@ -80,7 +81,7 @@ class LoadObject(Read):
 
     def finished(self, client):
         if self.error is None and self.id < CHUNKS and not self.internal:
-            seconds = client.now - self.since
+            seconds = client.now - self.since + self.for_reader
             client.activity.reads.add(seconds)
             if seconds >= client.slow.after:
                 client.slow.read(client, self, seconds)
