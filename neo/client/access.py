@@ -6,13 +6,14 @@ been told to ZODB goes on from there, after a reset of all caches.
 """
 import os
 from collections import deque
+from contextlib import suppress
 
 from ..runtime.forks import begin_anew, here
 from ..runtime.locks import reentrant_lock
 from ..runtime.threaded import ThreadedNode
 from .core.client import Client
 from .delivery import Delivery
-from .exception import ClientReplaced, Reentered, StorageClosed
+from .exception import ClientReplaced, NEOStorageError, Reentered, StorageClosed
 from .read_connections import ReadConnections
 
 ATTEMPTS = 4            # of what is lost again and again, and not by chance
@@ -139,6 +140,14 @@ class Access:
             self._get_ready(session)
         session.threads.take_in()
         return session.core.heard
+
+    def prepare_retry(self, tid):
+        """Try briefly to let the next snapshot include the commits up to `tid`.  ZODB is notified
+        here, because it does not call `sync` for a transaction that begins implicitly."""
+        session = self.session
+        with suppress(NEOStorageError):
+            session.run(Client.hear_of, tid)
+            self.delivery.deliver_until(session.core.heard)
 
     def close(self):
         if not here[0]:

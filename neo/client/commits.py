@@ -98,11 +98,10 @@ class Pending:
             if found is not None:
                 return found
 
-    def not_resolved(self, oid, serial):
-        """Count the conflict that ends the transaction, and let a retry see revision `serial`."""
+    def not_resolved(self, oid):
+        """Count the conflict that ends the transaction."""
         with suppress(NEOStorageError):
             self.session.call(Client.not_resolved, self.core, oid)
-            self.session.run(Client.hear_of, serial)
 
     def begin_again(self, error):
         """… under the next primary, with all that was written (docs/design/transactions.md)."""
@@ -298,7 +297,8 @@ class Commits:
                         raise _conflict(oid, base, serial, is_check)
                     self._merge(pending, oid, base, serial)
                 except ConflictError:
-                    pending.not_resolved(oid, serial)
+                    pending.not_resolved(oid)
+                    self._access.prepare_retry(serial)
                     raise
                 merged.add((oid, serial))
 
@@ -362,7 +362,8 @@ class Commits:
                 pending.begin_again(error)
                 # ZODB knows which objects were resolved by the vote that it had: none is any more.
                 for conflict in pending.run(Client.vote, pending.metadata):
-                    pending.not_resolved(conflict[0], conflict[2])
+                    pending.not_resolved(conflict[0])
+                    self._access.prepare_retry(conflict[2])
                     raise _conflict(*conflict)
 
     def abort(self, transaction):

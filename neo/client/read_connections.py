@@ -224,9 +224,9 @@ class ReadConnections:
         """Connect and identify, in the steps of `BlockingConnection.handshake`."""
         link, hello = pool.peer.data, self._core.identification()
         expected = link.id, hello.cluster_id, hello.term, link.session
-        if pool.unix_name:
+        if name := pool.unix_name:      # another thread may reset it
             try:
-                connection.connect(AF_UNIX, b'\0' + pool.unix_name.encode()[:LONGEST_NAME])
+                connection.connect(AF_UNIX, b'\0' + name.encode()[:LONGEST_NAME])
             except OSError as error:
                 if error.errno in TEMPORARY or not is_failure(error):
                     raise

@@ -68,6 +68,7 @@ class Reads:
         try:
             data, found, next_tid = self._access.repeat(self._load, number, before, began)
         except NoRevision:
+            self._access.prepare_retry(MAX_ID)      # ZODB raises ReadConflictError
             self._check_snapshot(tid)
             return None
         except NoObject:

@@ -110,7 +110,7 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'
                       % MAX_CLIENTS)
-    master.invalidations.flush()        # the newcomer gets only the later ones
+    master.invalidations.before_admission()
     _join(master, peer, packet, request_id)
     peer.data.taken = master.tables.in_force.key
     master.announcements.describe_to(peer)

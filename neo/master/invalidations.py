@@ -20,7 +20,7 @@ TIMER = 'invalidations'
 
 class Invalidations:
     """The master calls `send_to` before it sends anything to a peer or closes it, `flush` before it
-    admits a client or exits, and `end_turn` at the end of a turn if it `holds_back`."""
+    exits, and `end_turn` at the end of a turn if it `holds_back`."""
 
     def __init__(self, node: Node, members: Members, amounts: limits.Amounts) -> None:
         self._node, self._members, self._amounts = node, members, amounts
@@ -52,6 +52,11 @@ class Invalidations:
         if start < end:
             self._next[peer] = end
             self._node.batch.effects.append(Broadcast([peer.connection], self._pending[start:]))
+
+    def before_admission(self) -> None:
+        """A new client gets only later invalidations, and may be too old for any delay."""
+        self.flush()
+        self._due = 0.0
 
     def end_turn(self) -> None:
         if self._node.now >= self._due or self._size > limits.INVALIDATIONS_HELD:

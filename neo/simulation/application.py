@@ -4,14 +4,16 @@ A thread is a generator that yields operations of the client and gets their resu
 number of seconds to sleep.  All run in the turns of the client's process, so they never meet within
 one call.
 """
+from contextlib import suppress
 from random import Random
 
 from msgpack import packb, unpackb
 from ZODB.utils import p64
 
-from ..client.core.operation import failed
+from ..client.core.operation import LOOK, failed
 from ..client.core.reads.scans import Regroup
-from ..client.exception import NoObject, NoRevision, OutcomeUnknown, TransactionFailed
+from ..client.exception import (NEOStorageError, NoObject, NoRevision, OutcomeUnknown,
+                                TransactionFailed)
 from ..cluster.ids import term_of, tid_at
 from ..protocol.checksum import checksum
 from ..protocol.types import CHUNKS, MAX_TID, Encoding, Record
@@ -390,15 +392,28 @@ class Work:
 
     def _vote(self):
         for _ in range(20):
+            primary = self.client.primary
             conflicts = yield from self.conflicts()
             if not conflicts:
                 return
             for oid, base, serial, is_check in conflicts:
                 if is_check or self.resolve is None:
+                    yield from self._prepare_retry(serial, primary)
                     raise GaveUp
                 yield from self._resolve(oid, base, serial)
                 yield from self._store(oid)
         raise GaveUp
+
+    def _prepare_retry(self, serial, primary):
+        """Fetch held invalidations.  If `primary` answers in time, they include the conflict."""
+        client, began = self.client, self.application.world.now
+        if client is not self.application.client or serial <= client.heard:
+            return
+        with suppress(NEOStorageError):
+            yield client.hear_of(serial)
+            if (client.heard < serial and primary is client.primary is not None
+                    and not primary.silent and self.application.world.now - began < LOOK / 2):
+                self.suspect('%s would be retried without %#x' % (self.attempt, serial), serial + 1)
 
     def _resolve(self, oid, base, serial):
         try:

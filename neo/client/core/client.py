@@ -38,7 +38,7 @@ class Client(ClientNode):
         return self.attempt(Synchronization())
 
     def hear_of(self, tid):
-        """Try briefly to receive the invalidations up to `tid`, which a storage has shown."""
+        """Try briefly to receive the invalidations up to `tid` that the primary holds back."""
         return DONE if tid <= self.heard else self.attempt(HeldInvalidations())
 
     def check_promotion(self):

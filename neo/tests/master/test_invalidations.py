@@ -50,6 +50,12 @@ def test_nothing_is_held_back_with_few_clients_or_an_old_one(options: dict[str, 
     assert [busy.commit()] == tids(busy.reader) == tids(busy.clients[-1])
 
 
+def test_nothing_is_held_back_once_an_old_client_has_joined() -> None:
+    busy = Busy()
+    old = busy.talk.client(identity=b'o' * 16, version=NEO_2_1)
+    assert [busy.commit()] == tids(old)
+
+
 @pytest.mark.parametrize('packet, reply', [
     (Sync(), Sync.Answer), (Ping(), Ping.Answer), (Invalidate(1, ()), Error)])
 def test_nothing_overtakes_an_invalidation(packet: Any, reply: type) -> None:
