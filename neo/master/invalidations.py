@@ -83,4 +83,4 @@ class Invalidations:
         if len(clients) < self._amounts.many_clients or min(
                 [peer.version for peer in clients], default=0) < NEO_2_2:
             return 0.0
-        return min(len(clients) * self._amounts.delay_per_client, limits.INVALIDATION_DELAY)
+        return min(len(clients) * self._amounts.delay_per_client, self._amounts.invalidation_delay)

@@ -376,6 +376,7 @@ class Amounts(NamedTuple):
     client_in_memory: int = CLIENT_IN_MEMORY
     many_clients: int = MANY_CLIENTS
     delay_per_client: float = DELAY_PER_CLIENT
+    invalidation_delay: float = INVALIDATION_DELAY
 
 
 AMOUNTS = Amounts()

@@ -66,6 +66,6 @@ def choose_amounts(rnd):
     amounts = Amounts(**{name: rnd.choice(values) for name, values in SHRUNK.items()
                          if rnd.random() < chance})
     if chance > .5:                     # the primary holds back invalidations
-        amounts = amounts._replace(many_clients=2, delay_per_client=.005)
+        amounts = amounts._replace(many_clients=2, delay_per_client=.1, invalidation_delay=.3)
     # What waits for room in the window is not sent before a batch is full: it holds one at least.
     return amounts._replace(store_window=amounts.store_batch * rnd.choice([1, 3, 30]))
