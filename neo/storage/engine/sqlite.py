@@ -275,7 +275,14 @@ class SqliteEngine(SqlEngine):
 
     def _check_files(self):
         """Raise EngineError if a restart would not find the next commit."""
-        if self._files is None or self._files.are_intact():
+        if self._files is None:
+            return
+        is_foreign = self._log is not None and self._log.discard_foreign_index()
+        if self._files.are_intact():
+            if is_foreign:
+                self._failed = ('%s-shm was overwritten while in use. No commit is lost: start the'
+                                ' storage again' % self.path)
+                raise EngineError(self._failed)
             return
         files, self._files = self._files, None
         try:

@@ -19,7 +19,10 @@ from ...protocol.limits import MiB
 LOGGER = logging.getLogger(__name__)
 # From SQLite's file formats.
 PENDING_BYTE = 0x40000000   # of the database: a connection locks it briefly at its first access
-FRAMES_AT = 16              # in the index of the log: how many frames are valid
+# In the index of the log:
+STAMP = 12                  # the length of its version and its count of commits
+FRAMES_AT = 16              # how many frames are valid
+HEADERS = 96                # the length of both copies of the header
 
 # Seconds.
 OPEN_TIMEOUT = 5.0          # for a reader to open the database
@@ -130,13 +133,25 @@ class SharedLog:
         self._limit = limit
         connection.execute('PRAGMA wal_autocheckpoint = 0')
         self._wait_for(SHORT_WAIT)
-        self._index = os.open(path + '-shm', os.O_RDONLY | os.O_CLOEXEC)
+        self._index = os.open(path + '-shm', os.O_RDWR | os.O_CLOEXEC)
+        self._stamp: bytes | None = os.pread(self._index, STAMP, 0)     # after the last commit
 
     def close(self) -> None:
         os.close(self._index)
 
     def index_status(self) -> os.stat_result:
         return os.fstat(self._index)
+
+    def discard_foreign_index(self) -> bool:
+        """If the index was overwritten, roll back, have SQLite rebuild it from the log, and return
+        True.  With that index, a commit or a checkpoint would corrupt the database."""
+        if self._stamp is None or self._stamp == os.pread(self._index, STAMP, 0):
+            return False
+        with suppress(sqlite3.Error):
+            self._connection.rollback()
+        os.pwrite(self._index, bytes(HEADERS), 0)
+        self._stamp = None
+        return True
 
     def _size(self) -> int:
         """Return the bytes of the log that are in use; its file may be longer."""
@@ -162,7 +177,9 @@ class SharedLog:
 
     def commit(self) -> None:
         self._connection.execute('COMMIT')
-        if self._size() >= self._due:
+        header = os.pread(self._index, FRAMES_AT + 4, 0)
+        self._stamp = header[:STAMP]
+        if int.from_bytes(header[FRAMES_AT:], sys.byteorder) * self._page_size >= self._due:
             # The commit has succeeded.  As with SQLite's own checkpoints, the next one tries again.
             with suppress(sqlite3.Error):
                 self.checkpoint()

@@ -224,3 +224,20 @@ def test_a_second_storage_changes_nothing_while_a_reader_is_let_in(path: Path, e
                          'except Exception as error: print(error)\n', path)
     assert printed == '%s is used by another process\n' % path
     assert os.path.getmtime('%s-wal' % path) == 1 and os.path.exists('%s-shm' % path)
+
+
+@pytest.mark.parametrize('then', ['commit', 'space', 'close'])
+def test_an_overwritten_index_loses_no_commit(path: Path, tmp_path: Path, then: str) -> None:
+    with closing(SqliteEngine(str(path), shared=True)) as engine:
+        commit(engine, 1)
+        subprocess.run(['cp', '%s-shm' % path, tmp_path / 'old'], check=True)
+        for tid in range(2, 12):
+            commit(engine, tid)
+        subprocess.run(['cp', tmp_path / 'old', '%s-shm' % path], check=True)
+        if then != 'close':
+            with pytest.raises(EngineError, match='-shm was overwritten while in use'):
+                commit(engine, 12) if then == 'commit' else engine.space()
+    assert os.listdir(path.parent) == [path.name] and last_tid(path) == 11
+    assert python('import sqlite3, sys\n'
+                  'print(*sqlite3.connect(sys.argv[1]).execute("PRAGMA integrity_check"))',
+                  path) == "('ok',)\n"
