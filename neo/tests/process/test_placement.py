@@ -3,14 +3,16 @@ import json
 import time
 from pathlib import Path
 
+import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 
 from ..daemons import Cluster
-from ..former import Releases
+from ..former import Releases, is_there
 from .copies import check_copies, stop, wait_complete
 
 GROUPS, SIZE = 12, 70       # more than one run in each partition
+needs_history = pytest.mark.skipif(not is_there(), reason='needs the history of the repository')
 
 
 def write(cluster: Cluster, value: int) -> None:
@@ -63,6 +65,7 @@ def test_replication_pack_check_and_migration() -> None:
         check_copies(cluster)
 
 
+@needs_history
 def test_the_previous_release_is_refused_and_refuses_the_files(tmp_path: Path) -> None:
     with Releases() as releases:
         releases.upgraded.update(['master1', 'master2', 'storage1', 'admin', 'ctl0'])
@@ -80,6 +83,7 @@ def test_the_previous_release_is_refused_and_refuses_the_files(tmp_path: Path) -
                 assert 'written by a later version' in daemon.log()
 
 
+@needs_history
 def test_a_cluster_created_with_a_storage_of_the_previous_release_gets_modulo() -> None:
     with Releases() as releases:
         releases.upgraded.update(['master', 'admin', 'ctl0'])
