@@ -75,8 +75,8 @@ class ReaderProcess:
             events.Received(connection, _transmit(packet), int(type(packet) is ReadSnapshot)))
         forbidden, self._forbidden = self._forbidden, []
         if answer is not None and answer.records:
-            newest = max(answer.records, key=itemgetter(1))
-            shows(self._storage, Loaded(*newest[:2], None, *newest[2:]))
+            oid, tid, encoding, checksum, data = max(answer.records, key=itemgetter(1))
+            shows(self._storage, Loaded(oid, tid, None, encoding, checksum, data))
         for row in answer.records if answer is not None else ():
             if any(row is it for it in forbidden):
                 self._storage.world.violation(

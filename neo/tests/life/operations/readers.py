@@ -8,6 +8,7 @@ from ....local.process import Process
 from ...daemons import wait_for
 from ...zodb.reading import frozen, reader_of
 from ..life import Life, operation
+from ..requests import Request
 from ..sites import DEADLINE
 
 
@@ -36,8 +37,11 @@ def _choose_readers(life: Life) -> list[int]:
 
 
 def _read_everything(life: Life) -> None:
+    def read_and_edit(request: Request) -> None:
+        request.read_all()
+        request.edit()
     life.live.empty_caches()
-    life.serve(lambda request: (request.read_all(), request.edit()))
+    life.serve(read_and_edit)
 
 
 @operation(1, then='finish_request')
