@@ -44,7 +44,9 @@ class ReaderLoads:
         if planned is None:
             return None
         if len(self._stragglers) < STRAGGLERS:
-            self._stragglers.append(self._straggle(client, planned, began))
+            # It would rather have the current revision, which the rules must refuse.
+            current = self._rules.plan(client, Walk(), oid, MAX_TID, _serves)
+            self._stragglers.append(self._straggle(client, current or planned, began))
             self._resume(self._stragglers[-1])
         requests = planned[1]
         yield self._delay(requests)

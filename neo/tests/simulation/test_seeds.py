@@ -26,7 +26,7 @@ def test_20_seeds(first):
         result = Run(seed)()
         assert not result.violations, 'see tools/simulate --seed %d --trace' % seed
         counts += result.counts
-    assert counts['reads served by readers'] > 2 * counts['reads omitted by readers'] > 0
+    assert counts['reads served by readers'] > counts['reads omitted by readers'] > 0
     assert counts['objects read ahead'] and counts['trails received']
     assert counts['reads continued within a turn']
 
