@@ -10,6 +10,7 @@ from neo.protocol import packets
 from neo.protocol.declare import BY_CODE
 from neo.protocol.types import NodeKind
 from neo.storage.node import Storage
+from neo.storage.readers.reader import Reader
 
 NODES: list[type[Node]] = [Master, Storage, Admin, Client, Ctl]
 # What the base of all nodes takes.
@@ -19,7 +20,8 @@ COMMON = {packets.Error, packets.Identify, packets.Identify.Answer, packets.Ping
 
 @pytest.mark.parametrize('node', NODES)
 def test_each_packet_that_may_come_has_a_handler(node: type[Node]) -> None:
-    handled = {(code, sender) for code, sender, _ in node.handlers}
+    handlers = [*node.handlers, *(Reader.handlers if node is Storage else ())]
+    handled = {(code, sender) for code, sender, _ in handlers}
     missing = ['%s from %s' % (packet.__name__, NodeKind(sender).name.lower())
                for packet in BY_CODE.values() if packet not in COMMON
                for sender, receiver in packet.routes if receiver == node.kind

@@ -11,7 +11,7 @@ READS = {
     'Error', 'Ping', 'Identify', 'TakeTtids', 'TakeOids', 'Abort', 'WhatBecameOf', 'Sync',
     'TableTaken', 'UndosTaken', 'Load', 'LoadSome', 'ObjectHistory', 'ListTransactions',
     'ListRecords', 'Measure', 'ListObjects', 'FoundBroken', 'PrepareUndo', 'FindEarlier',
-    'NextOid', 'ReportBackup'}
+    'NextOid', 'ReportBackup', 'ReadSnapshot', 'LeaveTrail'}
 
 
 def test_each_packet_of_clients_reads_or_writes() -> None:
