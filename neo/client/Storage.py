@@ -182,7 +182,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             if self._cache_file is not None:
                 stack.callback(self._cache_file.leave)
             stack.callback(self._access.close)
-            stack.callback(self._reads.from_readers.close, self._access.session)
+            stack.callback(self._reads.from_readers.end_trail, self._access.session)
             if self._cache_file is not None:
                 stack.callback(self._cache_file.close)
             self._restoring.settle()

@@ -1,6 +1,5 @@
 """Loads that an application's thread sends to the readers of storages itself."""
 from _thread import get_ident
-from contextlib import suppress
 from typing import Any
 
 from ..protocol.limits import TRAIL
@@ -43,16 +42,10 @@ class ReaderLoads:
         (self._walks.get(get_ident()) or self._new_walk()).used.append(entry)
 
     def end_trail(self, session: Session) -> None:
-        """Report the rest of this thread's trail, at the start of its next transaction."""
+        """Report the rest of this thread's trail, when it begins a transaction or closes."""
         walk = self._walks.get(get_ident())
         if walk is not None and len(walk.trail) + len(walk.used) >= SHORTEST:
             self._leave_trail(session, walk, True)
-
-    def close(self, session: Session) -> None:
-        """Report the trails of all threads."""
-        with suppress(KeyError):
-            while True:
-                self._leave_trail(session, self._walks.popitem()[1], True)
 
     def _new_walk(self) -> Walk:
         if len(self._walks) >= MOST_WALKS:

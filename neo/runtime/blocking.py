@@ -38,7 +38,7 @@ def is_failure(error: BaseException) -> bool:
     interrupt: signal handlers often raise TimeoutError, which is an OSError."""
     if isinstance(error, OSError) and error.errno is not None:
         *_, (frame, _line) = walk_tb(error.__traceback__)
-        return bool(frame.f_globals.get('__package__') == __package__)
+        return str(frame.f_globals.get('__name__')).startswith('neo.runtime.')
     return isinstance(error, (ConnectionLost, ProtocolError))
 
 
