@@ -149,6 +149,8 @@ class Run:
             maybe(.4) or truncates) else None
         if truncates:
             self.operator.truncations, self.operator.pause = 3, OFTEN
+            sim.use_readers(sim.storage_names)
+            sim.world.slice_rows = 1    # truncated records stay on the disks for a while
         # What moves, and who stops, would wait for them for as long as that may take.
         self.workers.hang_voted = self.operator is None and not self.upgraded
         self.stops = rnd.random() < .5

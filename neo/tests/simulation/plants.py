@@ -732,9 +732,9 @@ TRUNCATED = {'read-ahead is kept across a truncation', 'a reader ignores hidden 
 # Seeds that have found those for which it takes many: they are tried first.  When the code changes,
 # it may take longer again.
 LIKELY = {
-    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 24,
+    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 13,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 3,
-    'a reader ignores changes during its query': 21, 'a reader ignores hidden ranges': 97,
+    'a reader ignores changes during its query': 21, 'a reader ignores hidden ranges': 13,
     'what is filled after a pack is not packed': 71, 'an undo loses later changes': 11,
     'a serial check is not locked': 32, 'locks of gone clients stay': 14,
     'oids are not reserved': 2, 'a committed transaction is denied': 9,
