@@ -148,7 +148,7 @@ def test_columns_of_wrong_types_are_omitted(engine: Any, reads: Any, change: str
 
 
 def test_mysql_reconnects_but_only_serves_beside_its_storage(mariadb: Any) -> None:
-    database = mariadb().database()
+    database = mariadb().new_database()         # no other test can use it afterwards
     engine = open_engine('MySQL', database)
     source = msgpack.unpackb(msgpack.packb(engine.snapshot_source()))
     reads: Any = open_snapshot_reads(source)
@@ -163,7 +163,6 @@ def test_mysql_reconnects_but_only_serves_beside_its_storage(mariadb: Any) -> No
         admin.execute('DROP TABLE large')
         with pytest.raises(EngineError, match='large'):
             reads.one(1, 2)
-    mariadb().empty(database)
 
 
 @pytest.mark.parametrize('oid, tid', [(0x1235, 0x5679), (0x1234, 0x5678)])

@@ -226,7 +226,8 @@ def test_one_of_two_copies_dies_during_a_commit(died, sent):
     sim.kill(died)
     sim.wait(commit, seconds=.5)
     assert commit.error is None
-    sim.run_for(.1)
+    one, other = (sim.applications[name].client for name in ('C1', 'C2'))
+    assert sim.run_for(.5, lambda: other.last_tid == one.heard)
     after = sim.commit('C2', o0=3, o1=3)
     sim.wait(after, seconds=.5)
     assert after.error is None
