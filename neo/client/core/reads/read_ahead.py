@@ -2,13 +2,14 @@
 
 Guesses come from three sources: the trail that other loads have left on the storages, neighboring
 oids, and the references of recently loaded objects.  Each source has a balance, and pauses while
-too few of its guesses are used (docs/design/reads.md).
+too few of its guesses are used.  Guessing takes time even if it yields nothing, so there is also a
+balance of the whole (docs/design/reads.md).
 
 Nothing here takes a lock or affects the result of a load, so a race only spoils a guess.
 """
 from array import array
 from collections import deque
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 
 from ....cluster.references import references
 from ....protocol.limits import TRAIL
@@ -18,6 +19,8 @@ from .cache import Entry
 WORTH = 10              # one used object pays for this many guesses
 FIRST, MOST = 300, 1000     # a source's initial balance, and its bound above and below zero
 TRIES = 200             # a paused source is tried on one occasion in this many
+EFFORT = 3              # looking for guesses costs as much as this many of them
+PAUSE, BURST = 48, 3    # while that does not pay, it is tried for BURST misses out of PAUSE
 BLOCK = 32              # neighboring oids that are requested together
 NEAR = 16               # so many recent misses show whether their neighbors are worth requesting
 REFERENCES = 30         # requested with one miss …
@@ -58,10 +61,21 @@ class ReadAhead:
     def __init__(self) -> None:
         self.trails, self.neighbors, self.references = Source(), Source(), Source()
         self._guessed: dict[int, Source] = {}
+        self._balance = FIRST           # of the whole; never below zero, so that it resumes at once
+        self._skipped = 0
 
-    def guess(self, walk: Walk, oid: int, cached: Container[int]) -> tuple[list[int], int]:
-        """Return the oids to request with this one, and the oid whose trail to ask for."""
-        self.settle(walk)
+    def guess(self, walk: Walk, oid: int,
+              cached: Container[int]) -> tuple[Sequence[int], int | None]:
+        """Return the oids to request with this one, and the oid whose trail to ask for.  If that
+        is None, the miss is already recorded; otherwise the caller adds it to `walk.used`."""
+        if walk.used:
+            self.settle(walk)
+        if not self._balance:
+            self._skipped += 1
+            if self._skipped % PAUSE >= BURST:
+                walk.trail.append(oid)
+                walk.news = len(walk.trail)
+                return (), None
         guesses: dict[int, Source] = {oid: self.trails}
         expected = walk.expected
         place = expected.find(oid.to_bytes(8, 'little'))
@@ -82,6 +96,7 @@ class ReadAhead:
                 self._add(guesses, self.references, self._referenced(walk, cached), cached)
             walk.news = len(walk.trail) + len(guesses)
         del guesses[oid]
+        self._balance = max(0, self._balance - EFFORT - len(guesses))
         if guesses:
             if len(self._guessed) > REMEMBERED:
                 self._guessed = {}
@@ -91,12 +106,15 @@ class ReadAhead:
     def settle(self, walk: Walk) -> None:
         """Credit the guesses that were used since the last miss, and extend the trail."""
         used, walk.used = walk.used, deque(maxlen=walk.used.maxlen)
-        guessed, trail = self._guessed, walk.trail
+        guessed, trail, credit = self._guessed, walk.trail, 0
         for entry in used:
             trail.append(entry.oid)
             source = guessed.pop(entry.oid, None)
-            if source is not None and source.balance < MOST:
-                source.balance += WORTH
+            if source is not None:
+                credit += WORTH
+                if source.balance < MOST:
+                    source.balance += WORTH
+        self._balance = min(MOST, self._balance + credit)
         walk.unsearched += used
 
     @staticmethod

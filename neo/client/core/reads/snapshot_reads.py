@@ -43,8 +43,8 @@ def plan(client: 'Client', walk: Walk, oid: int, before: int,
     if client.read_ahead is None or oid in cached:      # then so were the objects that follow it
         return primary, [(peer, ReadSnapshot(before, oid, (), None))]
     guesses, last = client.read_ahead.guess(walk, oid, cached)
-    if not guesses and last == oid:
-        return primary, [(peer, ReadSnapshot(before, oid, (), oid))]
+    if last is None or not guesses and last == oid:
+        return primary, [(peer, ReadSnapshot(before, oid, (), last))]
     partitions = table.placement.of_oids([*guesses, last])
     peers = {it: for_reading(table, it) for it in dict.fromkeys(partitions)}
     by_peer: dict[Peer | None, list[int]] = {it: [] for it in (peer, *peers.values())}
