@@ -107,12 +107,15 @@ class ReadConnections:
         pool = self._pools.get(peer)
         return peer.data.readers is not None if pool is None else pool.probe_at is None
 
-    def ask(self, peer: Peer, packet: ReadSnapshot) -> Answer:
+    def ask(self, peer: Peer, packet: ReadSnapshot,
+            meanwhile: Callable[[], object] | None = None) -> Answer:
         connection = self._take(peer)
         if connection is None:
             return None
         try:
             connection.send(packet)
+            if meanwhile is not None:
+                meanwhile()
             answer = connection.receive(packet)
         except BaseException as error:
             self._drop(peer, connection, error)

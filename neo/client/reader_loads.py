@@ -1,8 +1,10 @@
 """Loads that an application's thread sends to the readers of storages itself."""
 from _thread import get_ident
+from functools import partial
 from typing import Any
 
 from ..protocol.limits import TRAIL
+from ..runtime import clock
 from .access import Session
 from .core.reads import snapshot_reads
 from .core.reads.cache import Entry
@@ -23,19 +25,32 @@ class ReaderLoads:
         """Return the revision as `Cache.peek` does, or None: take the ordinary path."""
         core, readers = session.core, session.readers
         walk = self._walks.get(get_ident()) or self._new_walk()
+        uncached = walk.uncached
+        if uncached is not None and uncached[0] == (oid, before):
+            found = snapshot_reads.peek(core, *uncached[1:3])   # `Connection.get` loads twice
+            if found is not None:
+                core.cache.hits += 1
+                return found
         planned = snapshot_reads.plan(core, walk, oid, before, readers.serves)
         if planned is None:
             return None
         requests = planned[1]
-        answers = [readers.ask(*requests[0])] if len(requests) == 1 else readers.ask_all(requests)
         if len(walk.trail) >= TRAIL:
             self._leave_trail(session, walk, False)
-        try:
-            found: tuple[Any, ...] | None = session.threads.call(
-                snapshot_reads.accept, core, walk, planned, answers, began)
-        except NEOStorageError:
-            return None         # the ordinary path replaces the session, or raises this again
-        return found
+        walk.uncached = None
+        # The last answer is cached while a reader works on this request.
+        meanwhile = uncached and partial(_accept, session, walk, *uncached[1:])
+        if len(requests) == 1:
+            answers = [readers.ask(*requests[0], meanwhile)]
+        else:
+            answers = readers.ask_all(requests)
+            if meanwhile:
+                meanwhile()
+        seconds = clock.now() - began
+        if walk.is_random and (found := snapshot_reads.peek(core, planned, answers)):
+            walk.uncached = (oid, before), planned, answers, seconds
+            return found
+        return _accept(session, walk, planned, answers, seconds)
 
     def used(self, entry: Entry) -> None:
         """Note the first use of an object that was read ahead or prefetched."""
@@ -57,3 +72,12 @@ class ReaderLoads:
         readers = session.readers
         for peer, packet in snapshot_reads.trails(session.core, walk, readers.serves, is_over):
             readers.tell(peer, packet)
+
+
+def _accept(session: Session, *arguments: Any) -> tuple[Any, ...] | None:
+    try:
+        found: tuple[Any, ...] | None = session.threads.call(
+            snapshot_reads.accept, session.core, *arguments)
+    except NEOStorageError:
+        return None             # the ordinary path replaces the session, or raises this again
+    return found

@@ -54,7 +54,8 @@ class Reads:
             if at_hand is not None:
                 entry, found, next_tid, encoding, expected, data = at_hand
                 if expected is None or checksum(data) == expected:
-                    entry.checksum = None
+                    if entry is not None:
+                        entry.checksum = None
                     if began is not None:
                         pass                            # it was counted as a miss
                     elif entry.uses == MAX_USES:

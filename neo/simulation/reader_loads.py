@@ -169,7 +169,9 @@ class ReaderLoads:
         if client is not application.client:
             return None
         client.now = application.process.now()
-        found = self._rules.accept(client, walk, planned, answers, began)
+        peeked = snapshot_reads.peek(client, planned, answers)
+        found = self._rules.accept(client, walk, planned, answers, client.now - began)
+        found = peeked or found
         needed = planned[1][0][1]
         self._world.trace.note('%s reads %s before %d from a reader: %s' % (
             application.label, needed.oid, needed.before, found and found[1]))

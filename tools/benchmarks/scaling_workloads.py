@@ -106,7 +106,7 @@ def commits_per_cpu_second(peer: Peer, daemons: list[Any], processes: int, threa
 
 def storage_capacity(peer: NEO, scale: Scale) -> list[float]:
     assert peer.cluster is not None
-    return [commits_per_cpu_second(peer, peer.cluster.storages, 2, 4, scale(400), 10)]
+    return [commits_per_cpu_second(peer, peer.cluster.storages, 2, 4, scale(2000), 10)]
 
 
 def primary_capacity(peer: NEO, scale: Scale) -> list[float]:

@@ -406,7 +406,8 @@ class SqliteEngine(SqlEngine):
         finally:
             if self._files is not None:
                 self._files.written()
-        self._log.begin()
+        if not self._locks.locked:      # else a client is waiting, and the unlock will begin one
+            self._log.begin()
 
     def _write_files(self, statement):
         """Execute a statement that may run a checkpoint."""

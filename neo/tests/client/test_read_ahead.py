@@ -22,6 +22,7 @@ class Visitor:
         self.ahead, self.walk = ReadAhead(), Walk()
         self.trails, self.record = trails or Trails(bytearray(2_400_000)), record
         self.cached: dict[int, Entry] = {}
+        self.searches = 0
 
     def loads(self, oids: Iterable[int]) -> tuple[int, int]:
         """Return the number of round trips, and of guesses."""
@@ -32,8 +33,11 @@ class Visitor:
                 assert not self.cached.keys() & guesses and oid not in guesses
                 self.cached.update({it: Entry(it, 1, None, 0, None, self.record(it), None)
                                     for it in (oid, *guesses)})
-                self.walk.expected = self.trails.after(last)
                 trips, guessed = trips + 1, guessed + len(guesses)
+                if last is None:
+                    continue
+                self.walk.expected = self.trails.after(last)
+                self.searches += 1
             self.walk.used.append(self.cached[oid])
         return trips, guessed
 
@@ -50,12 +54,15 @@ def trodden(oids: list[int]) -> Trails:
 
 
 def test_random_reads_cause_no_guesses() -> None:
-    assert Visitor().loads(scattered(2000)) == (2000, 0)
+    page = scattered(2000, 2)
+    visitor = Visitor(trodden(page))
+    assert visitor.loads(scattered(2000)) == (2000, 0) and visitor.searches < 250
+    assert visitor.loads(page)[0] <= read_ahead.PAUSE + 20
 
 
 def test_consecutive_oids_come_in_blocks() -> None:
     trips, guessed = Visitor().loads(range(100 * BLOCK))
-    assert trips <= 101 and trips + guessed <= 104 * BLOCK
+    assert trips <= 27 and trips + guessed <= 104 * BLOCK
 
 
 def test_a_known_trail_takes_one_trip_for_each_part() -> None:
@@ -86,17 +93,17 @@ def test_useless_neighbors_pause_and_resume() -> None:
     visitor.loads(pairs(scattered(500)))
     assert visitor.loads(pairs(scattered(1000, 2)))[1] <= 6 * BLOCK
     visitor.loads(range(3000))
-    assert visitor.loads(range(3000, 3000 + 100 * BLOCK))[0] <= 101
+    assert visitor.loads(range(3000, 3000 + 100 * BLOCK))[0] <= 27
 
 
-def test_useless_trails_pause_while_neighbors_continue() -> None:
+def test_useless_trails_pause_and_a_scan_still_gets_neighbors() -> None:
     """Each pair is loaded together, but the pairs come in a new order."""
     oids = scattered(20_000)
     visitor = Visitor(trodden(oids))
     starts = random.Random(2).sample(range(0, len(oids), 2), 600)
     order = [oid for start in starts for oid in oids[start:start + 2]]
     assert visitor.loads(order)[1] <= 12 * TRAIL
-    assert visitor.loads(range(100 * BLOCK))[0] <= 101
+    assert visitor.loads(range(100 * BLOCK))[0] <= 27 + read_ahead.PAUSE
 
 
 def test_useless_references_pause() -> None:

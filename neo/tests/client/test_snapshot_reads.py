@@ -39,8 +39,7 @@ class Thread(Conversation):
         return snapshot_reads.plan(self.client, self.walk, oid, before, self.serves)
 
     def accept(self, planned: Any, *answers: Any, seconds: float = 0.0) -> Any:
-        needed = snapshot_reads.accept(self.client, self.walk, planned, answers,
-                                       self.client.now - seconds)
+        needed = snapshot_reads.accept(self.client, self.walk, planned, answers, seconds)
         return needed and needed[1:3]
 
     def reads(self, oids: range) -> None:
@@ -152,6 +151,22 @@ def test_an_impossible_record_is_ignored(record: Found) -> None:
     assert t.accept(t.plan(1, 13), answer(record)) is None and not len(t.client.cache)
 
 
+@pytest.mark.parametrize('trouble', ['none', 'omitted', 'other object', 'too new', 'changed',
+                                     'forgotten', 'reconnected'])
+def test_an_answer_is_used_before_it_is_cached_only_if_nothing_has_happened(trouble: str) -> None:
+    t = Thread()
+    planned = t.plan(1)
+    if trouble == 'changed':
+        t.master.says(Invalidate(12, (1,)))
+    elif trouble == 'forgotten':
+        t.client.changes.forget(12)
+    elif trouble == 'reconnected':
+        t.reconnects()
+    records = {'omitted': [], 'other object': [found(2)], 'too new': [found(1, 11)]}
+    peeked = snapshot_reads.peek(t.client, planned, [answer(*records.get(trouble, [found(1)]))])
+    assert peeked == ((None, 5, None, *found(1)[2:]) if trouble == 'none' else None)
+
+
 def test_impossible_guesses_are_ignored() -> None:
     t = Thread()
     t.accept(t.plan(1, expected=(1, 2, 3)), answer(found(2, 11), found(3), found(3), found(4)))
@@ -189,8 +204,9 @@ def test_the_wait_for_a_silent_reader_is_not_blamed_on_the_storage_that_answers(
 
 def test_trails_go_to_all_copies_in_parts_that_overlap() -> None:
     t = Thread(storages=2, replicas=1)
-    oids = range(0, 100 * (limits.TRAIL + 20), 100)
+    oids = range(0, 100 * (limits.TRAIL + 12), 100)
     t.reads(oids)
+    assert t.walk.is_random             # the trail continues although guessing has paused
     first, rest = list(oids[:limits.TRAIL]), list(oids[limits.TRAIL - 1:])
     assert t.trails() == [('S1', first), ('S2', first)]
     t.without_readers.add('S1')

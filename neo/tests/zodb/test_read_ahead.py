@@ -37,7 +37,7 @@ def trips(site: Any, numbers: Any) -> int:
     db = ZODB.DB(ZlibStorage(cluster.client()))
     try:
         connection = db.open(transaction.TransactionManager())
-        with calls_of(snapshot_reads.accept) as waits:
+        with calls_of(snapshot_reads.plan) as waits:
             for number in numbers:
                 assert connection.get(oids[number])['text'] == 'text %d ' % number * 20
         return len(waits)
@@ -65,6 +65,22 @@ def test_without_read_ahead_each_load_is_one_request_to_a_reader(site: Any) -> N
             storage.loadBefore(oid, before)
     statistics = storage.cache_statistics()
     assert not unexpected and (statistics['misses'], statistics['along']) == (200, 0)
+
+
+def test_random_reads_are_cached_one_load_later(site: Any) -> None:
+    cluster, oids = site
+    storage = cluster.client()
+    before = (int.from_bytes(storage.lastTransaction(), 'big') + 1).to_bytes(8, 'big')
+    wanted = random.Random(3).sample(oids[1::33], 170)
+    with calls_of(snapshot_reads.plan) as requests:
+        loaded = [storage.loadBefore(oid, before) for oid in wanted for _ in range(2)][1::2]
+    assert len(requests) <= len(wanted)         # a repeated load needs no second request
+    assert storage.cache_statistics()['misses'] == len(requests) - 1
+    other = cluster.client(read_ahead=False)
+    assert [it[:2] for it in loaded] == [other.load(oid) for oid in wanted]
+    misses = storage.cache_statistics()['misses']
+    assert [storage.loadBefore(oid, before) for oid in wanted[:-1]] == loaded[:-1]
+    assert storage.cache_statistics()['misses'] == misses
 
 
 def test_an_object_that_was_read_ahead_follows_later_commits(site: Any) -> None:

@@ -10,6 +10,7 @@ Nothing here takes a lock or affects the result of a load, so a race only spoils
 from array import array
 from collections import deque
 from collections.abc import Container, Iterable, Sequence
+from typing import Any
 
 from ....cluster.references import references
 from ....protocol.limits import TRAIL
@@ -21,7 +22,8 @@ FIRST, MOST = 300, 1000     # a source's initial balance, and its bound above an
 TRIES = 200             # a paused source is tried on one occasion in this many
 EFFORT = 3              # looking for guesses costs as much as this many of them
 PAUSE, BURST = 48, 3    # while that does not pay, it is tried for BURST misses out of PAUSE
-BLOCK = 32              # neighboring oids that are requested together
+BLOCK = 32              # neighboring oids that are requested together …
+SCAN = 4 * BLOCK        # … or, if a miss is the very oid that follows them
 NEAR = 16               # so many recent misses show whether their neighbors are worth requesting
 REFERENCES = 30         # requested with one miss …
 SEARCHED = 50           # … from among so many recently loaded objects
@@ -45,15 +47,19 @@ class Source:
 class Walk:
     """The loads of one thread."""
 
-    __slots__ = 'used', 'unsearched', 'blocks', 'expected', 'trail', 'news'
+    __slots__ = ('used', 'unsearched', 'blocks', 'block_end', 'expected', 'trail', 'news',
+                 'is_random', 'uncached')
 
     def __init__(self) -> None:
         self.used: deque[Entry] = deque(maxlen=8 * TRAIL)   # first uses since the last miss
         self.unsearched: deque[Entry] = deque(maxlen=SEARCHED)
         self.blocks: deque[int] = deque(maxlen=NEAR)        # of recent misses
+        self.block_end = -1             # follows the neighbors that were requested last
         self.expected = b''             # the last trail that a storage sent
         self.trail = array('q')         # oids that the storages have yet to be told
         self.news = 0                   # from this place on, a known trail has predicted them
+        self.is_random = False          # the last miss was not worth any guesses
+        self.uncached: Any = None       # then its answer, until the next miss
 
 
 class ReadAhead:
@@ -75,7 +81,9 @@ class ReadAhead:
             if self._skipped % PAUSE >= BURST:
                 walk.trail.append(oid)
                 walk.news = len(walk.trail)
+                walk.is_random = True
                 return (), None
+        walk.is_random = False
         guesses: dict[int, Source] = {oid: self.trails}
         expected = walk.expected
         place = expected.find(oid.to_bytes(8, 'little'))
@@ -87,10 +95,10 @@ class ReadAhead:
         else:
             last = oid
             block = oid // BLOCK
-            if (block in walk.blocks or block - 1 in walk.blocks) and (
+            if (oid == walk.block_end or block in walk.blocks or block - 1 in walk.blocks) and (
                     self.neighbors.balance > 0 or self.neighbors.is_due()):
-                self._add(guesses, self.neighbors, range(block * BLOCK, (block + 1) * BLOCK),
-                          cached)
+                walk.block_end = oid + SCAN if oid == walk.block_end else (block + 1) * BLOCK
+                self._add(guesses, self.neighbors, range(block * BLOCK, walk.block_end), cached)
             walk.blocks.append(block)
             if self.references.balance > 0 or self.references.is_due():
                 self._add(guesses, self.references, self._referenced(walk, cached), cached)

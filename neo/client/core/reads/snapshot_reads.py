@@ -57,9 +57,25 @@ def plan(client: 'Client', walk: Walk, oid: int, before: int,
         for it, others in by_peer.items() if it is not None and serves(it)]
 
 
+def peek(client: 'Client', planned: tuple[Peer, Requests],
+         answers: Sequence[ReadSnapshot.Answer | None]) -> tuple[Any, ...] | None:
+    """Return the needed object as `accept` does, but without caching it, provided that it has
+    not changed recently.  This needs no lock: `changes.since` is raised before changes are
+    forgotten, and the primary is lost before the timeline changes."""
+    primary, packet, answer = planned[0], planned[1][0][1], answers[0]
+    if answer is None or not answer.records:
+        return None
+    oid, tid, encoding, checksum, data = answer.records[0]
+    changes = client.changes
+    if oid != packet.oid or oid in changes.tids or not tid < packet.before >= changes.since or (
+            client.primary is not primary):
+        return None
+    return None, tid, None, encoding, checksum, data
+
+
 def accept(client: 'Client', walk: Walk, planned: tuple[Peer, Requests],
-           answers: Sequence[ReadSnapshot.Answer | None], began: float) -> tuple[Any, ...] | None:
-    """Cache the answers.  Return the needed object as `Cache.peek` does, or None."""
+           answers: Sequence[ReadSnapshot.Answer | None], seconds: float) -> tuple[Any, ...] | None:
+    """Cache the answers, which took `seconds`.  Return the needed object as `Cache.peek` does."""
     primary, requests = planned
     before, changes, cache = requests[0][1].before, client.changes, client.cache
     if client.primary is not primary or before < changes.since:
@@ -76,7 +92,6 @@ def accept(client: 'Client', walk: Walk, planned: tuple[Peer, Requests],
             if entry is not None:
                 needed = (entry, entry.tid, entry.next_tid, entry.encoding, entry.checksum,
                           entry.data or records[0].data)        # it may have been evicted at once
-                seconds = client.now - began
                 cache.misses += 1
                 client.activity.reads.add(seconds)
                 if seconds >= client.slow.after:
