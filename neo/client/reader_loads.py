@@ -37,17 +37,16 @@ class ReaderLoads:
         requests = planned[1]
         if len(walk.trail) >= TRAIL:
             self._leave_trail(session, walk, False)
-        walk.uncached = None
-        # The last answer is cached while a reader works on this request.
-        meanwhile = uncached and partial(_accept, session, walk, *uncached[1:])
         if len(requests) == 1:
-            answers = [readers.ask(*requests[0], meanwhile)]
+            # The last answer is cached while a reader works on this request.
+            answers = [readers.ask(*requests[0], uncached and partial(_accept_last, session, walk))]
         else:
             answers = readers.ask_all(requests)
-            if meanwhile:
-                meanwhile()
         seconds = clock.now() - began
-        if walk.is_random and (found := snapshot_reads.peek(core, planned, answers)):
+        if walk.uncached is not None:           # it is still there, or it is another greenlet's
+            _accept_last(session, walk)
+        if walk.is_random and seconds < core.slow.after and (
+                found := snapshot_reads.peek(core, planned, answers)):
             walk.uncached = (oid, before), planned, answers, seconds
             return found
         return _accept(session, walk, planned, answers, seconds)
@@ -57,9 +56,13 @@ class ReaderLoads:
         (self._walks.get(get_ident()) or self._new_walk()).used.append(entry)
 
     def end_trail(self, session: Session) -> None:
-        """Report the rest of this thread's trail, when it begins a transaction or closes."""
+        """Cache this thread's last answer and report its trail, before a transaction or a close."""
         walk = self._walks.get(get_ident())
-        if walk is not None and len(walk.trail) + len(walk.used) >= SHORTEST:
+        if walk is None:
+            return
+        if walk.uncached is not None and session.core.primary is not None:  # a call would connect
+            _accept_last(session, walk)
+        if len(walk.trail) + len(walk.used) >= SHORTEST:
             self._leave_trail(session, walk, True)
 
     def _new_walk(self) -> Walk:
@@ -72,6 +75,12 @@ class ReaderLoads:
         readers = session.readers
         for peer, packet in snapshot_reads.trails(session.core, walk, readers.serves, is_over):
             readers.tell(peer, packet)
+
+
+def _accept_last(session: Session, walk: Walk) -> None:
+    uncached, walk.uncached = walk.uncached, None
+    if uncached is not None:
+        _accept(session, walk, *uncached[1:])
 
 
 def _accept(session: Session, *arguments: Any) -> tuple[Any, ...] | None:
