@@ -91,8 +91,8 @@ def pairs(oids: list[int]) -> list[int]:
 def test_useless_neighbors_pause_and_resume() -> None:
     visitor = Visitor()
     visitor.loads(pairs(scattered(500)))
-    assert visitor.loads(pairs(scattered(1000, 2)))[1] <= 6 * BLOCK
-    visitor.loads(range(3000))
+    assert visitor.loads(pairs(scattered(1000, 2)))[1] <= 10 * BLOCK
+    assert visitor.loads(range(3000))[0] <= read_ahead.TRIES + read_ahead.PAUSE + 30
     assert visitor.loads(range(3000, 3000 + 100 * BLOCK))[0] <= 27
 
 

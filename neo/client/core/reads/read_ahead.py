@@ -18,8 +18,8 @@ from ....protocol.types import CHUNKS
 from .cache import Entry
 
 WORTH = 10              # one used object pays for this many guesses
-FIRST, MOST = 300, 1000     # a source's initial balance, and its bound above and below zero
-TRIES = 200             # a paused source is tried on one occasion in this many
+FIRST, LEAST, MOST = 300, -100, 1000    # a source's initial balance, and its bounds
+TRIES = 200             # a paused source is tried once in this many misses
 EFFORT = 3              # looking for guesses costs as much as this many of them
 PAUSE, BURST = 48, 3    # while that does not pay, it is tried for BURST misses out of PAUSE
 BLOCK = 32              # neighboring oids that are requested together …
@@ -32,16 +32,18 @@ REMEMBERED = 20_000     # guesses whose use is still credited to their source
 
 class Source:
 
-    __slots__ = 'balance', '_skipped'
+    __slots__ = 'balance', '_due'
 
     def __init__(self) -> None:
         self.balance = FIRST
-        self._skipped = 0
+        self._due = TRIES
 
-    def is_due(self) -> bool:
+    def is_due(self, misses: int) -> bool:
         """Return whether to try this source now, although it is paused."""
-        self._skipped += 1
-        return not self._skipped % TRIES
+        if misses < self._due:
+            return False
+        self._due = misses + TRIES
+        return True
 
 
 class Walk:
@@ -68,7 +70,7 @@ class ReadAhead:
         self.trails, self.neighbors, self.references = Source(), Source(), Source()
         self._guessed: dict[int, Source] = {}
         self._balance = FIRST           # of the whole; never below zero, so that it resumes at once
-        self._skipped = 0
+        self._misses = 0
 
     def guess(self, walk: Walk, oid: int,
               cached: Container[int]) -> tuple[Sequence[int], int | None]:
@@ -76,18 +78,17 @@ class ReadAhead:
         is None, the miss is already recorded; otherwise the caller adds it to `walk.used`."""
         if walk.used:
             self.settle(walk)
-        if not self._balance:
-            self._skipped += 1
-            if self._skipped % PAUSE >= BURST:
-                walk.trail.append(oid)
-                walk.news = len(walk.trail)
-                walk.is_random = True
-                return (), None
+        misses = self._misses = self._misses + 1
+        if not self._balance and misses % PAUSE >= BURST:
+            walk.trail.append(oid)
+            walk.news = len(walk.trail)
+            walk.is_random = True
+            return (), None
         walk.is_random = False
         guesses: dict[int, Source] = {oid: self.trails}
         expected = walk.expected
         place = expected.find(oid.to_bytes(8, 'little'))
-        if not place % 8 and (self.trails.balance > 0 or self.trails.is_due()):
+        if not place % 8 and (self.trails.balance > 0 or self.trails.is_due(misses)):
             # A trail is followed only once it has predicted a miss.
             trail = memoryview(expected)[place:].cast('q')
             self._add(guesses, self.trails, trail, cached)
@@ -96,11 +97,11 @@ class ReadAhead:
             last = oid
             block = oid // BLOCK
             if (oid == walk.block_end or block in walk.blocks or block - 1 in walk.blocks) and (
-                    self.neighbors.balance > 0 or self.neighbors.is_due()):
+                    self.neighbors.balance > 0 or self.neighbors.is_due(misses)):
                 walk.block_end = oid + SCAN if oid == walk.block_end else (block + 1) * BLOCK
                 self._add(guesses, self.neighbors, range(block * BLOCK, walk.block_end), cached)
             walk.blocks.append(block)
-            if self.references.balance > 0 or self.references.is_due():
+            if self.references.balance > 0 or self.references.is_due(misses):
                 self._add(guesses, self.references, self._referenced(walk, cached), cached)
             walk.news = len(walk.trail) + len(guesses)
         del guesses[oid]
@@ -131,7 +132,7 @@ class ReadAhead:
         new = [oid for oid in oids if oid not in cached and oid not in guesses
                and 0 <= oid < CHUNKS]
         guesses.update(dict.fromkeys(new, source))
-        source.balance = max(-MOST, source.balance - len(new))
+        source.balance = max(LEAST, source.balance - len(new))
 
     @staticmethod
     def _referenced(walk: Walk, cached: Container[int]) -> list[int]:
