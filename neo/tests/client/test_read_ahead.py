@@ -92,7 +92,7 @@ def test_useless_neighbors_pause_and_resume() -> None:
     visitor = Visitor()
     visitor.loads(pairs(scattered(500)))
     assert visitor.loads(pairs(scattered(1000, 2)))[1] <= 10 * BLOCK
-    assert visitor.loads(range(3000))[0] <= read_ahead.TRIES + read_ahead.PAUSE + 30
+    assert visitor.loads(range(3000))[0] <= 2 * (read_ahead.TRIES + read_ahead.PAUSE)
     assert visitor.loads(range(3000, 3000 + 100 * BLOCK))[0] <= 27
 
 
