@@ -105,7 +105,12 @@ def wait_gone(*pids: int) -> None:
 
 
 def files_of(pid: int) -> set[str]:
-    return {os.readlink(it) for it in Path('/proc/%d/fd' % pid).iterdir() if int(it.name) > 2}
+    files = set()
+    for it in Path('/proc/%d/fd' % pid).iterdir():
+        if int(it.name) > 2:
+            with suppress(FileNotFoundError):   # it has just been closed
+                files.add(os.readlink(it))
+    return files
 
 
 ALL = [0, 1, 2, 3]
@@ -227,9 +232,11 @@ def test_connections_are_spread_and_signals_are_left_to_the_storage() -> None:
         pids = site.readers(3)
         launcher = int(status(pids[0])[1])
         connections = [site.connect() for _ in pids]
+        # A reader may answer before the storage has closed its own descriptor.
+        wait_for(lambda: not any(name.startswith('socket:') for pid in (launcher, *pids)
+                                 for name in files_of(pid) & files_of(site.daemon.pid)),
+                 'the storage to share no socket with its children')
         for pid in launcher, *pids:
-            assert not any(name.startswith('socket:')
-                           for name in files_of(pid) & files_of(site.daemon.pid))
             for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1:
                 os.kill(pid, number)
         assert [site.read(it) for it in connections] == [ALL] * 3
