@@ -530,7 +530,8 @@ class Run:
         yield application.client.when_ready()
         for oid in oids:
             tid = self.past.revisions[oid][-1]
-            data = self.past.data[oid, tid]
+            # A truncation does not bring back collected garbage: see `packs.packed`.
+            data = None if (oid, tid) in self.past.packed else self.past.data[oid, tid]
             try:
                 record = yield from load(application, oid, application.client.last_tid + 1)
                 found = record[0], record[4]
