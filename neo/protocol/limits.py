@@ -179,10 +179,9 @@ RESTORE_BATCH = MiB
 MAX_IMPORTED = 20_000
 # Loads in flight from one client to one storage.
 LOAD_WINDOW = 256
-# Objects that come along with one that refers to them, of 4 KiB at most.  With more of them, pages
-# of Plone take no fewer round trips, and most would not be used.
+# Objects that accompany a conflict notice, or a load from a storage of NEO 2.1.
 AROUND = 30
-# Bytes of a record in which they are looked for.
+# Bytes of a record that are searched for references.
 AROUND_LOOKED = 16 * KiB
 # Objects that are asked for in one request, about 5 ms of a storage.
 LOADS_AT_ONCE = 1000
@@ -202,9 +201,6 @@ READER_DELAY, READER_DELAY_MAX = 0.1, 60.0
 TRAIL = 128
 # Objects that are asked for ahead and have not come.
 AHEAD_WINDOW = 10_000
-# Seconds, about a round trip: what is asked for ahead so soon after the last request or answer
-# waits for more.  A request costs as much as fifteen objects in it.
-AHEAD_PAUSE = 0.0005
 # Objects to be prefetched that a thread hands over to its client together: others wait for about
 # 5 ms.
 PREFETCHED_AT_ONCE = 5_000

@@ -2,34 +2,30 @@
 
 The choices made here are explained in docs/design/databases.md.
 """
-import errno
-import fcntl
 import logging
 import os
 import sqlite3
-import tempfile
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import chain
-from urllib.parse import parse_qsl, quote, unquote, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 import msgpack
 
-from ...disk import fsync_path
 from ...protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from . import schema
 from .free_space import Reserve
 from .guard import guard
 from .interface import LARGE_COMMIT, EngineError
 from .sql import SqlEngine
-from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind, lock_log
+from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
+from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, create_file, ids_of,
+                             is_busy, is_full, renew_log, uri_of, version_of)
 from .sqlite_sharing import Gate, SharedLog
 from .sqlite_snapshots import SqliteSnapshots
 
 LOGGER = logging.getLogger(__name__)
-APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
-PAGE_SIZE = 8 * KiB
 # SQLite's unit: pages, or KiB if negative.
 CACHE_SIZE = -64 * KiB
 # A checkpoint runs inside a commit, which is late by so much copying; a page that changes often is
@@ -55,25 +51,6 @@ SETTINGS = dict(
 )
 # With a log EXTRA is FULL; without one, the end of a commit is the removal of a file.
 DEFAULTS = dict(synchronous='EXTRA', journal_mode='WAL', cache_size=str(CACHE_SIZE))
-
-
-
-class SqliteDialect(schema.Dialect):
-
-    types = {
-        schema.ID: 'INTEGER NOT NULL', schema.SMALL: 'INTEGER NOT NULL',
-        schema.NAME: 'TEXT NOT NULL', schema.SUM: 'BLOB NOT NULL', schema.BYTES: 'BLOB NOT NULL',
-        schema.DATA: 'BLOB NOT NULL', schema.OPTIONAL_ID: 'INTEGER', schema.OPTIONAL_DATA: 'BLOB'}
-
-    def create(self):
-        yield from super().create()
-        for name, columns, condition in (('special', 'oid, tid', schema.SPECIAL),
-                                         ('pointing', 'oid, tid', schema.POINTING),
-                                         ('collected', 'oid', schema.COLLECTED)):
-            yield 'CREATE INDEX obj_%s ON obj (%s) WHERE %s' % (name, columns, condition)
-
-
-DIALECT = SqliteDialect()
 
 
 def _together(statement):
@@ -122,27 +99,14 @@ def _setting(database, key, value):
     return value.upper()
 
 
-def _is_full(error):
-    if isinstance(error, OSError):
-        return error.errno == errno.ENOSPC
-    # The second one: there is no room for the index of the log.
-    return getattr(error, 'sqlite_errorcode', None) in (sqlite3.SQLITE_FULL,
-                                                        sqlite3.SQLITE_IOERR_SHMSIZE)
-
-
-def _is_in_use(error):
-    code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
-    return code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED) or type(error) is BlockingIOError
-
-
 def _explain(path, error):
     """The EngineError for what sqlite3 or the system has raised."""
-    if _is_in_use(error):
+    if is_busy(error):
         return EngineError('%s is used by another process' % path)
     if isinstance(error, OSError):
         return EngineError('%s: %s' % (path, error.strerror))
     code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
-    if _is_full(error):
+    if is_full(error):
         return EngineError('%s: the disk is full' % path)
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
         return EngineError('%s is corrupted: %s' % (path, error))
@@ -165,10 +129,10 @@ class SqliteEngine(SqlEngine):
         self._large_log = 0                 # bytes that large commits have added since a checkpoint
         try:
             if not (os.path.exists(self.path) and os.path.getsize(self.path)):
-                _create(self.path)
-            _check(self.path)
+                create_file(self.path)
+            check_file(self.path)
             wait = _wait_for_readers(self.path)
-            _renew_log_anyway(self.path)
+            renew_log(self.path)
             if shared and settings['journal_mode'] == 'WAL':
                 self._share(settings, wait)
             else:
@@ -180,7 +144,7 @@ class SqliteEngine(SqlEngine):
             self._space = Reserve(self.path, self._unused, reserve)
             self._read_state()
             self._files = Files(self.path, settings['journal_mode'] == 'WAL',
-                                partial(_version_of, self.path))
+                                partial(version_of, self.path))
             for name in left_behind(self.path):
                 LOGGER.warning('%s was set aside when %s was replaced while in use, and may have'
                                ' later commits. Delete it once it is no longer needed',
@@ -202,10 +166,10 @@ class SqliteEngine(SqlEngine):
         try:
             self._connection = _connect(self.path, settings, wait, shared=True)
         except sqlite3.Error as error:
-            if _is_in_use(error):
+            if is_busy(error):
                 raise
             self._keep_private(settings, wait)          # raises any other problem again
-            self._warn_unshared('the disk is full' if _is_full(error) else
+            self._warn_unshared('the disk is full' if is_full(error) else
                                 'its file %s-shm is unusable (%s)' % (self.path, error))
             return
         self._gate = Gate(self.path)
@@ -431,7 +395,7 @@ def _wait_for_readers(path):
 def _connect(path, settings, wait, shared=False):
     """Open a database of ours that nobody else has open.  Unless it is `shared`, keep everybody
     else out for as long as it is open."""
-    connection = sqlite3.connect(_uri(path), uri=True, timeout=wait, isolation_level=None,
+    connection = sqlite3.connect(uri_of(path), uri=True, timeout=wait, isolation_level=None,
                                  check_same_thread=False)
     connection.text_factory = bytes
     try:
@@ -449,7 +413,7 @@ def _connect(path, settings, wait, shared=False):
             execute('PRAGMA locking_mode = %s' % locking_mode)
             execute('BEGIN EXCLUSIVE')
             execute('COMMIT')
-        _check_ids(path, execute('PRAGMA application_id').fetchone()[0],
+        check_ids(path, execute('PRAGMA application_id').fetchone()[0],
                    execute('PRAGMA user_version').fetchone()[0])
         execute('PRAGMA synchronous = %s' % settings['synchronous'])
         execute('PRAGMA cache_size = %d' % int(settings['cache_size']))
@@ -463,141 +427,6 @@ def _connect(path, settings, wait, shared=False):
         connection.close()
         raise
     return connection
-
-
-def _renew_log(path):
-    """Write what the log has once more, before SQLite reads it.  After a sync that has failed, the
-    system takes for written what is in memory only: no later sync would write it, and whatever is
-    appended behind it is lost with it when the power goes."""
-    log = path + '-wal'
-    if not os.path.exists(log) or not os.path.getsize(log):
-        return
-    # It keeps others out, and leaves the log as it is, also when it is closed.
-    connection = sqlite3.connect(_uri(path, 'ro'), uri=True, timeout=0, isolation_level=None)
-    is_in_use = False
-    try:
-        connection.execute('BEGIN')
-        connection.execute('SELECT 1 FROM sqlite_master').fetchone()
-        _write_again(log)
-    except (sqlite3.Error, OSError) as error:
-        is_in_use = _is_in_use(error)
-        raise
-    finally:
-        connection.close()
-        if not is_in_use:
-            with suppress(FileNotFoundError):
-                os.unlink(path + '-shm')
-    fsync_path(os.path.dirname(path))
-
-
-def _renew_log_anyway(path):
-    """On a full disk, in the room that a killed process has kept in reserve."""
-    try:
-        _renew_log(path)
-    except (sqlite3.Error, OSError) as error:
-        reserve = path + '-reserve'
-        # Had another process the database open, it would be busy, and not full.
-        if not _is_full(error) or not os.path.exists(reserve):
-            raise
-        os.truncate(reserve, 0)
-        _renew_log(path)
-
-
-def _write_again(path):
-    """The same bytes at the same places: it may be cut off at any moment.  Raise BlockingIOError if
-    a running storage has this log: SQLite's locks do not show that while it lets a reader in."""
-    descriptor, place = os.open(path, os.O_RDWR | os.O_CLOEXEC), 0
-    try:
-        lock_log(descriptor, fcntl.LOCK_EX)
-        while data := os.pread(descriptor, MiB, place):
-            place += os.pwrite(descriptor, data, place)
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
-def _uri(path, mode='rw'):
-    # Whatever the path looks like (":memory:" is a file here); and nothing is made anew.
-    return 'file:%s?mode=%s' % (quote(path), mode)
-
-
-def _check(path):
-    """Is it ours?  Opened as others are, SQLite would begin to repair what is not."""
-    _check_ids(path, *_ids(path))
-
-
-def _ids(path):
-    """`(application id, schema version)` of the file."""
-    # SQLite reads them itself: if this process had the database open already, opening and closing
-    # the file aside would release its locks (POSIX, for all descriptors of a file).
-    connection = sqlite3.connect(_uri(path, 'ro&immutable=1'), uri=True)
-    try:
-        # The log is not looked at.  After a checkpoint that did not end, the file alone may be
-        # shorter than its first page says; only so, that is no reason to refuse it.
-        connection.execute('PRAGMA writable_schema = ON')
-        return (connection.execute('PRAGMA application_id').fetchone()[0],
-                connection.execute('PRAGMA user_version').fetchone()[0])
-    except sqlite3.DatabaseError as error:
-        if error.sqlite_errorcode & 0xff == sqlite3.SQLITE_NOTADB:
-            raise EngineError('%s is not a NEO database' % path)
-        raise
-    finally:
-        connection.close()
-
-
-def _version_of(path):
-    """Return the number of the last journal entry in the file without its log, or None."""
-    try:
-        with closing(sqlite3.connect(_uri(path, 'ro&immutable=1'), uri=True)) as connection:
-            return connection.execute('SELECT MAX(number) FROM lock_journal').fetchone()
-    except sqlite3.Error:
-        return None
-
-
-def _check_ids(path, application_id, version):
-    if application_id != APPLICATION_ID:
-        raise EngineError('%s is not a NEO database: it belongs to another application' % path)
-    schema.check_version(path, version)
-
-
-def _create(path):
-    """Make an empty database, whole or not at all."""
-    folder, name = os.path.split(path)
-    if not os.path.isdir(folder):
-        raise EngineError('%s: directory %s does not exist' % (path, folder))
-    for log in (path + '-wal', path + '-journal'):
-        # SQLite would apply it to the new database.
-        if os.path.exists(log) and os.path.getsize(log):
-            raise EngineError('%s exists without its database: restore the database file' % log)
-    for aside in left_behind(path):
-        raise EngineError('%s was removed or overwritten while in use, and %s is what was left. Put'
-                          ' a database there, or delete that file to start with an empty one'
-                          % (path, aside))
-    descriptor, new = tempfile.mkstemp('.new', name + '.', folder)     # its mode is 0600
-    os.close(descriptor)
-    try:
-        connection = sqlite3.connect(_uri(new), uri=True, isolation_level=None)
-        try:
-            connection.execute('PRAGMA page_size = %d' % PAGE_SIZE)
-            connection.execute('PRAGMA auto_vacuum = INCREMENTAL')
-            connection.execute('PRAGMA synchronous = FULL')
-            connection.execute('BEGIN')
-            connection.execute('PRAGMA application_id = %d' % APPLICATION_ID)
-            connection.execute('PRAGMA user_version = %d' % schema.VERSION)
-            for statement in DIALECT.create():
-                connection.execute(statement)
-            connection.execute('COMMIT')
-        finally:
-            connection.close()
-        if os.path.exists(path) and not os.path.getsize(path):
-            os.unlink(path)
-        try:
-            os.link(new, path)
-        except FileExistsError:
-            pass                    # another process was faster: it will be found in use
-    finally:
-        os.unlink(new)
-    fsync_path(folder)
 
 
 # -- as an adapter, see __init__.py -----------------------------------------------------------
@@ -624,7 +453,7 @@ def check(database, engine, wait):
     try:
         there = os.path.exists(path) and os.path.getsize(path)
         if there:
-            _check(path)
+            check_file(path)
     except (sqlite3.Error, OSError) as error:
         raise _explain(path, error) from error
     for needed in [path, folder] if there else [folder]:
@@ -634,7 +463,7 @@ def check(database, engine, wait):
 
 
 def _cluster_of(path):
-    connection = sqlite3.connect(_uri(path, 'ro&immutable=1'), uri=True)
+    connection = sqlite3.connect(uri_of(path, 'ro&immutable=1'), uri=True)
     try:
         packed = connection.execute(schema.STATEMENTS['value'], ('cluster',)).fetchone()
         return packed and msgpack.unpackb(packed[0])
@@ -658,9 +487,9 @@ def reset(database):
 
 
 def _delete(path):
-    if _ids(path)[0] != APPLICATION_ID:
+    if ids_of(path)[0] != APPLICATION_ID:
         raise EngineError('%s is not a NEO database, and was not deleted' % path)
-    connection = sqlite3.connect(_uri(path), uri=True, timeout=_wait_for_readers(path),
+    connection = sqlite3.connect(uri_of(path), uri=True, timeout=_wait_for_readers(path),
                                  isolation_level=None)
     try:
         try:
@@ -670,7 +499,7 @@ def _delete(path):
             # A log that outlives its database stands in the way of the next one.
             connection.execute('PRAGMA wal_checkpoint(TRUNCATE)')
         except sqlite3.DatabaseError as error:
-            if _is_in_use(error):
+            if is_busy(error):
                 raise
             # Corrupted: a reason to delete it.  It was locked before that showed.
         os.unlink(path)

@@ -10,7 +10,8 @@ from neo.cluster.placement import Placement
 from neo.protocol.checksum import checksum
 from neo.protocol.types import MAX_ID, Pack
 from neo.storage.engine.interface import BrokenData, EngineError
-from neo.storage.engine.sqlite import PAGE_SIZE, SqliteEngine
+from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite_opening import PAGE_SIZE
 
 from .samples import (add, all_records, break_page, clean, everything, lock, metadata, pack_all,
                       record)
