@@ -6,8 +6,7 @@ from ..cluster import health, summary
 from ..cluster.ids import time_of
 from ..protocol.packets import DescribeActivity, DescribeCluster
 from ..protocol.types import BOUNDS, ClusterState, Durations, NodeKind, NodeState
-
-Samples = list[tuple[dict[str, str], object]]       # (labels, value)
+from .policy_metrics import Samples, policy_gauges
 
 
 def text(description: DescribeCluster.Answer, activity: DescribeActivity.Answer | None) -> str:
@@ -75,6 +74,7 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
         for what in 'seconds', 'transactions':
             yield 'neo_upstream_lag_' + what, 'Replication lag of this standby cluster', [
                 ({}, following[what])] * (following[what] is not None)
+    yield from policy_gauges(found['policies'])
     if description.last_tid:
         yield 'neo_last_transaction_timestamp_seconds', 'Time of the last commit', [
             ({}, '%.3f' % time_of(description.last_tid))]

@@ -45,6 +45,8 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
         wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0:
         wrong.append(('reserve', 'no storage can be lost'))
+    wrong += [(name, '%s: %s' % (name, it['problem'])) for name, it in found['policies'].items()
+              if it['problem']]
     if _is_restoring(description):
         wrong.append(('restore', 'a restore has not finished: keep the applications stopped'))
     if _lacks_backup(found):

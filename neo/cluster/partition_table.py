@@ -3,10 +3,11 @@
 A table is a value: every change makes another one, with the next ptid.
 """
 from ..protocol.limits import MAX_CUTS
-from ..protocol.types import NO_PACK, Cell, CellState, Pack, Table, TableKey
+from ..protocol.types import NO_PACK, NO_POLICIES, Cell, CellState, Pack, Policies, Table, TableKey
 from ..protocol.versions import NEO_2_1, NEO_2_2
 from .ids import node_order
 from .placement import Placement
+from .policies import in_use
 
 READABLE = frozenset([CellState.UP_TO_DATE, CellState.FEEDING])
 WRITABLE = READABLE | {CellState.OUT_OF_DATE}
@@ -41,6 +42,8 @@ def newer_features(table):
         (NEO_2_1, DISPUTED, table.disputes),
         (NEO_2_2, 'a restore has not finished', table.restoring),
         (NEO_2_2, 'the cluster was created with --placement runs', table.run > 1),
+        (NEO_2_2, 'packs have removed transaction metadata', table.pruned),
+        *[(NEO_2_2, text, True) for text in in_use(Policies(*table.policies))],
     ) if is_used}
 
 
@@ -75,11 +78,12 @@ class PartitionTable:
     __slots__ = ('term', 'ptid', 'key', 'replicas', 'rows', 'partitions', 'masters', 'cuts',
                  'packed', 'last_pack', 'leaving', 'collects', 'disputes', 'drained', 'readable',
                  'writable', 'upstream', 'follows', 'restoring', 'run', 'placement',
+                 'policies', 'pruned',
                  '_storages', '_readers', '_packed', '_out_of_date', '_corrupted')
 
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
                  last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=(),
-                 upstream=None, restoring=False, run=1):
+                 upstream=None, restoring=False, run=1, policies=NO_POLICIES, pruned=0):
         self.term, self.ptid, self.replicas = term, ptid, replicas
         self.masters = tuple(sorted(masters, key=node_order))
         self.cuts = tuple(cuts)
@@ -88,6 +92,7 @@ class PartitionTable:
         self.drained = tuple([id for id in self.leaving if id in drained])
         self.upstream, self.follows = upstream, upstream is not None and upstream.ended is None
         self.restoring, self.run = restoring, run
+        self.policies, self.pruned = Policies(*policies), pruned
         self.key, self.partitions = TableKey(term, ptid), len(rows)
         self.placement = Placement(self.partitions, run)
         order = {id: node_order(id) for id in set().union(*rows)}.get
@@ -109,7 +114,8 @@ class PartitionTable:
                    [{cell.storage: STATES[cell.state] for cell in row}
                     for row in packed.rows], packed.masters, packed.cuts, packed.packed,
                    packed.last_pack, packed.leaving, packed.collects, packed.disputes,
-                   packed.drained, packed.upstream, packed.restoring, packed.run)
+                   packed.drained, packed.upstream, packed.restoring, packed.run, packed.policies,
+                   packed.pruned)
 
     def pack(self):
         if self._packed is None:
@@ -117,7 +123,7 @@ class PartitionTable:
                 tuple(Cell(storage, int(state)) for storage, state in row.items())
                 for row in self.rows), self.masters, self.cuts, self.packed, self.last_pack,
                 self.leaving, self.collects, self.disputes, self.drained, self.upstream,
-                self.restoring, self.run)
+                self.restoring, self.run, self.policies, self.pruned)
         return self._packed
 
     def storages(self):
@@ -166,9 +172,9 @@ class PartitionTable:
         """The same cells, as the first table of the primary of `term`."""
         return self._changed(term=term)
 
-    def placed(self, run):
-        """Return the same table with this run length; only for the first one of a new cluster."""
-        return self._changed(ptid=self.ptid, run=run)
+    def placed(self, run, policies=NO_POLICIES):
+        """Return the first table of a new cluster, with this run length and these policies."""
+        return self._changed(ptid=self.ptid, run=run, policies=policies)
 
     def _changed(self, **changes):
         return PartitionTable(**dict(
@@ -176,7 +182,7 @@ class PartitionTable:
             masters=self.masters, cuts=self.cuts, packed=self.packed, last_pack=self.last_pack,
             leaving=self.leaving, collects=self.collects, disputes=self.disputes,
             drained=self.drained, upstream=self.upstream, restoring=self.restoring,
-            run=self.run) | changes)
+            run=self.run, policies=self.policies, pruned=self.pruned) | changes)
 
     def outdated(self, cells):
         """The next one of the same primary, with these cells, (row, storage), out of date."""
@@ -224,6 +230,14 @@ class PartitionTable:
     def with_collection(self, collects):
         """The next one of the same primary, by which packs collect garbage, or do not."""
         return self._changed(collects=collects)
+
+    def with_policies(self, policies):
+        """Return the next table, with these Policies."""
+        return self._changed(policies=policies)
+
+    def with_pruned(self, tid):
+        """Return the next table, in which emptied transactions up to `tid` may lack metadata."""
+        return self._changed(pruned=max(tid, self.pruned))
 
     def with_upstream(self, upstream):
         """The next one of the same primary, with this Upstream."""

@@ -5,8 +5,8 @@ from enum import Enum
 from typing import Any
 
 from ..protocol.packets import DescribeCluster
-from ..protocol.types import (CellState, ClusterState, NodeInfo, NodeKind, NodeState, Protection,
-                              Table)
+from ..protocol.types import (CellState, ClusterState, NodeInfo, NodeKind, NodeState, Policies,
+                              PolicyStatus, Protection, Table)
 from . import balance
 from .addresses import readable
 from .facts import packed_so_far
@@ -14,6 +14,7 @@ from .formatting import duration
 from .ids import moment, node_order, utc
 from .partition_table import PartitionTable
 from .placement import Placement
+from .policies import POLICIES
 
 Data = dict[str, Any]
 ID = '[MSAC][0-9]{1,11}'        # of a node
@@ -237,6 +238,27 @@ def following(description: DescribeCluster.Answer) -> Data | None:
             'text': text + (trouble and '; replication is stalled: ' + trouble)}
 
 
+def policies(description: DescribeCluster.Answer) -> dict[str, Data]:
+    """Return the value of each policy by name, with what the primary reports of it."""
+    if description.table is None:
+        return {}
+    settings = Policies(*description.table.policies)
+    reports = {it.name: it for it in description.policies}
+    found = {}
+    for name, policy in POLICIES.items():
+        report = reports.get(name, PolicyStatus(name, '', '', ()))
+        figures: Data = {}
+        for figure, node, value in report.figures:
+            if node is None:
+                figures[figure] = value
+            elif isinstance(figures.setdefault(figure, {}), dict):
+                figures[figure][node] = value
+        found[name] = {'value': policy.text(policy.of(settings)), 'seconds': policy.of(settings),
+                       'suspended': name in settings.suspended, 'status': report.text or None,
+                       'problem': report.problem or None, 'figures': figures}
+    return found
+
+
 def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]:
     """Return the protection, and the next step while it is CHANGING.  The protection is None if no
     outsider can reach the nodes, or if they do not report it."""
@@ -294,6 +316,9 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'filling': filling(description),
             'pack': pack(description) if description.table else None,
             'pack_gc': description.table.collects if description.table else None,
+            'pack_metadata': Policies(*description.table.policies).prunes
+            if description.table else None,
+            'policies': policies(description),
             'last_tid': last(description, description.last_tid),
             'last_time': moment(description.last_tid),
             'backup': backup(description),

@@ -4,8 +4,9 @@ from ..cluster.addresses import readable
 from ..cluster.node import handles
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DescribeConflicts, DropStorage,
                                 Error, ForceStart, Identify, KillNode, PlanFollowing,
-                                PlanForcedStart, Retire, SetClusterState, SetPackGc, SetPrimary,
-                                SetReplicas, Shrink, Truncate, Tweak)
+                                PlanForcedStart, Retire, SetClusterState, SetPackGc,
+                                SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Shrink,
+                                Truncate, Tweak)
 from ..protocol.types import ErrorCode, NodeKind
 from ..protocol.versions import NEO_2_2
 
@@ -27,7 +28,7 @@ def accepted(ctl, peer, answer, context):
          PlanForcedStart.Answer, DescribeConflicts.Answer, AddStorages.Answer,
          Check.Answer, Tweak.Answer, DropStorage.Answer, SetReplicas.Answer, KillNode.Answer,
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
-         PlanFollowing.Answer, sender=ADMIN)
+         PlanFollowing.Answer, SetPolicy.Answer, SetPackMetadata.Answer, sender=ADMIN)
 def answered(ctl, peer, answer, context):
     ctl.answered(peer, answer)
 

@@ -8,11 +8,11 @@ from ..cluster import health, summary
 from ..cluster.ids import LETTERS
 from ..cluster.roles import NODES
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
-                                KillNode, Retire, SetClusterState, SetPackGc, SetPrimary,
-                                SetReplicas, Shrink, Truncate, Tweak)
+                                KillNode, Retire, SetClusterState, SetPackGc, SetPackMetadata,
+                                SetPolicy, SetPrimary, SetReplicas, Shrink, Truncate, Tweak)
 from ..protocol.limits import MAX_NAME, TOP_ROWS
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
-from . import awaited, show
+from . import awaited, policies, show
 from .tids import tid, tid_to_keep
 
 DIGITS = 9                      # of a number: of a row, or of copies
@@ -209,6 +209,14 @@ def _set_pack_gc(options):
     return message(SetPackGc(options.collects))
 
 
+def _set_policy(options):
+    return message(SetPolicy(options.what, options.seconds))
+
+
+def _set_pack_metadata(options):
+    return message(SetPackMetadata(options.prunes))
+
+
 def _add(options):
     return message(AddStorages(() if 'all' in options.nodes else tuple(options.nodes)))
 
@@ -376,6 +384,12 @@ def _add_set(what, add):
     sub = add(what, 'pack-gc', _set_pack_gc, 'whether packs remove unreferenced objects. Set'
               ' `false` if other databases refer to objects of this one')
     sub.add_argument('collects', type=boolean, metavar='true|false')
+    sub = add(what, 'pack-metadata', _set_pack_metadata, 'whether packs remove the metadata (user,'
+              ' description) of transactions that have no record left. `true` refuses applications,'
+              ' backups and standbys of NEO 2.1')
+    sub.add_argument('prunes', type=boolean, metavar='true|false')
+    for name, help in policies.HELP.items():
+        policies.add_value(add(what, name, _set_policy, help), name)
 
 
 def _add_changes(commands, add):

@@ -5,6 +5,7 @@ from ..cluster.partition_table import PartitionTable
 from ..cluster.summary import (Nothing, has_room, ids, nodes, pack, primary, pt, state_of, summary,
                                table_of)
 from ..protocol.types import NodeState
+from . import policies
 
 LETTERS = {NodeState.RUNNING: 'R', NodeState.DOWN: 'D', NodeState.PENDING: 'P',
            NodeState.UNKNOWN: 'U'}
@@ -151,7 +152,9 @@ def summary_lines(description):
         found['may_lose'] = ', '.join('any ' + count(lose[noun + 's'], noun) if lose[noun + 's']
                                       else 'no ' + noun for noun in ('storage', 'machine'))
     rows = found.pop('lacking')
-    extra = [('lacking', 'copies of %s: %srun `neoctl tweak`' % (
+    settings = found.pop('policies')
+    extra = policies.summary_lines(settings, found.pop('pack_metadata'))
+    extra += [('lacking', 'copies of %s: %srun `neoctl tweak`' % (
         rows_text(rows), '' if enough else 'add a storage, then '))] * bool(rows)
     extra += [(name, text(one)) for name, text in (
         ('leaving', leaving_text), ('drained', drained_text), ('kept', kept_text),
@@ -172,5 +175,7 @@ def summary_lines(description):
     if secured is not None:
         extra.append(('security', secured))
     extra += [('trouble', '%s: %s' % item) for item in found.pop('trouble').items()]
+    extra += [('trouble', '%s: %s' % (name, it['problem'])) for name, it in settings.items()
+              if it['problem']]
     return ['%-10s %s' % (name, '-' if value is None else value)
             for name, value in (*found.items(), *extra)]

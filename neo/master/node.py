@@ -6,7 +6,7 @@
     invalidations                         when clients learn of commits
     activity                              figures for the status page, and conflicts
     acknowledged                          which commits the databases must hold
-    backups                               when the last one was made
+    backups, notes                        when the last one was made; the progress of policies
     tables, past_cells                    the partition tables on their way, in force, and before
     outdating                             which cells are out of date, and why
     leading/                              who of several masters leads, and what the others do
@@ -27,8 +27,8 @@ from ..cluster.placement import Placement
 from ..cluster.quorum import agree, half
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
-from ..protocol.types import ClusterState, NodeKind
-from . import acknowledged, activity, admission, backups, disconnections, outdating
+from ..protocol.types import NO_POLICIES, ClusterState, NodeKind
+from . import acknowledged, activity, admission, backups, disconnections, notes, outdating
 from .acknowledged import SHARE, Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
 from .announcements import Announcements
@@ -45,8 +45,9 @@ from .leading.redirection import RedirectedClients, Redirection
 from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
-from .serving import (commands, commits, facts, outcomes, packing, reachability, replication,
-                      reports, retiring, standby, truncation)
+from .notes import Notes
+from .serving import (commands, commits, facts, outcomes, packing, policies, reachability,
+                      replication, reports, retiring, standby, truncation)
 from .serving.parts import Serving
 from .silent_storages import Suspicion
 from .starting import forcing
@@ -67,11 +68,12 @@ STAND = 'stand'                 # timer
 
 
 class Master(Node):
-    """`partitions`, `replicas`, `autostart`, `run` and `needs_run` count for a new cluster only
-    (starting/creation.py).  `masters` are the addresses of all, `address` among them, unless this
-    is the only one.  `store` keeps the State of a master that votes; StateError says why it can't
-    be that of this one.  `idle_timeout` are the seconds for which a transaction may do nothing
-    while others wait for it (0: no limit), and `vote_timeout` those for one that has voted."""
+    """`partitions`, `replicas`, `autostart`, `run`, `needs_run` and `policies` count for a new
+    cluster only (starting/creation.py).  `masters` are the addresses of all, `address` among them,
+    unless this is the only one.  `store` keeps the State of a master that votes; StateError says
+    why it can't be that of this one.  `idle_timeout` are the seconds for which a transaction may do
+    nothing while others wait for it (0: no limit), and `vote_timeout` those for one that has
+    voted."""
 
     kind = NodeKind.MASTER
     verifies_addresses = False          # of storages (serving/address_checks.py); a daemon does
@@ -79,7 +81,7 @@ class Master(Node):
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
                  amounts=limits.AMOUNTS, masters=(), store=None,
                  idle_timeout=limits.LOCK_PATIENCE, vote_timeout=limits.VOTE_TIMEOUT, run=1,
-                 needs_run=False):
+                 needs_run=False, policies=NO_POLICIES):
         super().__init__(rnd)
         self.address, self.name, self.amounts = address, name, amounts
         self.idle_timeout, self.vote_timeout = idle_timeout, vote_timeout
@@ -115,10 +117,11 @@ class Master(Node):
         # How a term starts.
         self.voter = Voter(self, state, members, on_loss=self.unled)
         self.candidate = Candidate(self, state, members, tables, self.voter)
+        self.notes = Notes(self, members, self.candidate)
         start_requests = self.start_requests = StartRequests(self, status)
         self.creation = Creation(
             self, status, self.cluster, members, start_requests, Placement(partitions, run),
-            needs_run, replicas, autostart)
+            needs_run, replicas, autostart, policies)
         self.verification = Verification(
             self, status, members, tables, start_requests, self.acknowledged, self.serve)
         self.recovery = Recovery(
@@ -306,6 +309,7 @@ class Master(Node):
         if self.verification.settle_late(peer) and self.phase == RUNNING:
             self.serving.oids.send_mark(peer)
             self.announcements.describe_to(peer)
+            self.notes.send_to(peer)
             self.serving.replication.came(peer)
         serving = self.serving
         if serving is not None:
@@ -439,6 +443,7 @@ class Master(Node):
         serving.packing.advance()         # the previous primary may have accepted a pack
         serving.retiring.advance()
         serving.settle_masters()
+        serving.reconsider_policies()
 
     def end_term(self):
         """Nothing that has begun in it leads to anything any more: what is in finish is settled
@@ -462,4 +467,4 @@ class Master(Node):
         acknowledged,
         activity, backups, candidate, commits, confirmation, facts, replication, standby,
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,
-        reports, retiring, truncation, vitals, voter)
+        notes, policies, reports, retiring, truncation, vitals, voter)

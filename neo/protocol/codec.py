@@ -63,7 +63,7 @@ def decode(body, known=True, version=PRESENT):
     try:
         first, code = body[0], body[1]
         if code > 0x7f:
-            code = body[2] if code == 0xcc else None
+            code = body[2] if code == 0xcc else _code_at(body, 1)
     except IndexError:
         raise ProtocolError('not a packet: %d bytes' % len(body))
     cls = BY_CODE.get(code)
@@ -89,11 +89,20 @@ def decode(body, known=True, version=PRESENT):
     return packet, request_id
 
 
+def _code_at(body, place):
+    """Return the integer of up to 16 bits that begins here, or None if there is something else."""
+    first = body[place]
+    if first <= 0x7f:
+        return first
+    size = {0xcc: 1, 0xcd: 2}.get(first)
+    return size and int.from_bytes(body[place + 1:place + 1 + size], 'big')
+
+
 def _of_many_fields(body, code):
     """The class of a packet whose array has more than 15 items, and so a longer header."""
     cls = None
     if len(body) > 4 and body[:2] == b'\xdc\0' and body[2] > 15:
-        code = body[4] if body[3] == 0xcc else body[3] if body[3] <= 0x7f else None
+        code = _code_at(body, 3)
         cls = BY_CODE.get(code)
     if cls is None:
         raise ProtocolError('unknown packet %s' % code)

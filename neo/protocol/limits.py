@@ -382,3 +382,8 @@ FOLLOWER_WAIT = 5.0         # seconds that STARTING_BACKUP waits for an admin no
 FOLLOWER_LAG = 300          # seconds behind, from which monitoring warns: no burst lasts so long
 UPSTREAM_TIMEOUT = 10.0     # seconds without the upstream cluster until that is called trouble
 MAX_DEFLATED = 4 * MiB      # of one answer: to compress more would keep a storage from its clients
+
+# -- policies (docs/design/policies.md) ---------------------------------------------------------
+MAX_POLICIES = 16               # and figures in the status of each, per storage
+MAX_NOTES = 64                  # that a primary leaves for its successors …
+NOTE_NUMBERS = 4 * MAX_NODES    # … and numbers in each

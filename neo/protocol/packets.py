@@ -6,17 +6,17 @@ depend on this.
 """
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES,
-                     MAX_OPEN, MAX_PARTITIONS, RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT,
-                     UNDO_OBJECTS, VOTE_TIMEOUT)
+                     MAX_NOTES, MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, RECORDS_AT_ONCE,
+                     SLOW_OF_ALL, SLOW_OF_CLIENT, UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
                     Durations, EncodingType, ErrorCodeType, Filling, Found, Imported, Label, Lag,
-                    List, Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId,
-                    NodeInfo, NodeKindType, ObjectSerial, Oid, Optional, Origin, Pack, Packing,
-                    Part, ProtectionType, Record, RecordPosition, Revision, RowCopy, RowTid, Rows,
-                    Session, SlowOperation, Span, Spent, StorageActivity, StorageId, StoredMetadata,
-                    StoredRecord, Table, TableKey, Term, Text, Tid, Time, Trail, Ttid, Undone,
-                    Unfinished, Unreached, Upstream, Uuid, Vitals)
+                    List, Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo,
+                    NodeKindType, Note, ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part,
+                    PolicyStatus, ProtectionType, Record, RecordPosition, Revision, RowCopy, RowTid,
+                    Rows, Session, SlowOperation, Span, Spent, StorageActivity, StorageId,
+                    StoredMetadata, StoredRecord, Table, TableKey, Term, Text, Tid, Time, Trail,
+                    Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -758,6 +758,7 @@ class DescribeCluster:
         packing: List(Packing)
         backup: New(Optional(BackupAge), None)
         lag: New(Optional(Lag), None)
+        policies: New(List(PolicyStatus, MAX_POLICIES), (), since=3)
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -805,6 +806,7 @@ class DescribeIds:
         packing: List(Packing)
         backup: New(Optional(BackupAge), None)
         lag: New(Optional(Lag), None)
+        policies: New(List(PolicyStatus, MAX_POLICIES), (), since=3)
 
 
 @request(code=104, route='master -> client, master -> storage', since=2)
@@ -1181,3 +1183,54 @@ class RemoveAbove:
 
     class Answer:
         last_tid: Tid               # the highest remaining tid
+
+
+# -- policies (docs/design/policies.md) -------------------------------------------------------
+@request(code=256, route='ctl -> admin, admin -> master', since=3)
+class SetPolicy:
+    """Set a policy, such as `keep-history`, and end its suspension.  None turns it off."""
+    name: Name
+    seconds: Optional(Count)
+
+    class Answer:
+        message: Text
+
+
+@request(code=257, route='ctl -> admin, admin -> master', since=3)
+class SetPackMetadata:
+    """Set whether packs remove the metadata of transactions that have no record left."""
+    prunes: Bool
+
+    class Answer:
+        message: Text
+
+
+@packet(code=258, route='master -> storage, storage -> master', since=3)
+class KeepNotes:
+    """Keep these notes, unless newer versions are known.  A storage makes them durable with its
+    next commit, and sends them all before it grants a term."""
+    notes: List(Note, MAX_NOTES)
+
+
+# -- rebuilds and maintenance ---------------------------------------------------------------
+
+
+# -- continuous checks ----------------------------------------------------------------------
+
+
+# -- automatic packs ------------------------------------------------------------------------
+
+
+# -- automatic garbage collection -----------------------------------------------------------
+
+
+# -- the index of references ----------------------------------------------------------------
+
+
+# -- pruning transaction metadata -----------------------------------------------------------
+
+
+# -- copies of a pruned history -------------------------------------------------------------
+
+
+# -- catching up after a pack ---------------------------------------------------------------

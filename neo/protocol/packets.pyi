@@ -3,10 +3,10 @@ from typing import Any, ClassVar, dataclass_transform
 
 from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, Copies, DiskShortage,
                     Durations, Filling, Found, Imported, Lag, Loaded, Member, Metadata, NodeInfo,
-                    ObjectSerial, Origin, Pack, Packing, Record, RecordPosition, Revision, RowCopy,
-                    RowTid, SlowOperation, Span, Spent, StorageActivity, StoredMetadata,
-                    StoredRecord, Table, TableKey, Type, Undone, Unfinished, Unreached, Upstream,
-                    Vitals)
+                    Note, ObjectSerial, Origin, Pack, Packing, PolicyStatus, Record, RecordPosition,
+                    Revision, RowCopy, RowTid, SlowOperation, Span, Spent, StorageActivity,
+                    StoredMetadata, StoredRecord, Table, TableKey, Type, Undone, Unfinished,
+                    Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -440,6 +440,7 @@ class DescribeCluster(_Packet):
         packing: tuple[Packing, ...]
         backup: BackupAge | None = ...
         lag: Lag | None = ...
+        policies: tuple[PolicyStatus, ...] = ...
 
 class SetClusterState(_Packet):
     state: int
@@ -468,6 +469,7 @@ class DescribeIds(_Packet):
         packing: tuple[Packing, ...]
         backup: BackupAge | None = ...
         lag: Lag | None = ...
+        policies: tuple[PolicyStatus, ...] = ...
 
 class TellActivity(_Packet):
     class Answer(_Packet):
@@ -679,3 +681,17 @@ class RemoveAbove(_Packet):
     last: int
     class Answer(_Packet):
         last_tid: int
+
+class SetPolicy(_Packet):
+    name: str
+    seconds: int | None
+    class Answer(_Packet):
+        message: str
+
+class SetPackMetadata(_Packet):
+    prunes: bool
+    class Answer(_Packet):
+        message: str
+
+class KeepNotes(_Packet):
+    notes: tuple[Note, ...]

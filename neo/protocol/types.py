@@ -382,12 +382,20 @@ are not visible yet.  After promotion, `ended` is the timeline on which this clu
 `whole` is the last transaction that it replicated.""",
                   cluster=Name, cluster_id=Uuid, history=Uuid, whole=Optional(Tid),
                   ended=Optional(Uuid))
+Policies = Struct('Policies', """The settings by which the cluster looks after itself: seconds, or
+None if that is off.  With `prunes`, packs remove the metadata of transactions that have no record
+left.  The policies named in `suspended` have no effect until they are set again.""",
+                  rebuild_after=Optional(Count), check_every=Optional(Count),
+                  keep_history=Optional(Count), collect_every=Optional(Count), prunes=Bool,
+                  suspended=List(Name, limits.MAX_POLICIES))
+NO_POLICIES = Policies(None, None, None, None, False, ())
 Table = Struct('Table', """The partition table.  `masters` lists those with a state file: they vote,
 as do storages with a readable cell.  `cuts` lists the branch points, oldest first.  Nothing up to
 `packed` can be undone; `last_pack` is the pack that storages carry out.  Storages in `leaving` hand
 their partitions to others and then leave the cluster, except the `drained` ones, which stay without
 partitions.  `restoring` means that a restore is unfinished.  `run` consecutive oids share a
-partition: 1 for the placement `modulo`.""",
+partition: 1 for the placement `modulo`.  Transactions up to `pruned` that have no record left may
+lack their metadata too.""",
                term=Term, ptid=Count, replicas=_integer('Replicas', limits.MAX_REPLICAS),
                rows=List(List(Cell, limits.MAX_CELLS), limits.MAX_PARTITIONS),
                masters=List(MasterId, limits.MAX_MASTERS), cuts=List(Cut, limits.MAX_CUTS),
@@ -396,7 +404,8 @@ partition: 1 for the placement `modulo`.""",
                disputes=New(List(Dispute, limits.MAX_PARTITIONS), ()),
                drained=New(List(StorageId, limits.MAX_NODES), ()),
                upstream=New(Optional(Upstream), None), restoring=New(Bool, False, since=3),
-               run=New(Run, 1, since=3))
+               run=New(Run, 1, since=3),
+               policies=New(Policies, tuple(NO_POLICIES), since=3), pruned=New(Tid, 0, since=3))
 Rows = List(Count, limits.MAX_PARTITIONS)       # of a partition table
 Member = Struct('Member', """Maps an id to a storage or master, which is recognized by its identity
 before it learns its id.  Its last name and address identify it to operators while it is down.  A
@@ -429,6 +438,15 @@ Lag = Struct('Lag', """Replication lag of a standby: it has everything committed
 `milliseconds` ago, and lacks `transactions`, or `more` (None: unknown).  `trouble` says why it
 cannot continue.""",
              milliseconds=Optional(Count), transactions=Optional(Count), more=Bool, trouble=Text)
+Figure = Struct('Figure', """A number for monitoring, which may concern one `node`.""",
+                name=Name, node=Optional(NodeId), value=Count)
+PolicyStatus = Struct('PolicyStatus', """What the policy `name` is doing and will do next (`text`),
+and what needs the operator's attention (`problem`).  Either may be empty.""",
+                      name=Name, text=Text, problem=Text,
+                      figures=List(Figure, limits.MAX_POLICIES * limits.MAX_NODES))
+Note = Struct('Note', """Numbers that a primary leaves for its successors.  The version with the
+highest `term`, then `serial`, counts.""",
+              name=Name, term=Term, serial=Count, numbers=List(Count, limits.NOTE_NUMBERS))
 # Seconds: 1, 1.5, 2, 3, 5 and 7 times each power of ten, from 0.1 ms to 70 s.
 BOUNDS = tuple([float('%se%d' % (factor, power)) for power in range(-4, 2)
                 for factor in ('1', '1.5', '2', '3', '5', '7')])

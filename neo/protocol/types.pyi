@@ -235,6 +235,22 @@ class Upstream(NamedTuple):
     @staticmethod
     def as_version(version: int, value: Upstream) -> Any: ...
 
+class Policies(NamedTuple):
+    rebuild_after: int | None
+    check_every: int | None
+    keep_history: int | None
+    collect_every: int | None
+    prunes: bool
+    suspended: tuple[str, ...]
+    @staticmethod
+    def of(value: Any) -> Policies: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Policies: ...
+    @staticmethod
+    def as_version(version: int, value: Policies) -> Any: ...
+
+NO_POLICIES: Policies
+
 class Table(NamedTuple):
     term: int
     ptid: int
@@ -251,6 +267,8 @@ class Table(NamedTuple):
     upstream: Upstream | None = ...
     restoring: bool = ...
     run: int = ...
+    policies: Policies = ...
+    pruned: int = ...
     @staticmethod
     def of(value: Any) -> Table: ...
     @staticmethod
@@ -369,6 +387,41 @@ class Lag(NamedTuple):
     def of_version(version: int, value: Any) -> Lag: ...
     @staticmethod
     def as_version(version: int, value: Lag) -> Any: ...
+
+class Figure(NamedTuple):
+    name: str
+    node: str | None
+    value: int
+    @staticmethod
+    def of(value: Any) -> Figure: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Figure: ...
+    @staticmethod
+    def as_version(version: int, value: Figure) -> Any: ...
+
+class PolicyStatus(NamedTuple):
+    name: str
+    text: str
+    problem: str
+    figures: tuple[Figure, ...]
+    @staticmethod
+    def of(value: Any) -> PolicyStatus: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> PolicyStatus: ...
+    @staticmethod
+    def as_version(version: int, value: PolicyStatus) -> Any: ...
+
+class Note(NamedTuple):
+    name: str
+    term: int
+    serial: int
+    numbers: tuple[int, ...]
+    @staticmethod
+    def of(value: Any) -> Note: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Note: ...
+    @staticmethod
+    def as_version(version: int, value: Note) -> Any: ...
 
 BOUNDS: tuple
 

@@ -5,6 +5,7 @@ import sys
 
 from ..cluster.addresses import readable
 from ..cluster.placement import MODULO, RUN, RUNS
+from ..cluster.policies import NEW_CLUSTER
 from ..master.leading.state import State, StateError
 from ..master.node import Master
 from ..runtime.statefile import SavedState, StateFile
@@ -38,7 +39,8 @@ def make(options, address):
         masters=options.masters if len(options.masters) > 1 else (), store=store,
         partitions=options.partitions, replicas=options.replicas, autostart=options.autostart,
         idle_timeout=options.idle_timeout, vote_timeout=options.vote_timeout,
-        run=1 if options.placement == MODULO else RUN, needs_run=options.placement == RUNS))
+        run=1 if options.placement == MODULO else RUN, needs_run=options.placement == RUNS,
+        policies=NEW_CLUSTER))
     master.verifies_addresses = True
     return master
 

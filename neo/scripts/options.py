@@ -14,6 +14,7 @@ from .. import __version__
 from ..cluster.addresses import parse, parse_list, readable
 from ..cluster.placement import MODULO, RUNS
 from ..cluster.quotes_and_comments import question, understood
+from ..cluster.policies import UNITS, seconds_in
 from ..protocol import limits
 from ..runtime.tls import ONLY, STAGES
 from ..storage.engine import ADAPTERS
@@ -69,11 +70,11 @@ seconds = amount(1e9, 'seconds')
 
 def period(text):
     """In seconds."""
-    found = re.fullmatch(r'(\d{1,6}) ?([smhdw])', text)
-    if not found or not int(found[1]):
+    found = seconds_in(text)
+    if not found or found > 1e6 * UNITS['w']:
         raise ValueError('%r is not a duration: use a value such as 90s, 30m, 26h, 90d or 8w'
                          % text)
-    return int(found[1]) * {'s': 1, 'm': 60, 'h': 3600, 'd': 86400, 'w': 7 * 86400}[found[2]]
+    return found
 
 
 def megabytes(text):

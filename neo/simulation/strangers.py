@@ -23,7 +23,8 @@ from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, AddStorages, AdoptFacts, Check, Conflict, DropStorage,
                                 Error, Finish, ForceStart, GaveWay, GiveWay, Identify, KillNode,
                                 Lock, MastersKnown, MayBeAhead, OrderPack, Ping, Retire,
-                                SetClusterState, SetPackGc, SetPrimary, SetReplicas, Store,
+                                SetClusterState, SetPackGc, SetPackMetadata, SetPolicy,
+                                SetPrimary, SetReplicas, Store,
                                 TableChanged, TableTaken, TakeOids, TakeTtids, Truncate, Tweak,
                                 Unlock, Vote, WhatBecameOf)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
@@ -491,7 +492,7 @@ class Liar:
         elif kind is OrderPack:
             packet.tid = min(packet.tid, 1) if packet.tid <= self.strangers.last_tid else packet.tid
             packet.collected = min(packet.collected, 1)
-        elif kind in (ForceStart, Truncate, MayBeAhead, AdoptFacts):
+        elif kind in (ForceStart, Truncate, MayBeAhead, AdoptFacts, SetPolicy, SetPackMetadata):
             return None
         elif kind is SetClusterState and packet.state in (
                 ClusterState.RUNNING, ClusterState.STOPPING):

@@ -5,7 +5,7 @@ from ..cluster.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
-from . import activity, masters, reads, serve_clients, serve_master, shrinking, undo
+from . import activity, masters, notes, reads, serve_clients, serve_master, shrinking, undo
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT, StorageBase
 from .commit.preparing import PREPARE, Preparing
@@ -301,5 +301,5 @@ class Storage(StorageBase):
             self._timers[name]()
 
     handlers = handler_table(
-        activity, digests, links, masters, reads, serve_clients, serve_master, shrinking, undo,
-        vitals)
+        activity, digests, links, masters, notes, reads, serve_clients, serve_master, shrinking,
+        undo, vitals)

@@ -18,6 +18,7 @@ from ..protocol.types import (MAX_OID, MAX_TID, Backup, ClusterState, ErrorCode,
                               NodeState, RowTid, TableKey)
 from . import serve_clients, truncation
 from .base import StorageBase
+from .notes import report_notes
 from .commit import validation
 from .commit.transaction import LOCKED, RESERVED, VOTED
 
@@ -86,6 +87,7 @@ def request_term(node, peer, packet, request_id):
         node.obey(peer, packet.term)
         node.log('following %s as primary, in term %d', peer, packet.term)
         report_backup(node, peer)
+        report_notes(node, peer)
         serve_clients.admit_waiting(node)
     else:
         node.log('refused %s term %d: this storage has promised term %d to another master', peer,

@@ -75,7 +75,8 @@ def describe_ids(master: 'Master', peer: Peer, packet: DescribeIds, request_id: 
         serving.replication.progress() if serving else (),
         serving.packing.progress() if serving else (),
         master.backups.age(),
-        serving.standby.lag() if serving else None))
+        serving.standby.lag() if serving else None,
+        tuple(filter(None, [part.status() for part in serving.policies])) if serving else ()))
 
 
 @handles(Check, sender=ADMIN)

@@ -18,6 +18,7 @@ from .oids import Oids
 from .outcomes import Outcomes
 from .packing import PACK, Packing
 from .pending_commands import PendingCommands
+from .policies import PolicyPart
 from .reachability import REACH, Reachability
 from .replication import FILL, Replication
 from .retiring import DroppedStorages, Retiring
@@ -79,6 +80,9 @@ class Serving:
         self.standby = Standby(node, members, tables, transactions, self.packing,
                                    self.truncation, self.commands)
 
+        # Policies.
+        self.policies: list[PolicyPart] = []
+
         self.timers = {
             IDLE: self._poll_clients, FILL: self.replication.taken, PACK: self.packing.advance,
             CHECK: self.checking.timer, MEND: self.checking.repair, REACH: self.reachability.timer}
@@ -113,6 +117,12 @@ class Serving:
         self.checking.table_changed()
         self.retiring.advance()
         self.settle_masters()
+        self.reconsider_policies()
+
+    def reconsider_policies(self) -> None:
+        for part in self.policies:
+            if not self._is_over:
+                part.table_changed()
 
     def settle_masters(self) -> None:
         settle_voters(self._master, self._master.members, self._master.tables)
@@ -147,3 +157,5 @@ class Serving:
         self.checking.give_up()
         self.commands.give_up()
         self.standby.give_up()
+        for part in self.policies:
+            part.give_up()

@@ -6,6 +6,8 @@ from ...cluster import balance
 from ...cluster.node import Node
 from ...cluster.partition_table import PartitionTable, would_misplace
 from ...cluster.placement import Placement
+from ...protocol.types import NO_POLICIES, Policies
+from ...protocol.versions import NEO_2_2
 from ..cluster import Cluster
 from ..members import Members
 from ..status import Status
@@ -16,15 +18,16 @@ from .start_requests import StartRequests
 class Creation:
     """Creates a cluster with `placement` and `replicas`: automatically once `autostart` storages
     are connected, or on an operator's command if that is None.  While a node is connected that is
-    too old for the placement, it waits if it `needs_run`, and otherwise falls back to modulo."""
+    too old for the placement, it waits if it `needs_run`, and otherwise falls back to modulo.
+    Such a node also keeps the cluster from getting `policies`."""
 
     def __init__(self, node: Node, status: Status, cluster: Cluster, members: Members,
                  orders: StartRequests, placement: Placement, needs_run: bool, replicas: int,
-                 autostart: int | None) -> None:
+                 autostart: int | None, policies: Policies) -> None:
         self._node, self._status, self._cluster = node, status, cluster
         self._members, self._orders = members, orders
         self._placement, self._needs_run = placement, needs_run
-        self._replicas, self._autostart = replicas, autostart
+        self._replicas, self._autostart, self._policies = replicas, autostart, policies
 
     # -- rules ----------------------------------------------------------------------------------
     def first_table(self, term: int) -> PartitionTable | None:
@@ -128,4 +131,9 @@ class Creation:
             run = 1
             self._node.log('the cluster gets --placement modulo, because these nodes are older than'
                            ' NEO 2.2: %s', older, level=logging.WARNING)
-        return balance.first(term, partitions, self._replicas, homes, masters).placed(run)
+        policies = self._policies
+        if policies != NO_POLICIES and any(peer.version < NEO_2_2 for peer in members.daemons()):
+            policies = NO_POLICIES
+            self._node.log('the cluster gets no policies, because some nodes are older than NEO'
+                           ' 2.2: see docs/policies.md', level=logging.WARNING)
+        return balance.first(term, partitions, self._replicas, homes, masters).placed(run, policies)

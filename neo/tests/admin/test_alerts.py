@@ -127,7 +127,7 @@ def test_a_backup_that_is_too_old() -> None:
     alerts, well, told = Alerts(), described(), []
     for now in range(0, 3 * 3600, STEP):
         age = now % 7200                # the next one is made after two hours
-        text = alerts.check(now, type(well)(*well.values()[:-2],
+        text = alerts.check(now, type(well)(*well.values()[:-3],
                                            BackupAge(Backup(1, 0.0), age, 3600)))
         told += [text.partition('\n')[0]] if text else []
     assert told == ['test: WARNING: the last backup is 1 h 0 min old, more than 1 h 0 min',

@@ -16,7 +16,7 @@ KINDS = set(map(int, NodeKind))
 
 def test_codes_are_unique_and_answers_belong_to_their_requests():
     codes = [cls.code for cls in PACKETS]
-    assert len(set(codes)) == len(codes) and max(codes) <= 0xff
+    assert len(set(codes)) == len(codes) and max(codes) <= 0xffff
     for cls in PACKETS:
         answer = getattr(cls, 'Answer', None)
         if answer is not None:

@@ -40,7 +40,8 @@ def is_former(engine: MemoryEngine) -> bool:
 def test_all_that_is_new_is_thought_of() -> None:
     """Who adds a field or a value decides whether the former release may ignore it."""
     assert {name for name, kind in Table.FIELDS.items() if kind.is_new} == {     # type: ignore
-        name for changes, _ in NEWER for name in changes} - {'cuts'} | {'restoring', 'run'}
+        name for changes, _ in NEWER for name in changes} - {'cuts'} | {
+            'restoring', 'run', 'policies', 'pruned'}
     assert Cut._fields[5:] == ('term', 'packed')
     assert State.NAMES.keys() - OBSTACLES.keys() == {'origins', 'passed', 'marked', 'unmarked'} | {
         'format', 'cluster', 'cluster_id', 'history', 'identity', 'id', 'partitions', 'term',

@@ -1,0 +1,32 @@
+"""The metrics of the policies."""
+from collections.abc import Iterator
+
+from ..cluster.summary import Data
+
+Samples = list[tuple[dict[str, str], object]]       # (labels, value)
+
+# The figures in each PolicyStatus; the metric of a figure has the prefix `neo_`.
+FIGURES: dict[str, str] = {
+    # rebuild-after
+
+    # check-every
+
+    # keep-history
+
+    # collect-every
+}
+
+
+def policy_gauges(policies: dict[str, Data]) -> Iterator[tuple[str, str, Samples]]:
+    """Yield `(name, help, samples)` of each gauge."""
+    yield 'neo_policy_seconds', 'Value of the policy, unless it is off or suspended', [
+        ({'policy': name}, it['seconds']) for name, it in policies.items()
+        if it['seconds'] is not None and not it['suspended']]
+    yield 'neo_policy_problem', '1 if the policy needs attention', [
+        ({'policy': name}, int(bool(it['problem']))) for name, it in policies.items()]
+    figures = {name: value for it in policies.values() for name, value in it['figures'].items()}
+    for name, help in FIGURES.items():
+        if name in figures:
+            value = figures[name]
+            yield 'neo_' + name, help, [({'node': id}, it) for id, it in value.items()] if (
+                isinstance(value, dict)) else [({}, value)]

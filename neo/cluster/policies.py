@@ -1,0 +1,88 @@
+"""The settings by which a cluster looks after itself (docs/policies.md)."""
+import re
+from typing import NamedTuple
+
+from ..protocol.types import NO_POLICIES, Policies
+
+UNITS = {'s': 1, 'm': 60, 'h': 3600, 'd': 86400, 'w': 7 * 86400}
+LONGEST = 10000 * UNITS['d']
+REBUILD_AFTER, CHECK_EVERY = 'rebuild-after', 'check-every'
+KEEP_HISTORY, COLLECT_EVERY = 'keep-history', 'collect-every'
+NEW_CLUSTER = NO_POLICIES._replace(rebuild_after=15 * UNITS['m'], check_every=7 * UNITS['d'],
+                                   prunes=True)
+
+
+class Policy(NamedTuple):
+    """A setting whose value is a number of seconds, or None: the word `off`."""
+    name: str
+    off: str
+    example: str
+    shortest: int = 1
+
+    @property
+    def field(self) -> str:
+        return self.name.replace('-', '_')
+
+    @property
+    def syntax(self) -> str:
+        return 'DURATION|%s%s' % ('0|' * (not self.shortest), self.off)
+
+    def of(self, policies: Policies) -> int | None:
+        seconds: int | None = getattr(policies, self.field)
+        return seconds
+
+    def active(self, policies: Policies) -> int | None:
+        """Return the value, or None while the policy is suspended."""
+        return None if self.name in policies.suspended else self.of(policies)
+
+    def changed(self, policies: Policies, seconds: int | None) -> Policies:
+        """Return the policies with this value, which also ends a suspension."""
+        values: dict[str, int | None] = {self.field: seconds}
+        return policies._replace(**values)._replace(     # type: ignore[arg-type]
+            suspended=tuple([it for it in policies.suspended if it != self.name]))
+
+    def allows(self, seconds: int | None) -> bool:
+        return seconds is None or self.shortest <= seconds <= LONGEST
+
+    def parse(self, text: str) -> int | None:
+        """Raise ValueError, with an example, unless the text is a value of this policy."""
+        if text.lower() == self.off:
+            return None
+        seconds = 0 if text == '0' else seconds_in(text)
+        if seconds is None or not self.allows(seconds):
+            raise ValueError(self.refusal(repr(text)))
+        return seconds
+
+    def refusal(self, value: str) -> str:
+        return ('%s is not a value of %s: use `%s`, %sor a duration from 1s to %s, such as %s' % (
+            value, self.name, self.off, '`0`, ' * (not self.shortest), period_text(LONGEST),
+            self.example))
+
+    def text(self, seconds: int | None) -> str:
+        return self.off if seconds is None else period_text(seconds)
+
+
+POLICIES = {policy.name: policy for policy in (
+    Policy(REBUILD_AFTER, 'never', '15m'),
+    Policy(CHECK_EVERY, 'never', '7d'),
+    Policy(KEEP_HISTORY, 'all', '7d', shortest=0),
+    Policy(COLLECT_EVERY, 'never', '7d'),
+)}
+
+
+def seconds_in(text: str) -> int | None:
+    """Return the seconds of a duration such as `15m`, or None if the text is not one."""
+    found = re.fullmatch(r'([0-9]{1,9}) ?([smhdw])', text)
+    return int(found[1]) * UNITS[found[2]] if found else None
+
+
+def period_text(seconds: int) -> str:
+    """Format seconds exactly, as `seconds_in` reads them."""
+    unit = next(unit for unit in 'dhms' if not seconds % UNITS[unit])
+    return '%d%s' % (seconds // UNITS[unit], unit) if seconds else '0'
+
+
+def in_use(policies: Policies) -> list[str]:
+    """Describe each setting that differs from the behavior of NEO 2.1."""
+    return ['%s is set' % name for name, policy in POLICIES.items()
+            if policy.of(policies) is not None] + ['pack-metadata is true'] * policies.prunes

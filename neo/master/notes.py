@@ -1,0 +1,48 @@
+"""Progress that the primary leaves with the storages for its successors
+(docs/design/policies.md)."""
+from typing import TYPE_CHECKING
+
+from ..cluster.node import Node, Peer, handles
+from ..cluster.notes import merged
+from ..protocol.packets import KeepNotes
+from ..protocol.types import Note, NodeKind
+from .leading.candidate import Candidate
+from .members import Members
+
+if TYPE_CHECKING:
+    from .node import Master
+
+
+class Notes:
+    """A note is a few numbers under a name.  It costs no table and no fsync, so a successor may
+    find an older version of it, or none: readers must validate it, and stay safe without it."""
+
+    def __init__(self, node: Node, members: Members, candidate: Candidate) -> None:
+        self._node, self._members, self._candidate = node, members, candidate
+        self._notes: dict[str, Note] = {}
+
+    def get(self, name: str) -> tuple[int, ...]:
+        return self._notes[name].numbers if name in self._notes else ()
+
+    def put(self, name: str, *numbers: int) -> None:
+        if numbers == self.get(name):
+            return
+        term, previous = self._candidate.term, self._notes.get(name)
+        serial = previous.serial + 1 if previous and previous.term == term else 0
+        note = self._notes[name] = Note(name, term, serial, numbers)
+        for peer in self._members.obedient():
+            if peer.kind == NodeKind.STORAGE:
+                self._node.send(peer, KeepNotes((note,)))
+
+    def learn(self, notes: tuple[Note, ...]) -> None:
+        """Adopt the notes of earlier terms, unless newer versions are known."""
+        self._notes = merged(self._notes, [it for it in notes if it.term < self._candidate.term])
+
+    def send_to(self, storage: Peer) -> None:
+        if self._notes:
+            self._node.send(storage, KeepNotes(tuple(self._notes.values())))
+
+
+@handles(KeepNotes, sender=NodeKind.STORAGE)
+def notes_kept(master: 'Master', peer: Peer, packet: KeepNotes, request_id: int) -> None:
+    master.notes.learn(packet.notes)

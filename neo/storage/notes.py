@@ -1,0 +1,28 @@
+"""Keeps the primary's notes for its successors (neo/master/notes.py)."""
+from ..cluster.node import Peer, handles
+from ..cluster.notes import merged
+from ..protocol.packets import KeepNotes
+from ..protocol.types import ClusterState, NodeKind, Note
+from .base import StorageBase
+
+NOTES = 'notes'                 # a named value outside State: older releases ignore it
+
+
+def _kept(node: StorageBase) -> dict[str, Note]:
+    return {note.name: note for note in map(Note.of, node.engine.get(NOTES) or ())}
+
+
+def report_notes(node: StorageBase, master: Peer) -> None:
+    if notes := _kept(node):
+        node.send(master, KeepNotes(tuple(notes.values())))
+
+
+@handles(KeepNotes, sender=NodeKind.MASTER)
+def keep_notes(node: StorageBase, peer: Peer, packet: KeepNotes, request_id: int) -> None:
+    if peer is not node.master or node.phase != ClusterState.RUNNING:
+        return
+    kept = _kept(node)
+    notes = merged(kept, packet.notes)
+    if notes != kept:
+        node.engine.put(NOTES, tuple(map(tuple, notes.values())))
+        node.lazily()
