@@ -55,7 +55,7 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
     yield 'neo_status', '0: healthy, 1: needs attention, 2: not serving', [({}, level)]
     yield 'neo_running', '1 while the cluster is RUNNING', [
         ({}, int(description.state == ClusterState.RUNNING))]
-    yield 'neo_may_lose', 'Storages or machines that can fail safely; -1: not serving', [
+    yield 'neo_may_lose', 'Storages, machines or zones that can fail safely; -1: not serving', [
         ({'what': what}, count) for what, count in lose.items()]
     yield 'neo_clients', 'Connected clients', [({}, found['clients'])]
     yield 'neo_node_up', '1 if the master or storage is running', [

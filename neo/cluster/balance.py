@@ -1,8 +1,8 @@
 """The next partition table when an operator changes the cluster (docs/design/copies.md).
 
     first      of a new cluster
-    tweak      each row gets as many copies as are wanted, spread evenly over the storages and over
-               the machines they run on, with few cells moved
+    tweak      each row gets as many copies as are wanted, spread over failure domains and by the
+               size of disks, with few cells moved
     settled    what was only kept until others had caught up goes
     dropped    storages lose all their cells
     relieved   those that leave are needed less: others get copies of what they have
@@ -16,9 +16,11 @@ from collections.abc import Iterable
 from itertools import permutations, repeat
 
 from ..protocol.types import CellState
+from . import topology
 from .formatting import rows_text
 from .ids import node_order
 from .partition_table import READABLE, PartitionTable
+from .quotas import quotas, weights
 
 UP_TO_DATE, OUT_OF_DATE = CellState.UP_TO_DATE, CellState.OUT_OF_DATE
 FEEDING, CORRUPTED = CellState.FEEDING, CellState.CORRUPTED
@@ -30,20 +32,20 @@ class Impossible(ValueError):
 
 
 # -- tables -----------------------------------------------------------------------------------
-def first(term, partitions, replicas, homes, masters=()):
+def first(term, partitions, replicas, homes, masters=(), sizes=None):
     """That of a new cluster.  Raises Impossible."""
-    table = tweak(PartitionTable(term, 0, replicas, [{}] * partitions, masters), homes)
+    table = tweak(PartitionTable(term, 0, replicas, [{}] * partitions, masters), homes, (), sizes)
     return PartitionTable(term, 1, replicas, [
         dict.fromkeys(row, UP_TO_DATE) for row in table.rows], masters)
 
 
-def tweak(table, homes, leaving=()):
+def tweak(table, homes, leaving=(), sizes=None):
     """The next table, in which the storages of `homes`, {id: machine}, share all rows, and those of
     `leaving` have nothing that is needed.  Who is in neither, since it is away, keeps what it has,
-    and that counts as no copy.  Raises Impossible."""
+    and that counts as no copy.  `sizes` are those of the disks.  Raises Impossible."""
     copies = table.replicas + 1
     check_room(homes, copies)
-    chosen = Assignment(table, homes, copies).rows
+    chosen = Assignment(table, homes, copies, sizes).rows
     concerned = homes.keys() | set(leaving)
     rows = [_changed(row, storages, concerned) for row, storages in zip(table.rows, chosen)]
     return table.next([_settled(row, copies) for row in rows])
@@ -96,25 +98,27 @@ def dropped(table, storages):
                       leaving=[id for id in table.leaving if id not in storages])
 
 
-def relieved(table, homes):
+def relieved(table, homes, sizes=None):
     """The rows of the next table, in which those of `homes`, {id: machine}, copy what is on the
     storages that leave, as far as there are too few copies without them.  All other cells stay
     where they are, also on storages that are away.  Once there are enough, who leaves has none."""
     load = Counter(id for row in table.rows for id in row)
     partners = Partners(table.rows if table.leaving else ())
+    weight = weights(homes, sizes)
     return [row if row.keys().isdisjoint(table.leaving) else _relieved(
-        row, table.leaving, table.replicas + 1, homes, load, partners) for row in table.rows]
+        row, table.leaving, table.replicas + 1, homes, load, weight, partners)
+        for row in table.rows]
 
 
-def _relieved(row, leaving, copies, homes, load, partners):
+def _relieved(row, leaving, copies, homes, load, weight, partners):
     result = {id: state for id, state in row.items() if id not in leaving}
     while sum(state != FEEDING for state in result.values()) < copies:
         free = [id for id in homes if result.get(id, FEEDING) == FEEDING]
         if not free:
             break                       # until more storages are there
-        machines = Counter(homes[id] for id, state in result.items()
-                           if id in homes and state != FEEDING)
-        best = min(free, key=lambda id: (machines[homes[id]], id not in result, load[id],
+        others = [homes[id] for id, state in result.items() if id in homes and state != FEEDING]
+        best = min(free, key=lambda id: (topology.crowding(homes[id], others), id not in result,
+                                         (load[id] + 1) / weight[id],
                                          partners.shared(id, result), node_order(id)))
         if best not in result:
             load[best] += 1
@@ -148,15 +152,16 @@ def only_on(table, storages):
 
 
 def may_lose(table, homes, broken=()):
-    """`(storages, machines)`: how many of `homes`, {id of a storage that runs: machine}, may be
-    lost one after the other, whichever they are, with each row still readable; -1: some row is not
-    readable even now.  Of `broken`, (row, storage), some records are: they count for one copy only
-    if all of the row are so."""
+    """Return how many `(storages, machines, zones)` can be lost, whichever they are, with every
+    partition still readable; -1 if one is unreadable already.  `homes` has the labels of the
+    running storages.  The `broken` copies, (partition, storage), have corrupt records: they count
+    as one copy, and only if the partition has no other."""
     there = [[id for id in readable if id in homes] for readable in table.readable]
     readers = [[id for id in ids if (row, id) not in broken] or ids[:1]
                for row, ids in enumerate(there)]
     return (min(map(len, readers)) - 1,
-            min(len({homes[id] for id in readers}) for readers in readers) - 1)
+            min(len({homes[id] for id in ids}) for ids in readers) - 1,
+            min(len({topology.zone(homes[id]) for id in ids}) for ids in readers) - 1)
 
 
 def lacking(table):
@@ -189,18 +194,21 @@ class Partners:
 class Assignment:
     """`rows[i]` are the storages that are to have row i: `copies` of those in `homes`.
 
-    Of the copies of a row as few as possible are on one machine (`per_machine`); within that, each
-    storage has as many rows as any other (`quota`), and what is there stays where it is if it can.
+    As few copies of a partition as possible share a machine, then a zone (`spread`).  Within that,
+    each storage gets its `quota` by the size of its disk, and few cells move.
     A new cell goes where it gives its storage new partners, and no consecutive partitions.
     """
 
-    def __init__(self, table, homes, copies):
+    def __init__(self, table, homes, copies, sizes):
         self.homes, self.copies = homes, copies
         self.held = [{id: state for id, state in row.items()
                       if id in homes and state in (UP_TO_DATE, OUT_OF_DATE, FEEDING)}
                      for row in table.rows]
-        self.per_machine = _per_machine(homes, copies)
-        self.quota = _quotas(homes, copies, self.per_machine, self.held)
+        self.spread = topology.spread(homes, copies)
+        weight = weights(homes, sizes)
+        self.quota = quotas(weight, self.spread, table.partitions, copies, Counter(
+            id for row in self.held for id, state in row.items() if state != FEEDING))
+        self.weight = {id: float(it) for id, it in weight.items()}
         self.load = Counter(dict.fromkeys(homes, 0))
         self.rows = [set() for row in table.rows]
         self.partners = Partners()
@@ -221,10 +229,13 @@ class Assignment:
     def _has_room(self, number, id, instead_of=None):
         """May this storage have the row as well (or instead of another one)?"""
         storages = self.rows[number]
-        machine = self.homes[id]
-        return (id not in storages and len(storages) - (instead_of is not None) < self.copies
-                and sum(self.homes[other] == machine for other in storages
-                        if other != instead_of) < self.per_machine)
+        if id in storages or len(storages) - (instead_of is not None) >= self.copies:
+            return False
+        for domains, limit in self.spread:
+            if sum(domains[other] == domains[id] for other in storages
+                   if other != instead_of) >= limit:
+                return False
+        return True
 
     def _put(self, number, id):
         self.partners.count(id, self.rows[number], 1)
@@ -250,12 +261,12 @@ class Assignment:
 
     def _rank(self, number, id):
         """Return how suitable this storage is for a new copy of the partition; lower is better."""
-        load = self.load[id]
+        is_full, load = self.load[id] >= self.quota[id], self.load[id] / self.weight[id]
         if not self.spreads:
-            return load >= self.quota[id], load, node_order(id)
+            return is_full, load, node_order(id)
         # In strict order of load, the last storages of each round would always be partners.
         crowding = self.partners.shared(id, self.rows[number]) + self._neighbours(number, id)
-        return load >= self.quota[id], load + 2 * crowding, load, node_order(id)
+        return is_full, load + 2 * crowding, load, node_order(id)
 
     # -- even loads ---------------------------------------------------------------------------
     def _even_out(self):
@@ -358,47 +369,3 @@ class Assignment:
                     came[other] = id
                     found.append(other)
         return None
-
-
-def _machines(homes):
-    """{machine: its storages, in order}"""
-    machines = {}
-    for id in sorted(homes, key=node_order):
-        machines.setdefault(homes[id], []).append(id)
-    return machines
-
-
-def _per_machine(homes, copies):
-    """The smallest number of copies of one row on one machine with which there is room for all."""
-    sizes = [len(storages) for storages in _machines(homes).values()]
-    return next(limit for limit in range(1, copies + 1)
-                if sum(min(limit, size) for size in sizes) >= copies)
-
-
-def _quotas(homes, copies, per_machine, held):
-    """{storage: how many rows it is to have}.  A machine whose storages can't take as many as those
-    of others has what it can, and the others share the rest."""
-    total, rows = copies * len(held), len(held)
-    quota = {}
-    machines = _machines(homes)
-    most = {machine: rows * min(per_machine, len(ids)) for machine, ids in machines.items()}
-    while True:
-        storages = sum(map(len, machines.values()))
-        full = [machine for machine, ids in machines.items()
-                if most[machine] * storages < total * len(ids)]
-        if not full:
-            break
-        for machine in full:
-            quota |= _shares(machines.pop(machine), most[machine], held)
-            total -= most[machine]
-    return quota | _shares([id for ids in machines.values() for id in ids], total, held)
-
-
-def _shares(storages, total, held):
-    """`total` in equal parts; what is left over goes to those that have most already."""
-    if not storages:
-        return {}
-    share, more = divmod(total, len(storages))
-    have = Counter(id for row in held for id, state in row.items() if state != FEEDING)
-    order = sorted(storages, key=lambda id: (-have[id], node_order(id)))
-    return {id: share + (place < more) for place, id in enumerate(order)}

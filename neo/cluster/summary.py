@@ -7,7 +7,7 @@ from typing import Any
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import (CellState, ClusterState, NodeInfo, NodeKind, NodeState, Policies,
                               PolicyStatus, Protection, Table)
-from . import balance
+from . import balance, topology
 from .addresses import readable
 from .facts import packed_so_far
 from .formatting import duration
@@ -128,16 +128,19 @@ def last(description: DescribeCluster.Answer, id: int) -> str | None:
 
 
 def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
-    """Return how many storages and machines can still fail, or None if the cluster is not serving.
-    """
+    """Return how many storages, machines and, if labels have levels, zones can still fail; None if
+    the cluster is not serving."""
     if description.table is None or description.state != ClusterState.RUNNING:
         return None
     homes = {info.id: info.topology for info in description.nodes
              if info.kind == NodeKind.STORAGE and info.state == NodeState.RUNNING}
     broken = {(partition, info.id) for info in description.nodes for partition in info.broken}
     table = PartitionTable.unpack(description.table)
-    storages, machines = balance.may_lose(table, homes, broken)
-    return {'storages': storages, 'machines': machines} if storages >= 0 else None
+    storages, machines, zones = balance.may_lose(table, homes, broken)
+    if storages < 0:
+        return None
+    return {'storages': storages, 'machines': machines} | (
+        {'zones': zones} if topology.has_zones(homes.values()) else {})
 
 
 def filling(description: DescribeCluster.Answer) -> list[Data]:

@@ -149,8 +149,8 @@ def summary_lines(description):
     del found['reason']
     lose = found['may_lose']
     if lose is not None:
-        found['may_lose'] = ', '.join('any ' + count(lose[noun + 's'], noun) if lose[noun + 's']
-                                      else 'no ' + noun for noun in ('storage', 'machine'))
+        found['may_lose'] = ', '.join('any ' + count(number, nouns[:-1]) if number
+                                      else 'no ' + nouns[:-1] for nouns, number in lose.items())
     rows = found.pop('lacking')
     settings = found.pop('policies')
     extra = policies.summary_lines(settings, found.pop('pack_metadata'))

@@ -6,7 +6,7 @@ from ..cluster.addresses import readable
 from ..cluster.ids import LETTERS, node_id, node_order, number_of
 from ..cluster.node import Refused
 from ..protocol.limits import MAX_ANNOUNCED, MAX_TTIDS_OPEN
-from ..protocol.types import ErrorCode, Member, NodeKind
+from ..protocol.types import UNKNOWN_DISK, ErrorCode, Member, NodeKind
 
 MASTER, STORAGE, ADMIN, CLIENT = (
     NodeKind.MASTER, NodeKind.STORAGE, NodeKind.ADMIN, NodeKind.CLIENT)
@@ -20,7 +20,7 @@ class Joined:
                  'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled',
                  'condition', 'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful',
                  'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk',
-                 'width', 'wide_below')
+                 'width', 'wide_below', 'space')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
@@ -37,6 +37,7 @@ class Joined:
         self.canvassed = None                   # its Canvass.Answer
         self.settled = False                    # it was told in this term what to end
         self.disk = None                        # of a storage: its DiskShortage
+        self.space = UNKNOWN_DISK               # of a storage: its DiskUse
         self.condition = ''                     # what is wrong with it, in words
         self.lacks = ()                         # of a storage: rows in which records are broken …
         self.without = ()                       # … and RowCopy: these do not have them either

@@ -1,5 +1,5 @@
 """Which storages belong to the cluster, and which can be given partitions."""
-from collections.abc import Container
+from collections.abc import Container, Iterable
 
 from ..cluster.ids import node_order
 from ..cluster.node import Peer, refused
@@ -32,6 +32,10 @@ class Storages:
         """Return {id: machine} of the staying storages that can be given partitions now."""
         return {id: self._members.storages[id].data.topology for id in self.staying(leaving)
                 if self.has_room(id)}
+
+    def disk_sizes(self, ids: Iterable[str]) -> dict[str, int | None]:
+        """Return the bytes of these connected storages' disks; None where that is unknown."""
+        return {id: self._members.storages[id].data.space.size for id in ids}
 
     def is_ready(self, id: str) -> bool:
         """Return whether this storage is connected, resolved, and has the committed table."""

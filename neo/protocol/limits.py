@@ -337,6 +337,7 @@ FREE_SPACE_RESERVE = 64 * MiB
 # this often.
 SPACE_LOW, SPACE_LOW_PERCENT, SPACE_LOW_MOST = 1024 * MiB, 2, 10 * 1024 * MiB
 SPACE_INTERVAL = 5.0
+DISK_USE_STEP = .02             # a storage reports changes of its disk use above this fraction
 # A storage that was full copies what it has missed as long as more than this is left: it would be
 # full again at once.
 SPACE_BACK = 64 * MiB

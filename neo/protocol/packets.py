@@ -10,13 +10,13 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_
                      SLOW_OF_ALL, SLOW_OF_CLIENT, UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
-                    Durations, EncodingType, ErrorCodeType, Filling, Found, Imported, Label, Lag,
-                    List, Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo,
-                    NodeKindType, Note, ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part,
-                    PolicyStatus, ProtectionType, Record, RecordPosition, Revision, RowCopy, RowTid,
-                    Rows, Session, SlowOperation, Span, Spent, StorageActivity, StorageId,
-                    StoredMetadata, StoredRecord, Table, TableKey, Term, Text, Tid, Time, Trail,
-                    Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Vitals)
+                    DiskUse, Durations, EncodingType, ErrorCodeType, Filling, Found, Imported,
+                    Label, Lag, List, Loaded, Machine, MasterId, Member, Metadata, Name, New,
+                    NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid, Optional, Origin, Pack,
+                    Packing, Part, PolicyStatus, ProtectionType, Record, RecordPosition, Revision,
+                    RowCopy, RowTid, Rows, Session, SlowOperation, Span, Spent, StorageActivity,
+                    StorageId, StoredMetadata, StoredRecord, Table, TableKey, Term, Text, Tid, Time,
+                    Trail, Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -1118,6 +1118,12 @@ class Check:
 class DiskFull:
     """The sender has no space for client writes.  The cluster should continue without it if its
     data has other copies."""
+
+
+@packet(code=340, route='storage -> master', since=3)
+class DiskUseChanged:
+    """The sender's disk use.  Sent before it grants a term, and after noticeable changes."""
+    space: DiskUse
 
 
 @packet(code=82, route='storage -> master')

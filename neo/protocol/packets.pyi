@@ -2,11 +2,11 @@
 from typing import Any, ClassVar, dataclass_transform
 
 from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, Copies, DiskShortage,
-                    Durations, Filling, Found, Imported, Lag, Loaded, Member, Metadata, NodeInfo,
-                    Note, ObjectSerial, Origin, Pack, Packing, PolicyStatus, Record, RecordPosition,
-                    Revision, RowCopy, RowTid, SlowOperation, Span, Spent, StorageActivity,
-                    StoredMetadata, StoredRecord, Table, TableKey, Type, Undone, Unfinished,
-                    Unreached, Upstream, Vitals)
+                    DiskUse, Durations, Filling, Found, Imported, Lag, Loaded, Member, Metadata,
+                    NodeInfo, Note, ObjectSerial, Origin, Pack, Packing, PolicyStatus, Record,
+                    RecordPosition, Revision, RowCopy, RowTid, SlowOperation, Span, Spent,
+                    StorageActivity, StoredMetadata, StoredRecord, Table, TableKey, Type, Undone,
+                    Unfinished, Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -645,6 +645,9 @@ class Check(_Packet):
         message: str
 
 class DiskFull(_Packet): ...
+
+class DiskUseChanged(_Packet):
+    space: DiskUse
 
 class FillProgress(_Packet):
     rows: int

@@ -413,6 +413,10 @@ storage that was not `added` is not part of the cluster yet.""",
                 id=VoterId, identity=Uuid, name=Label, address=Optional(Address), added=Bool)
 DiskShortage = Struct('DiskShortage', """A storage's disk is `full`, or nearly so.  `text` is the
 part of its condition that reports this.""", full=Bool, text=Text)
+DiskUse = Struct('DiskUse', """The `size` of a storage's disk, the bytes that are `free` for more
+data, and those that its data has `used`.  None: unknown.""",
+                 size=Optional(Count), free=Optional(Count), used=Optional(Count))
+UNKNOWN_DISK = DiskUse(None, None, None)
 NodeInfo = Struct('NodeInfo', """`topology` is the failure domain of a connected storage,
 `condition` describes the node's problem, if any, and `database` names a storage's backend.  The
 partitions in `broken` lack some records until they are repaired.  A client's `identity` acts as its

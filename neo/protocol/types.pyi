@@ -301,6 +301,19 @@ class DiskShortage(NamedTuple):
     @staticmethod
     def as_version(version: int, value: DiskShortage) -> Any: ...
 
+class DiskUse(NamedTuple):
+    size: int | None
+    free: int | None
+    used: int | None
+    @staticmethod
+    def of(value: Any) -> DiskUse: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> DiskUse: ...
+    @staticmethod
+    def as_version(version: int, value: DiskUse) -> Any: ...
+
+UNKNOWN_DISK: DiskUse
+
 class NodeInfo(NamedTuple):
     id: str
     kind: int

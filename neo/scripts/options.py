@@ -256,9 +256,9 @@ OPTIONS = [
            default='MySQL if --database contains @ and is not a path, otherwise SQLite'),
     Option('database', 'd', path, 'SQLite file, or MySQL or MariaDB database', 'STRING',
            [STORAGE], default=DATABASE % ('CLUSTER', 'NAME')),
-    Option('topology', None, machine, 'failure domain, such as a machine, rack or room. Copies of a'
-           ' partition are placed in different domains, and clients prefer to read the nearest',
-           'LABEL', [STORAGE], default='the host of its address'),
+    Option('topology', None, machine, 'failure domain: a machine, or zone/machine. Copies of a'
+           ' partition are placed on different machines and in different zones, and clients prefer'
+           ' to read the nearest', 'LABEL', [STORAGE], default='the host of its address'),
     Option('engine', 'e', choice('InnoDB', 'RocksDB'), 'storage engine for new MySQL or MariaDB'
            ' tables',
            'InnoDB|RocksDB', [STORAGE], default='InnoDB'),

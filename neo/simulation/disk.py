@@ -74,6 +74,9 @@ class Apart:
     def space(self):
         return Space('disk', 0, 0, 0) if self.full else None
 
+    def used(self):
+        return None
+
     def promise(self, ttid, size, count, frees=False):
         return frees or not self.full
 

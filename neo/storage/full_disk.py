@@ -16,6 +16,7 @@ from ..protocol.types import Encoding, ErrorCode, Metadata, Record
 from .base import StorageBase
 from .commit.transactions import Transactions
 from .conditions import Conditions
+from .disk_use import DiskUseReports
 from .engine.interface import Space as DiskSpace
 from .replication.watermarks import Cells
 
@@ -53,6 +54,7 @@ class Space:
         self._cells, self._on_room = cells, on_room
         self._reported: tuple[int, str] | None = None   # the free space and the problem
         self.seen: DiskSpace | None = None              # at the last refresh
+        self.reports = DiskUseReports(node)
         self._refused_at: float | None = None
         self._refuses = False       # a write to the last copy of a partition was refused
         self.full = False           # it ran out of space, and has not caught up yet
@@ -133,6 +135,7 @@ class Space:
         """Measure the free space, periodically and after a refusal, and warn if it is low."""
         node = self._node
         space = self.seen = node.engine.space()
+        self.reports.measured(space)
         if self.full and self.may_replicate():
             if self._cells.complete:
                 self._on_room()

@@ -88,6 +88,7 @@ def request_term(node, peer, packet, request_id):
         node.log('following %s as primary, in term %d', peer, packet.term)
         report_backup(node, peer)
         report_notes(node, peer)
+        node.space.reports.report()
         serve_clients.admit_waiting(node)
     else:
         node.log('refused %s term %d: this storage has promised term %d to another master', peer,

@@ -170,7 +170,7 @@ def tweak(master: 'Master', peer: Peer, packet: Tweak, request_id: int) -> None:
     leaving = {*packet.leaving, *before.leaving}
     homes = master.storages.takers(leaving)
     try:
-        wanted = balance.tweak(before, homes, leaving)
+        wanted = balance.tweak(before, homes, leaving, master.storages.disk_sizes(homes))
     except balance.Impossible as impossible:
         raise refused('%s', impossible) from None
     table = serving.kept_cells.keep(before, wanted)

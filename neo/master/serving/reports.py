@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING
 
 from ...cluster.node import Peer, handles
 from ...protocol.limits import MAX_MESSAGE
-from ...protocol.packets import (ConditionChanged, CopiedFrom, FoundBroken, ProtectionTold,
-                                 TableTaken, TransactionBlocks, UndosTaken)
+from ...protocol.packets import (ConditionChanged, CopiedFrom, DiskUseChanged, FoundBroken,
+                                 ProtectionTold, TableTaken, TransactionBlocks, UndosTaken)
 from ...protocol.types import NodeKind
 from ..past_cells import BEFORE_ALL
 from ..status import SERVING
@@ -57,6 +57,11 @@ def condition_changed(master: 'Master', peer: Peer, packet: ConditionChanged,
         master.serving.replication.settle()
         master.serving.retiring.advance()
     master.announcements.condition_changed(peer)
+
+
+@handles(DiskUseChanged, sender=NodeKind.STORAGE)
+def disk_use_changed(master: 'Master', peer: Peer, packet: DiskUseChanged, request_id: int) -> None:
+    peer.data.space = packet.space
 
 
 @handles(ProtectionTold, sender=(NodeKind.ADMIN, NodeKind.MASTER))

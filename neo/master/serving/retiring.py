@@ -153,8 +153,9 @@ class Retiring:
     def _advanced(self, table: PartitionTable) -> tuple[PartitionTable, list[str]]:
         """Return `table` with the copies to be made and without the storages that are no longer
         needed, and the ids of those storages."""
+        homes = self._storages.takers(table.leaving)
         table = self._kept_cells.keep(table, table.next(balance.relieved(
-            table, self._storages.takers(table.leaving))))
+            table, homes, self._storages.disk_sizes(homes))))
         gone = [id for id in table.leaving if id not in (*table.storages(), *table.drained)]
         return balance.dropped(table, gone), gone
 

@@ -136,4 +136,6 @@ class Creation:
             policies = NO_POLICIES
             self._node.log('the cluster gets no policies, because some nodes are older than NEO'
                            ' 2.2: see docs/policies.md', level=logging.WARNING)
-        return balance.first(term, partitions, self._replicas, homes, masters).placed(run, policies)
+        sizes = {id: members.storages[id].data.space.size for id in storages}
+        return balance.first(term, partitions, self._replicas, homes, masters, sizes).placed(
+            run, policies)

@@ -145,6 +145,10 @@ class Engine(ABC):
     def unused(self):
         """Bytes inside the database that hold nothing."""
 
+    def used(self):
+        """Return about how many bytes the data and its indexes take, or None if that is unknown."""
+        return None
+
     @abstractmethod
     def shrink(self, amount):
         """Give about `amount` pages that hold nothing back to the file system.  Returns whether to

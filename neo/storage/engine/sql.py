@@ -136,6 +136,9 @@ class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
     def unused(self):
         return self._unused()
 
+    def used(self):
+        return self._size() - self._unused()
+
     @property
     def uncommitted(self):
         return self._space.turn

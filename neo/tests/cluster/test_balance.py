@@ -200,12 +200,12 @@ def test_who_stays_after_all():
 
 def test_what_may_be_lost():
     now = table('S1 UUU', 'S2 UFO', 'S3 OUU')
-    assert balance.may_lose(now, apart('S1', 'S2', 'S3')) == (1, 1)
-    assert balance.may_lose(now, {'S1': 'a', 'S2': 'a', 'S3': 'b'}) == (1, 0)
-    assert balance.may_lose(now, apart('S1', 'S2')) == (0, 0)
-    assert balance.may_lose(now, apart('S2', 'S3')) == (0, 0)
-    assert balance.may_lose(now, apart('S2')) == (-1, -1)
-    assert balance.may_lose(now, apart('S1', 'S2', 'S3'), {(0, 'S1')}) == (0, 0)
+    assert balance.may_lose(now, apart('S1', 'S2', 'S3')) == (1, 1, 1)
+    assert balance.may_lose(now, {'S1': 'a', 'S2': 'a', 'S3': 'b'}) == (1, 0, 0)
+    assert balance.may_lose(now, apart('S1', 'S2')) == (0, 0, 0)
+    assert balance.may_lose(now, apart('S2', 'S3')) == (0, 0, 0)
+    assert balance.may_lose(now, apart('S2')) == (-1, -1, -1)
+    assert balance.may_lose(now, apart('S1', 'S2', 'S3'), {(0, 'S1')}) == (0, 0, 0)
 
 
 def test_more_copies_are_wanted_and_nothing_changes_yet():
@@ -346,7 +346,7 @@ def test_new_cluster_spreads_partners(count, replicas, per_machine, fewest):
     for id in homes:
         common = partners(new, id)
         assert len(common) >= fewest and max(common.values()) - min(common.values()) <= 3
-    assert balance.may_lose(new, homes) == (replicas, replicas)
+    assert balance.may_lose(new, homes) == (replicas, replicas, replicas)
 
 
 @pytest.mark.parametrize('count, replicas', [(4, 0), (5, 1), (6, 1), (12, 1), (24, 1), (12, 2)])

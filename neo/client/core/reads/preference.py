@@ -1,6 +1,8 @@
 """Which copy of each partition a client prefers to read (docs/design/reads.md)."""
 from collections.abc import Mapping, Sequence
 
+from ....cluster.topology import common_levels
+
 Copies = tuple[str, ...]        # ids of storages
 Nearness = tuple[bool, bool, int]       # higher is nearer
 
@@ -13,12 +15,7 @@ def nearness(local: bool, ours: str, theirs: str) -> Nearness:
     """Return how near a storage is, from the client's topology and its own."""
     if not ours:
         return local, False, 0
-    common = 0
-    for one, other in zip(ours.split('/'), theirs.split('/')):
-        if one != other:
-            break
-        common += 1
-    return local, ours == theirs, common
+    return local, ours == theirs, common_levels(ours, theirs)
 
 
 def preferences(readable: Sequence[Copies], near: Mapping[str, Nearness],

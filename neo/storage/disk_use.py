@@ -1,0 +1,33 @@
+"""Reports the size of a storage's disk, and how much of it is in use, to the primary."""
+from ..protocol.limits import DISK_USE_STEP
+from ..protocol.packets import DiskUseChanged
+from ..protocol.types import UNKNOWN_DISK, DiskUse
+from .base import StorageBase
+from .engine.interface import Space
+
+
+class DiskUseReports:
+
+    def __init__(self, node: StorageBase) -> None:
+        self._node = node
+        self._measured = self._reported = UNKNOWN_DISK
+
+    def measured(self, space: Space | None) -> None:
+        """Measure the database too, and report a change that is worth a message."""
+        self._measured = DiskUse(space and space.size or None, space and space.free,
+                                 self._node.engine.used())
+        if any(map(_differs, self._measured, self._reported)):
+            self.report()
+
+    def report(self) -> None:
+        """Send the last measurement to the primary, or to a master that was granted a term."""
+        master = self._node.master
+        if master is not None and not self._measured == self._reported == UNKNOWN_DISK:
+            self._reported = self._measured
+            self._node.send(master, DiskUseChanged(self._measured))
+
+
+def _differs(one: int | None, other: int | None) -> bool:
+    if one is None or other is None:
+        return one != other
+    return abs(one - other) > DISK_USE_STEP * other
