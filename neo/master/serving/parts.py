@@ -19,6 +19,7 @@ from .outcomes import Outcomes
 from .packing import PACK, Packing
 from .pending_commands import PendingCommands
 from .policies import PolicyPart
+from .pruning import Pruning
 from .reachability import REACH, Reachability
 from .replication import FILL, Replication
 from .retiring import DroppedStorages, Retiring
@@ -63,6 +64,7 @@ class Serving:
         self.departures = Departures(tables)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
                                is_replicating=lambda: self.replication.is_advancing())
+        self.pruning = Pruning(self.packing)
         self.checking = Checking(node, members, tables, announcements, transactions, self.packing,
                                  self.departures, on_change=lambda: self.replication.settle())
         self.last_copies = LastCopies(members, tables, storages, self.checking, self.departures)
