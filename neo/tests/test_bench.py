@@ -91,6 +91,11 @@ def test_packs():
         assert measured['pack (s)'] > 0 and measured['commits/s meanwhile'] > 0
 
 
+def test_maintenance():
+    found = json.loads(bench('--maintenance', '1000', '--json'))['NEO']
+    assert found['neoctl check']['CPU s'] > 0 and found['catch-up of everything']['MB'] > .3
+
+
 def test_a_table():
     lines = bench('--table', '--rounds', '1', '--peers', 'zeo', '--', 'commit100',
                   'catch-up').splitlines()

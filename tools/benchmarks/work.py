@@ -4,7 +4,7 @@
 
 reads lines of JSON, [WORK, ARGUMENT…], and prints the result of each as JSON.  Data are random
 bytes, so that nobody gains by compressing them.  A WORK is a method of Work, or a function of
-site_work.py or scaling_work.py.
+one of the modules *_work.py.
 """
 import gc
 import json
@@ -37,7 +37,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import p64, u64
 
-from benchmarks import scaling_work, site_work
+from benchmarks import maintenance_work, scaling_work, site_work
 
 SIZE = 1024             # of each object
 FOLDER = 100            # small objects, one that refers to the others included
@@ -501,7 +501,8 @@ def main():
         work, *args = json.loads(line)
         worker = Work(peer, address, work)
         try:
-            function = getattr(site_work, work, None) or getattr(scaling_work, work, None)
+            function = next((getattr(module, work) for module in (
+                site_work, scaling_work, maintenance_work) if hasattr(module, work)), None)
             result = (partial(function, worker) if function else getattr(worker, work))(*args)
         finally:
             worker.close()
