@@ -142,6 +142,7 @@ class Copying:
         """Write the next file.  Return whether it completes the backup."""
         if self._stop():
             raise Interrupted
+        self.source.hold(min(tip.after, (self.unfinished(state) or tip).after))
         if tip.complete and tip.after == state.last and self._has_settings(tip):
             return True
         if not (self._has_begun and tip.after):     # a run or a new full backup starts

@@ -17,7 +17,8 @@ from ..cluster.ids import without_chunks
 from ..cluster.timelines import since
 from ..protocol.checksum import checksum
 from ..protocol.packets import Load, ObjectHistory
-from ..protocol.types import CHUNKS, REMOVED_BY_PACK, Cut, Encoding, StoredMetadata, StoredRecord
+from ..protocol.types import (CHUNKS, REMOVED_BY_PACK, Cut, Encoding, HoldKind, StoredMetadata,
+                              StoredRecord)
 from .entries import BLOB, CHUNK, RECORD, REMOVED, TRANSACTION, Entry
 
 
@@ -51,6 +52,7 @@ class Source:
         self.name, self.storage = name, storage
         self._access, self._history = storage._access, storage._history
         self.facts = ClusterFacts(storage)
+        self._held: int | None = None
 
     @property
     def heard(self) -> int:
@@ -66,6 +68,12 @@ class Source:
             state: State = self._access.call(_state, now, last)
             if state.past == past:
                 return state
+
+    def hold(self, tid: int) -> None:
+        """Keep automatic packs from passing `tid` while this client is connected."""
+        if tid != self._held:
+            self._access.run(Client.hold_history, HoldKind.BACKUP, tid)
+            self._held = tid
 
     def metadata(self, tid: int) -> StoredMetadata | None:
         """Return the metadata of a transaction, or None.  Packs never remove it."""

@@ -12,6 +12,7 @@ from ..runtime.forks import begin_anew, here
 from ..runtime.locks import reentrant_lock
 from ..runtime.threaded import ThreadedNode
 from .core.client import Client
+from .core.holds import Snapshot
 from .delivery import Delivery
 from .exception import ClientReplaced, NEOStorageError, Reentered, StorageClosed
 from .read_connections import ReadConnections
@@ -130,6 +131,12 @@ class Access:
         self.delivery.deliver_until(session.core.heard)
         session.ready = True
         return session
+
+    def hold(self, tid):
+        """Return a Snapshot, which keeps automatic packs from passing `tid`; use it in `with`."""
+        snapshot = Snapshot(tid)
+        self.run(Client.hold_snapshot, snapshot)
+        return snapshot
 
     def take_in(self):
         """Hear of what has come already; gives the last tid that is known then."""

@@ -113,6 +113,7 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     master.invalidations.before_admission()
     _join(master, peer, packet, request_id)
     peer.data.taken = master.tables.in_force.key
+    master.serving.holds.joined(peer, packet, master.serving.standby.last_shown)
     master.announcements.describe_to(peer)
 
 

@@ -46,7 +46,7 @@ from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
 from .notes import Notes
-from .serving import (commands, commits, facts, outcomes, packing, policies, reachability,
+from .serving import (commands, commits, facts, holds, outcomes, packing, policies, reachability,
                       replication, reports, retiring, standby, truncation)
 from .serving.parts import Serving
 from .silent_storages import Suspicion
@@ -467,4 +467,5 @@ class Master(Node):
         acknowledged,
         activity, backups, candidate, commits, confirmation, facts, replication, standby,
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,
+        holds,
         notes, policies, reports, retiring, truncation, vitals, voter)

@@ -353,6 +353,19 @@ INVALIDATION_DELAY = 0.02   # and at most so many
 INVALIDATIONS_HELD = 10_000     # transactions plus oids; more are sent at once
 
 
+# -- automatic packs ----------------------------------------------------------------------------
+MAX_STANDBYS = 32           # for which the history is held
+
+
+class HoldLimits(NamedTuple):
+    """For how many seconds each kind of hold can delay automatic packs (docs/policies.md)."""
+    snapshot: float = 4 * 3600
+    backup: float = 10 * 86400      # a weekly backup never causes the warning
+    standby: float = 4 * 86400      # nor does a long weekend
+    older_client: float = 3600      # it cannot report its snapshots
+    reconnect: float = 2 * WAIT_TIMEOUT
+
+
 class Amounts(NamedTuple):
     """How much is done, kept or taken at once, of what is above.  A node is given its own: where
     they are tiny, little work shows what else only much work would."""
@@ -374,6 +387,7 @@ class Amounts(NamedTuple):
     many_clients: int = MANY_CLIENTS
     delay_per_client: float = DELAY_PER_CLIENT
     invalidation_delay: float = INVALIDATION_DELAY
+    holds: HoldLimits = HoldLimits()
 
 
 AMOUNTS = Amounts()

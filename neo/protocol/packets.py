@@ -10,13 +10,14 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_
                      SLOW_OF_ALL, SLOW_OF_CLIENT, UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
-                    DiskUse, Durations, EncodingType, ErrorCodeType, Filling, Found, Imported,
-                    Label, Lag, List, Loaded, Machine, MasterId, Member, Metadata, Name, New,
-                    NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid, Optional, Origin, Pack,
-                    Packing, Part, PolicyStatus, ProtectionType, Record, RecordPosition, Revision,
-                    RowCopy, RowTid, Rows, Session, SlowOperation, Span, Spent, StorageActivity,
-                    StorageId, StoredMetadata, StoredRecord, Table, TableKey, Term, Text, Tid, Time,
-                    Trail, Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Vitals)
+                    DiskUse, Durations, EncodingType, ErrorCodeType, Filling, Found, HoldKindType,
+                    Imported, Label, Lag, List, Loaded, Machine, MasterId, Member, Metadata, Name,
+                    New, NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid, Optional, Origin,
+                    Pack, Packing, Part, PolicyStatus, ProtectionType, Record, RecordPosition,
+                    Revision, RowCopy, RowTid, Rows, Session, SlowOperation, Span, Spent,
+                    StorageActivity, StorageId, StoredMetadata, StoredRecord, Table, TableKey, Term,
+                    Text, Tid, Time, Trail, Ttid, Undone, Unfinished, Unreached, Upstream, Uuid,
+                    Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -1225,6 +1226,30 @@ class KeepNotes:
 
 
 # -- automatic packs ------------------------------------------------------------------------
+@request(code=280, route='client -> master', since=3)
+class HoldHistory:
+    """Keep automatic packs from removing what is needed to read the database as of `tid` or later;
+    None ends the hold.  A SNAPSHOT hold lasts until the sender's next answer to `OldestSnapshot`;
+    ending it says that the sender is closing.  A STANDBY hold outlasts the connection and the term.
+    An IMPORT hold stops automatic packs.  Read-only clients may send all kinds but IMPORT."""
+    kind: HoldKindType
+    tid: Optional(Tid)
+    key: Count                      # tells standbys apart; otherwise 0
+
+    class Answer:
+        pass
+
+
+@request(code=281, route='master -> client', since=3)
+class OldestSnapshot:
+    """A pack up to `wanted` is due.  Snapshots that have held packs back for `limit` seconds do not
+    count."""
+    wanted: Tid
+    limit: Count
+
+    class Answer:
+        tid: Tid                    # no snapshot, open or future, is older
+        age: Count                  # the longest time that one has held packs back, in seconds
 
 
 # -- automatic garbage collection -----------------------------------------------------------

@@ -698,3 +698,16 @@ class SetPackMetadata(_Packet):
 
 class KeepNotes(_Packet):
     notes: tuple[Note, ...]
+
+class HoldHistory(_Packet):
+    kind: int
+    tid: int | None
+    key: int
+    class Answer(_Packet): ...
+
+class OldestSnapshot(_Packet):
+    wanted: int
+    limit: int
+    class Answer(_Packet):
+        tid: int
+        age: int

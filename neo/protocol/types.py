@@ -318,6 +318,11 @@ class ClusterState(IntEnum):
     RECOVERING, VERIFYING, RUNNING, STOPPING, STARTING_BACKUP, BACKINGUP, STOPPING_BACKUP = range(7)
 
 
+class HoldKind(IntEnum):
+    """What needs the history: a reader, a running backup or export, a standby, or an import."""
+    SNAPSHOT, BACKUP, STANDBY, IMPORT = range(4)
+
+
 class Encoding(IntEnum):
     """The format of a stored revision: its data, plain or compressed; BLOB: a list of the objects
     that hold the chunks of a blob, plus its data; CHUNK: one of those chunks.  A deletion has no
@@ -353,6 +358,7 @@ ProtectionType = Enum(Protection)
 ReachType = Enum(Reach)
 CellStateType = Enum(CellState)
 ClusterStateType = Enum(ClusterState)
+HoldKindType = Enum(HoldKind)
 EncodingType = Enum(Encoding)
 ErrorCodeType = Enum(ErrorCode)
 

@@ -118,6 +118,12 @@ class ClusterState(IntEnum):
     BACKINGUP = 5
     STOPPING_BACKUP = 6
 
+class HoldKind(IntEnum):
+    SNAPSHOT = 0
+    BACKUP = 1
+    STANDBY = 2
+    IMPORT = 3
+
 class Encoding(IntEnum):
     PLAIN = 0
     ZLIB = 1
@@ -159,6 +165,7 @@ ProtectionType: Type
 ReachType: Type
 CellStateType: Type
 ClusterStateType: Type
+HoldKindType: Type
 EncodingType: Type
 ErrorCodeType: Type
 

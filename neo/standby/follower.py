@@ -60,6 +60,7 @@ class Follower:
         self._compared: Any = None              # the connections with which both agreed
         self._kept: tuple[Any, str] = None, ''  # the last rescue, and its location
         self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
+        self._held: tuple[int, float] | None = None     # the hold upstream: its tid, and when
 
     def run(self, stop: Callable[[], bool] = lambda: False) -> None:
         while not stop():
@@ -91,6 +92,9 @@ class Follower:
 
     def _round(self) -> None:
         answer, here = self._report()
+        if self._held and not here.table.follows:
+            self._held = None
+            self._there.release(here.cluster_id)
         if not answer.appointed:
             self._as_of = self._missing = None
             self._host.sleep(ROUND)
@@ -103,6 +107,7 @@ class Follower:
             self._problem = ''
             self._start(here, there, answer.dry_run)
         elif self._agree(here, there) and self._apply_pack(here, there):
+            self._hold(here, here.last)
             self._skip_oids(here, there)
             self._copy(here, there)
             if here.table.whole is None:
@@ -233,6 +238,14 @@ class Follower:
                   last if last < here.last else None, message=text)
 
     # -- packs ------------------------------------------------------------------------------------
+    def _hold(self, here: State, last: int) -> None:
+        """Keep the upstream's automatic packs from removing what this cluster still lacks."""
+        now, held = self._host.now(), self._held
+        if held is None or last < held[0] or now - held[1] >= (
+                SKIPPING if last == held[0] else COUNTING):
+            self._there.hold(here.cluster_id, last)
+            self._held = last, now
+
     def _apply_pack(self, here: State, there: State) -> bool:
         """Apply an upstream pack.  Return True if copying can continue in this round."""
         upstream, pack = here.table.upstream, there.pack
@@ -277,6 +290,7 @@ class Follower:
                 now = self._check_same(there)
                 batch.commit()
             last, self._problem, self._failures = batch.imported[-1].tid, '', 0
+            self._hold(here, last)
             self._count(len(batch.imported), last, now.last)
             if last < there.last:
                 self._check_appointed(here._replace(last=last))

@@ -15,7 +15,8 @@ from ..cluster.partition_table import PartitionTable
 from ..protocol.codec import inflated
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import CopyHistory, ListRecords, ListTransactions
-from ..protocol.types import ClusterState, ErrorCode, NodeKind, Pack, StoredMetadata, StoredRecord
+from ..protocol.types import (MAX_TID, ClusterState, ErrorCode, HoldKind, NodeKind, Pack,
+                              StoredMetadata, StoredRecord)
 
 
 class Core(Client):
@@ -31,6 +32,9 @@ class Core(Client):
     def give_up(self, error: Exception) -> None:
         self.id, self.cluster_id, self.term = None, None, 0     # type: ignore[assignment]
         super().give_up(error)
+
+    def next_snapshot(self) -> int:
+        return MAX_TID
 
     def ready(self) -> Any:
         self.invalidations.clear()
@@ -158,6 +162,10 @@ class Coming:
         return self._session.run(lambda core: self._operation)
 
 
+def _key(cluster_id: bytes) -> int:
+    return int.from_bytes(cluster_id[:4], 'big')
+
+
 class Site:
     """`session` has a Core, and `run` and `call` as in neo.client.access.Session."""
 
@@ -167,6 +175,14 @@ class Site:
 
     def ask(self, packet: Any) -> tuple[Any, State]:
         return self.session.run(Client.attempt, Request(packet))
+
+    def hold(self, standby: bytes, tid: int) -> None:
+        """Hold the history at `tid` for the standby with this cluster id."""
+        self.session.run(Client.hold_history, HoldKind.STANDBY, tid, _key(standby))
+
+    def release(self, standby: bytes) -> None:
+        """End that hold without waiting.  In a cluster that stays down, it expires."""
+        self.session.call(Client.hold_history, HoldKind.STANDBY, None, _key(standby))
 
     def next_oid(self) -> int:
         return int(self.session.run(Client.attempt, ReadFacts()).next_oid)

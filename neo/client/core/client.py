@@ -10,8 +10,9 @@ from collections import deque
 from ...cluster.ids import tid_text
 from ...cluster.ids import may_be
 from ...protocol.limits import STORED_AT_ONCE
-from ...protocol.packets import ListObjects, ListRecords, ListTransactions, ObjectHistory
-from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK
+from ...protocol.packets import (HoldHistory, ListObjects, ListRecords, ListTransactions,
+                                 ObjectHistory)
+from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK, HoldKind
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
 from . import id_blocks
@@ -19,6 +20,7 @@ from .commit.finish import Finishing
 from .commit.import_batch import Import
 from .commit.states import FINISHING, VOTED
 from .commit.transaction_waits import Begin
+from .holds import HoldRequest
 from .metrics import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
@@ -174,6 +176,20 @@ class Client(ClientNode):
                 'cannot pack up to %s, which is in the future: the last transaction is %s' % (
                     tid_text(tid), tid_text(self.heard))))
         return self.attempt(PackRequest(tid, collected, past, garbage))
+
+    def hold_history(self, kind, tid, key=0):
+        """Hold the history at `tid` for a BACKUP, a STANDBY or an IMPORT, in place of this client's
+        previous hold of that HoldKind, also under later primaries.  None ends the hold."""
+        return self.attempt(HoldRequest(HoldHistory(kind, tid, key)))
+
+    def hold_snapshot(self, snapshot):
+        """Hold the history for a Snapshot (holds.py).  Afterwards `table.packed` shows whether a
+        pack came first."""
+        self.holds.add(snapshot)
+        if self.table is not None and self.table.policies.keep_history is None and (
+                self.table.policies.collect_every is None):
+            return DONE
+        return self.hold_history(HoldKind.SNAPSHOT, min(max(snapshot.tid, 0), MAX_ID))
 
     def report_backup(self, tid, age):
         """A backup has all up to `tid`, the last one `age` seconds ago.  Errors: RequestRefused."""

@@ -9,6 +9,7 @@ Each part keeps its own state, and receives the client with each call:
     commit/                         transactions and imports, from begin to finish, and retries
     invalidations.py                the order in which ZODB learns of commits
     primary_requests.py             packs, syncs and other requests to the primary
+    holds.py                        the history that automatic packs must keep
     metrics.py                      reports of activity, backups, conflicts and slow operations
     inherited_state.py              what a client takes over from the one that it replaces
 
@@ -20,7 +21,7 @@ from ...cluster.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind, TableKey
-from . import id_blocks, links, metrics, primary, primary_requests
+from . import holds, id_blocks, links, metrics, primary, primary_requests
 from .commit import finish, idle, outages, promises, retry, transactions
 from .commit.finish import Finishing, Outcomes
 from .commit.import_batch import Batching, ImportQueue
@@ -48,7 +49,7 @@ class ClientNode(Node):
 
     kind = NodeKind.CLIENT
     handlers = handler_table(primary, promises, transactions, finish, idle, primary_requests,
-                             metrics)
+                             holds, metrics)
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='',
@@ -90,6 +91,7 @@ class ClientNode(Node):
         self.restoring = Batching()
         self.activity, self.slow = metrics.Activity(), metrics.Slow(slow_after)
         self.conflicts = metrics.ConflictReports()
+        self.holds = holds.Holds()
         self.keeping = None             # the last KeepGarbage
         self.replaces = False           # … another one, and ZODB has not been told of that yet
         # A primary has lacked what was heard.  Maybe an old copy of the database was restored: then
@@ -108,6 +110,8 @@ class ClientNode(Node):
         self.term, self.heard, self.last_tid = legacy.term, legacy.last_tid, legacy.last_tid
         self.seek.know(legacy.masters)
         self.outcomes.inherit(legacy)
+        if unsettled:
+            self.holds = former.holds
         if legacy.keeps_garbage:
             self.keeping = primary_requests.KeepGarbage(False)
 
@@ -249,6 +253,11 @@ class ClientNode(Node):
         invalidate = self.cache.invalidate
         for oid in oids:
             invalidate(oid, tid)
+
+    def next_snapshot(self):
+        """Return a tid below which no new snapshot begins.  It stays below a commit whose outcome
+        is unknown, because invalidations are held back until then."""
+        return self.last_tid
 
     def cached(self, oid, before):
         """The Entry of the last revision below `before`, or None."""

@@ -35,6 +35,7 @@ class Greeting(Context):
             client.activity.connections += 1
             client.cluster_id, client.term = answer.cluster_id, answer.term
             finish.welcomed(client, answer.history, answer.last_tid)
+            client.holds.repeat(client)
 
     def refused(self, client, peer, error):
         client.close(peer)

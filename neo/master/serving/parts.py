@@ -12,6 +12,7 @@ from .blocking_clients import IDLE, BlockingClients
 from .checking import CHECK, MEND, Checking
 from .commits import Commits
 from .departing_cells import Departures
+from .holds import Holds
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
 from .oids import Oids
@@ -55,6 +56,9 @@ class Serving:
         self.confirmation = Confirmation(node, members, tables)
         self.blocking = BlockingClients(node, members, announcements, master.idle_timeout,
                                         master.vote_timeout, self._has_nothing_older)
+
+        self.holds = Holds(node, members, tables, transactions, self.clock, master.backups,
+                           master.notes, master.amounts.holds)
 
         # Copies.
         self.reachability = Reachability(
@@ -134,6 +138,7 @@ class Serving:
             self.replication.left(peer)
             self.packing.left(peer)
         elif peer.kind == NodeKind.CLIENT:
+            self.holds.lost(peer)
             self.replication.taken()
             self.packing.advance()
 

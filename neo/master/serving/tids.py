@@ -209,6 +209,8 @@ class Clock:
     def __init__(self, node: Node, offsets: Collection[float], last_tid: int) -> None:
         self._node = node
         self._ahead = max(offsets)              # the largest offset
+        votes = sorted([0.0, *offsets])
+        self._behind = min(0.0, votes[(len(votes) - 1) // 2])
         self._offset = 0.0                      # what is added to the clock of this master
         if self._ahead < -CLOCK_TOLERANCE:
             self._offset = self._ahead
@@ -224,6 +226,10 @@ class Clock:
 
     def time(self) -> float:
         return self._node.now + self._offset
+
+    def cautious_time(self) -> float:
+        """Return a time that this master and most nodes have reached, for removing history."""
+        return max(0.0, self._node.now + self._behind)
 
     def ahead(self, tid: int) -> float:
         """Return how many seconds `tid` is ahead of every clock."""

@@ -7,7 +7,7 @@ from neo.protocol.declare import BY_CODE
 from neo.protocol.types import NodeKind
 
 READS = {
-    'CopyHistory', 'CannotReach',
+    'CopyHistory', 'CannotReach', 'HoldHistory',
     'Error', 'Ping', 'Identify', 'TakeTtids', 'TakeOids', 'Abort', 'WhatBecameOf', 'Sync',
     'TableTaken', 'UndosTaken', 'Load', 'LoadSome', 'ObjectHistory', 'ListTransactions',
     'ListRecords', 'Measure', 'ListObjects', 'FoundBroken', 'PrepareUndo', 'FindEarlier',

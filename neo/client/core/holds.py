@@ -1,0 +1,115 @@
+"""The history that this client needs, and automatic packs must keep (docs/design/policies.md)."""
+import logging
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any
+from weakref import ref
+
+from ...cluster.ids import tid_text
+from ...cluster.node import Peer, handles
+from ...protocol.packets import HoldHistory, OldestSnapshot
+from ...protocol.types import MAX_TID, HoldKind, NodeKind
+from .operation import Operation
+from .primary_requests import PrimaryRequest
+
+if TYPE_CHECKING:
+    from .client import Client
+
+
+class Snapshot:
+    """Holds the history at `tid`, which may be raised at any time, until it is released or is no
+    longer referenced.  Neither needs a lock."""
+
+    def __init__(self, tid: int) -> None:
+        self.tid = tid
+
+    def release(self) -> None:
+        self.tid = MAX_TID
+
+    def __enter__(self) -> 'Snapshot':
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.release()
+
+
+class Holds:
+    """A core passes these on to the one that replaces it.  `connections()` returns the tids at
+    which the application's open connections read."""
+
+    def __init__(self) -> None:
+        self.connections: Callable[[], Iterable[int]] = tuple
+        self.standing: dict[int, HoldHistory] = {}      # by kind: repeated to each primary
+        self._snapshots: list[ref[Snapshot]] = []
+        self._since: dict[tuple[int, Any], float] = {}  # when each first held a pack back
+        self._expired: set[tuple[int, Any]] = set()
+
+    def add(self, snapshot: Snapshot) -> None:
+        self._snapshots = [*[ref(it) for it in self._open()], ref(snapshot)]
+
+    def _open(self) -> list[Snapshot]:
+        return [it for it in [weak() for weak in self._snapshots] if it and it.tid < MAX_TID]
+
+    def oldest(self, client: 'Client', wanted: int, limit: int) -> OldestSnapshot.Answer:
+        # The next tid is read first: a connection that begins meanwhile does not read below it.
+        found = [(client.next_snapshot(), None), *[(tid, None) for tid in self.connections()],
+                 *[(it.tid, id(it)) for it in self._open()]]
+        self._since = {it: self._since.get(it, client.now) for it in found
+                       if it[0] < wanted or it in self._since}
+        expired = {it for it, since in self._since.items() if client.now - since >= limit}
+        for tid in sorted({tid for tid, _ in expired - self._expired}):
+            client.log('the snapshot at %s has held back packs for %d s, and is no longer'
+                       ' protected: close idle connections, or abort their transactions',
+                       tid_text(tid), limit, level=logging.WARNING)
+        self._expired = expired
+        since = min([at for it, at in self._since.items() if it not in expired], default=client.now)
+        return OldestSnapshot.Answer(
+            min([it[0] for it in found if it not in expired], default=MAX_TID),
+            max(0, int(client.now - since)))
+
+    def repeat(self, client: 'Client') -> None:
+        """Report the standing holds to a new primary."""
+        for packet in self.standing.values():
+            if client.primary.knows(packet):
+                client.ask(client.primary, packet, Unawaited())
+
+
+class Unawaited(Operation):
+
+    __slots__ = ()
+
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+        pass
+
+    refused = answered
+
+    def lost(self, client: 'Client', peer: Peer) -> None:
+        pass
+
+
+class HoldRequest(PrimaryRequest):
+    """When it has succeeded, the client's table shows every pack that ignores the hold.  An older
+    primary orders no packs by itself."""
+
+    __slots__ = 'packet',
+
+    def __init__(self, packet: HoldHistory) -> None:
+        super().__init__()
+        self.packet = packet
+
+    def resume(self, client: 'Client') -> None:
+        if self.packet.tid is None:
+            client.holds.standing.pop(self.packet.kind, None)
+        elif self.packet.kind != HoldKind.SNAPSHOT:
+            client.holds.standing[self.packet.kind] = self.packet
+        super().resume(client)
+
+    def send(self, client: 'Client') -> None:
+        if client.primary.knows(self.packet):
+            client.ask(client.primary, self.packet, self)
+        else:
+            self.succeed(client)
+
+
+@handles(OldestSnapshot, sender=NodeKind.MASTER)
+def oldest_snapshot(client: 'Client', peer: Peer, packet: OldestSnapshot, request_id: int) -> None:
+    client.answer(peer, request_id, client.holds.oldest(client, packet.wanted, packet.limit))

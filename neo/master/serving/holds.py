@@ -1,0 +1,221 @@
+"""What holds automatic packs back (docs/design/policies.md, "Automatic packs").
+
+A hold at a tid keeps everything that is needed to read the database at that tid or later.  Backups
+and standbys report theirs.  Clients are asked for their snapshots just before a pack.
+"""
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from ...cluster.context import Gathering
+from ...cluster.ids import tid_at
+from ...cluster.node import Node, Peer, Refused, handles, refused
+from ...cluster.policies import KEEP_HISTORY, POLICIES
+from ...cluster.roles import READER
+from ...protocol.limits import MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
+from ...protocol.packets import HoldHistory, Identify, OldestSnapshot
+from ...protocol.types import MAX_TID, ErrorCode, HoldKind, NodeKind
+from ..backups import Backups
+from ..members import Members
+from ..notes import Notes
+from ..status import SERVING
+from ..tables import Tables
+from .tids import Clock, Transactions
+
+if TYPE_CHECKING:
+    from ..node import Master
+
+NOTE = 'standbys'               # key, tid and time of each
+NOTE_EVERY = 60.0               # seconds; an older note holds more
+AWAY = 16                       # holds of disconnected clients that are kept apart
+
+
+class Hold(NamedTuple):
+    """A hold is ignored from the time `until` on.  If that is the end of a `limit`, in seconds, the
+    operator is warned before."""
+    holder: str
+    tid: int
+    until: float = float('inf')
+    limit: float = 0.0
+
+
+class Progress(NamedTuple):
+    """A copy has everything up to `tid`; it last advanced, or lacked nothing, at `time`."""
+    tid: int
+    time: float
+
+
+class Holds:
+    """The holds of one term."""
+
+    def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
+                 clock: Clock, backups: Backups, notes: Notes, limits: HoldLimits) -> None:
+        self._node, self._members, self._tables = node, members, tables
+        self._transactions, self._clock, self._backups = transactions, clock, backups
+        self._notes, self._limits = notes, limits
+        self._snapshots: dict[Peer, Hold] = {}
+        self._running: dict[Peer, Progress] = {}        # backups and exports
+        self._importers: dict[Peer, None] = {}
+        numbers = notes.get(NOTE)[:3 * MAX_STANDBYS]
+        self._standbys = {key: Progress(tid, min(time, self.now())) for key, tid, time in zip(
+            numbers[::3], numbers[1::3], numbers[2::3])}
+        self._noted = 0.0
+        self._away: list[Hold] = []     # ordered by `until` and by tid
+        if transactions.last_told:
+            self._leave('clients that may still reconnect', 0)
+
+    def now(self) -> float:
+        return self._clock.cautious_time()
+
+    # -- what is held ---------------------------------------------------------------------------
+    def copies(self) -> list[Hold]:
+        """Return the holds of backups and standbys, including those beyond their limit."""
+        limits, last = self._limits, self._backups.last
+        kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
+
+        def hold(holder: str, tid: int, time: float, limit: float) -> Hold:
+            return Hold(holder, tid, time + kept + limit, limit)
+        return [
+            *([hold('the last backup', last.tid, last.time, limits.backup)] if last else []),
+            *[hold('the backup or export by ' + self._members.describe(peer.id), *it, limits.backup)
+              for peer, it in self._running.items()],
+            *[hold('standby %08x' % key, *it, limits.standby)
+              for key, it in self._standbys.items()]]
+
+    def clients(self) -> list[Hold]:
+        """Return the holds of clients, as of the last `poll`."""
+        return [*[it for it in self._away if it.until > self.now()],
+                *[Hold('the import by ' + self._members.describe(peer.id), 0)
+                  for peer in self._importers],
+                *map(self._of_client, self._members.clients.values())]
+
+    def _of_client(self, peer: Peer) -> Hold:
+        name = self._members.describe(peer.id)
+        if not peer.knows(OldestSnapshot):
+            return Hold('%s, a client older than NEO 2.2' % name,
+                        tid_at(max(0.0, self.now() - self._limits.older_client)))
+        return self._snapshots.get(peer) or Hold('a snapshot of ' + name, 0)
+
+    def for_copies(self) -> int:
+        """Return the tid up to which all backups and standbys have everything, or MAX_TID."""
+        now = self.now()
+        return min([it.tid for it in self.copies() if it.until > now], default=MAX_TID)
+
+    def horizon(self) -> int:
+        """Return the highest tid up to which an automatic pack may remove history.  Without a
+        recent `poll` it is lower than necessary, but still safe."""
+        return min([self.for_copies(), *[it.tid for it in self.clients()]])
+
+    def poll(self, wanted: int, then: Callable[[], None]) -> None:
+        """Ask all clients for their snapshots below `wanted`, and call `then` once: when all have
+        answered, or after a timeout.  The term may have ended by then."""
+        def done(node: Node, answers: dict[Peer, Any]) -> None:
+            then()
+
+        def expired(node: Node) -> None:
+            if asking.waiting:
+                asking.cancel()
+                then()
+        question = OldestSnapshot(wanted, int(self._limits.snapshot))
+        asking = Asking(self._node, {
+            peer: question for peer in self._members.clients.values()
+            if peer.knows(question) and not peer.silent}, done, self._answered)
+        if asking.waiting:      # one timer for each caller
+            self._node.set_timer('snapshots for ' + then.__qualname__,
+                                 self._node.now + PEER_TIMEOUT / 4, expired)
+
+    def _answered(self, peer: Peer, answer: OldestSnapshot.Answer) -> None:
+        if peer in self._snapshots:
+            limit = self._limits.snapshot
+            self._snapshots[peer] = Hold(
+                self._snapshots[peer].holder, answer.tid, self.now() + limit - answer.age, limit)
+
+    # -- clients --------------------------------------------------------------------------------
+    def joined(self, peer: Peer, packet: Identify, last_shown: int) -> None:
+        """A client that has been connected before may have snapshots of any age."""
+        self._snapshots[peer] = Hold('a snapshot of ' + self._members.describe(peer.id),
+                                     last_shown if packet.cluster_id is None else 0)
+
+    def lost(self, peer: Peer) -> None:
+        """Keep a client's holds while it may reconnect, and ask for the outcome of its commits."""
+        tid = self._of_client(peer).tid
+        if peer in self._running:
+            tid = min(tid, self._running.pop(peer).tid)
+        self._leave('%s, which may still reconnect' % peer.id,
+                    0 if peer in self._importers else tid)
+        self._snapshots.pop(peer, None)
+        self._importers.pop(peer, None)
+
+    def imported(self) -> None:
+        """An import may continue after a pause."""
+        self._leave('an import', 0)
+
+    def _leave(self, holder: str, tid: int) -> None:
+        if tid < MAX_TID:
+            away = [it for it in self._away if it.until > self.now() and it.tid < tid]
+            if len(away) == AWAY:
+                holder, tid = away.pop()[:2]
+            self._away = [*away, Hold(holder, tid, self.now() + self._limits.reconnect)]
+
+    def hold(self, peer: Peer, packet: HoldHistory) -> None:
+        """Raises Refused."""
+        tid = packet.tid
+        if packet.kind == HoldKind.SNAPSHOT:
+            before = self._of_client(peer)
+            self._snapshots[peer] = before._replace(
+                tid=MAX_TID if tid is None else min(tid, before.tid))
+        elif packet.kind == HoldKind.STANDBY:
+            self._hold_for_standby(packet.key, tid)
+        elif tid is None:
+            (self._running if packet.kind == HoldKind.BACKUP else self._importers).pop(peer, None)
+        elif packet.kind == HoldKind.BACKUP:
+            self._running[peer] = self._advanced(self._running.get(peer), tid)
+        elif peer.role == READER:
+            raise Refused(ErrorCode.READ_ONLY, "this client's certificate is read-only")
+        else:
+            self._importers[peer] = None
+
+    def _advanced(self, before: Progress | None, tid: int) -> Progress:
+        if before is not None and before.tid == tid < self._transactions.last_told:
+            return before
+        return Progress(tid, self.now())
+
+    def _hold_for_standby(self, key: int, tid: int | None) -> None:
+        before, now = self._standbys.get(key), self.now()
+        if tid is None:
+            self._standbys.pop(key, None)
+        else:
+            if before is None and len(self._standbys) >= MAX_STANDBYS:
+                oldest = min(self._standbys, key=lambda key: self._standbys[key].time)
+                if now - self._standbys[oldest].time < self._limits.standby:
+                    raise refused('the history is already held for %d standbys, which is the limit',
+                                  MAX_STANDBYS)
+                del self._standbys[oldest]
+            self._standbys[key] = self._advanced(before, tid)
+        # Only the time changes in an idle cluster.
+        every = NOTE_EVERY if tid not in self._notes.get(NOTE) else self._limits.standby / 100
+        if before is None or tid is None or tid < before.tid or now - self._noted >= every:
+            self._noted = now
+            self._notes.put(NOTE, *[number for key, it in self._standbys.items()
+                                    for number in (key, it.tid, int(it.time))])
+
+
+class Asking(Gathering):
+    """Passes on each answer at once, so that a hold that follows it is not overwritten."""
+
+    __slots__ = '_on_answer',
+
+    def __init__(self, node: Node, questions: dict[Peer, Any], done: Callable[..., None],
+                 on_answer: Callable[[Peer, Any], None]) -> None:
+        self._on_answer = on_answer
+        super().__init__(node, questions, done)
+
+    def answered(self, node: Node, peer: Peer, answer: Any) -> None:
+        if type(answer) is OldestSnapshot.Answer:
+            self._on_answer(peer, answer)
+        super().answered(node, peer, answer)
+
+
+@handles(HoldHistory, sender=NodeKind.CLIENT, phase=SERVING)
+def hold_history(master: 'Master', peer: Peer, packet: HoldHistory, request_id: int) -> None:
+    master.serving.holds.hold(peer, packet)
+    master.answer(peer, request_id, HoldHistory.Answer())
