@@ -1,7 +1,7 @@
 """Space usage: bytes by class, and the largest transactions.
 
-Records are read in pages, within the storages' background share, and only counted; no pickle is
-loaded. docs/design/operators.md explains why the client does this."""
+The storages add up their records page by page, within their background share; no pickle is loaded.
+docs/design/operators.md explains the design."""
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -11,21 +11,30 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from ..cluster.partition_table import PartitionTable
-from ..cluster.references import class_name
 from ..protocol.limits import TOP_CLASSES
-from ..protocol.types import CHUNKS, Encoding, StoredRecord, as_label
+from ..protocol.types import MAX_ID, as_label
 from .access import Access
 from .blobs import record as blob_record
 from .core.client import Client
+from .core.reads.sums import PLACE, ObjectSums, RevisionSums, Sum
 from .history import History
-from .iteration import Asked, Objects, Revisions, merged
+from .iteration import Asked, merged
 
 OTHERS = '(others)'             # the name of all classes beyond TOP_CLASSES
 SHOWN_EVERY = 500               # records
-BLOB = Encoding.BLOB
 
-# Called with the number of records read so far, and the last record.
-Watcher = Callable[[int, StoredRecord], None]
+# Called with the number of records counted so far, and the tid that a scan of revisions is at.
+Watcher = Callable[[int, int], None]
+
+
+class Scan(NamedTuple):
+    """A `fetch` of iteration.py."""
+    page: Callable[[tuple[int, ...], Any], Any]     # returns the read for partitions and a position
+    stop: int
+    order: Callable[[Sum], Any] = PLACE
+
+    def __call__(self, core: Client, partitions: tuple[int, ...], position: Any) -> Any:
+        return core.attempt(self.page(partitions, position))
 
 
 @dataclass(slots=True)
@@ -59,30 +68,28 @@ class Usage:
         self._largest: list[Written] = []               # a heap
 
     def count_current(self, watch: Watcher) -> None:
-        for usage, size in self._objects(self.last_tid + 1, watch):
-            usage.objects += 1
+        for usage, objects, size in self._objects(self.last_tid + 1, watch):
+            usage.objects += objects
             usage.current += size
 
     def count_former(self, since: int, watch: Watcher) -> None:
         """Count the objects as they were before tid `since`; meaningless after a later pack."""
-        for usage, size in self._objects(min(since, self.last_tid + 1), watch):
-            usage.former_objects += 1
+        for usage, objects, size in self._objects(min(since, self.last_tid + 1), watch):
+            usage.former_objects += objects
             usage.former += size
 
     def count_history(self, start: int, since: int, keep: int, watch: Watcher) -> None:
         """Count the revisions from tid `start` on.  Those from `since` on count as growth, and the
         `keep` largest of their transactions are kept."""
-        records = self._scan(Revisions(self.last_tid + 1, background=True), (start, None), watch)
-        for tid, written in groupby(records, attrgetter('tid')):
+        stop = self.last_tid + 1
+        scan = Scan(lambda partitions, at: RevisionSums(partitions, at[0], at[1], stop), stop)
+        for tid, written in groupby(self._scan(scan, (start, None), watch), attrgetter('tid')):
             objects, sizes = 0, dict[str, int]()
-            for record in written:
-                if record.oid >= CHUNKS:
-                    continue
-                objects += 1
-                # Neither a deletion nor an undo has bytes of its own.
-                if record.data is not None and record.data_tid is None:
-                    name, usage, size = self._measure(record)
-                    usage.revisions += 1
+            for found in written:
+                objects += found.records
+                if found.name is not None:
+                    name, usage, size = self._measure(found)
+                    usage.revisions += found.records
                     usage.stored += size
                     sizes[name] = sizes.get(name, 0) + size
             if tid >= since and sizes:
@@ -102,26 +109,26 @@ class Usage:
         """Return the committed partition table, which records the packs."""
         return self._history.table()
 
-    def _objects(self, before: int, watch: Watcher) -> Iterator[tuple[ClassUsage, int]]:
-        for record in self._scan(Objects(before, background=True), 0, watch):
-            if record.oid >= CHUNKS:        # they come last, and were counted with their blobs
-                return
-            if record.data is not None:
-                yield self._measure(record)[1:]
+    def _objects(self, before: int, watch: Watcher) -> Iterator[tuple[ClassUsage, int, int]]:
+        scan = Scan(lambda partitions, start: ObjectSums(partitions, start, before), MAX_ID)
+        for found in self._scan(scan, 0, watch):
+            _, usage, size = self._measure(found)
+            yield usage, found.records, size
 
-    def _scan(self, fetch: Any, position: Any, watch: Watcher) -> Iterator[StoredRecord]:
-        records = merged(partial(Asked, self._access), self._history.groups(), fetch, position)
-        for number, record in enumerate(records):
-            if not number % SHOWN_EVERY:
-                watch(number, record)
-            yield record
+    def _scan(self, scan: Scan, position: Any, watch: Watcher) -> Iterator[Sum]:
+        counted = shown = 0
+        for found in merged(partial(Asked, self._access), self._history.groups(), scan, position):
+            if counted >= shown:
+                watch(counted, found.tid)
+                shown = counted + SHOWN_EVERY
+            counted += found.records
+            yield found
 
-    def _measure(self, record: Any) -> tuple[str, ClassUsage, int]:
-        """Return the record's class name, the usage of that class, and the record's size."""
-        encoding, data = record.encoding, record.data
-        name = class_name(encoding, data)
+    def _measure(self, found: Sum) -> tuple[str, ClassUsage, int]:
+        """Return the class name, the usage of that class, and the size of the records."""
+        name = found.name or ''
         if name not in self.classes:
             name = name if len(self.classes) < TOP_CLASSES else OTHERS
             self.classes.setdefault(name, ClassUsage())
-        size = len(data) + (blob_record.parse(data).size if encoding == BLOB else 0)
+        size = found.bytes + (blob_record.parse(found.blob.data).size if found.blob else 0)
         return name, self.classes[name], size

@@ -15,9 +15,9 @@ from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checks
                     New, NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid, Optional, Origin,
                     Pack, Packing, Part, PolicyStatus, ProtectionType, Record, RecordPosition,
                     Revision, RowCopy, RowTid, Rows, Session, SlowOperation, Span, Spent,
-                    StorageActivity, StorageId, StoredMetadata, StoredRecord, Table, TableKey, Term,
-                    Text, Tid, Time, Trail, Ttid, Undone, Unfinished, Unreached, Upstream, Uuid,
-                    Vitals)
+                    StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal, Table,
+                    TableKey, Term, Text, Tid, Time, Trail, Ttid, Undone, Unfinished, Unreached,
+                    Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -1250,6 +1250,38 @@ class OldestSnapshot:
     class Answer:
         tid: Tid                    # no snapshot, open or future, is older
         age: Count                  # the longest time that one has held packs back, in seconds
+
+
+# -- space usage ----------------------------------------------------------------------------
+@request(code=290, route='client -> storage', since=3)
+class SumObjects:
+    """Read a page as `ListObjects` does in the background, and add up its objects by class.
+    `records` are those whose class or size only a client can tell, such as blobs."""
+    start: Oid
+    before: Tid
+    rows: Rows
+
+    class Answer:
+        names: List(Label)
+        subtotals: List(Subtotal)
+        records: List(StoredRecord)
+        next: Optional(Oid)
+
+
+@request(code=291, route='client -> storage', since=3)
+class SumRecords:
+    """Read a page as `ListRecords` does in the background, and add up its revisions by transaction
+    and class.  `records` are as in `SumObjects`."""
+    start: Tid
+    after_oid: Optional(Oid)
+    stop: Tid
+    rows: Rows
+
+    class Answer:
+        names: List(Label)
+        subtotals: List(Subtotal)
+        records: List(StoredRecord)
+        next: Optional(RecordPosition)
 
 
 # -- automatic garbage collection -----------------------------------------------------------

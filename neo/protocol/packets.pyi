@@ -5,8 +5,8 @@ from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, C
                     DiskUse, Durations, Filling, Found, Imported, Lag, Loaded, Member, Metadata,
                     NodeInfo, Note, ObjectSerial, Origin, Pack, Packing, PolicyStatus, Record,
                     RecordPosition, Revision, RowCopy, RowTid, SlowOperation, Span, Spent,
-                    StorageActivity, StoredMetadata, StoredRecord, Table, TableKey, Type, Undone,
-                    Unfinished, Unreached, Upstream, Vitals)
+                    StorageActivity, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Type,
+                    Undone, Unfinished, Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -711,3 +711,24 @@ class OldestSnapshot(_Packet):
     class Answer(_Packet):
         tid: int
         age: int
+
+class SumObjects(_Packet):
+    start: int
+    before: int
+    rows: tuple[int, ...]
+    class Answer(_Packet):
+        names: tuple[str, ...]
+        subtotals: tuple[Subtotal, ...]
+        records: tuple[StoredRecord, ...]
+        next: int | None
+
+class SumRecords(_Packet):
+    start: int
+    after_oid: int | None
+    stop: int
+    rows: tuple[int, ...]
+    class Answer(_Packet):
+        names: tuple[str, ...]
+        subtotals: tuple[Subtotal, ...]
+        records: tuple[StoredRecord, ...]
+        next: RecordPosition | None

@@ -508,6 +508,9 @@ Found = Struct('Found', """The last revision of an object in a snapshot.""",
                oid=Oid, tid=Tid, encoding=EncodingType, checksum=Checksum, data=Data)
 ObjectSerial = Struct('ObjectSerial', """An object, and the tid of one of its revisions.""",
                       oid=Oid, serial=Tid)
+Subtotal = Struct('Subtotal', """The number and stored size of the records of one class, from `oid`
+on.  `name` is an index into a list of class names, or None for deletions and undos.""",
+                  tid=Tid, oid=Oid, name=Optional(Count), records=Count, bytes=Count)
 Revision = Struct('Revision', """An entry in an object's history; `size` is the stored size in
 bytes.""", tid=Tid, size=Count)
 Undone = Struct('Undone', """The effect of an undo on one object: the tid of its `current` revision,

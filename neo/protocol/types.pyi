@@ -617,6 +617,19 @@ class ObjectSerial(NamedTuple):
     @staticmethod
     def as_version(version: int, value: ObjectSerial) -> Any: ...
 
+class Subtotal(NamedTuple):
+    tid: int
+    oid: int
+    name: int | None
+    records: int
+    bytes: int
+    @staticmethod
+    def of(value: Any) -> Subtotal: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Subtotal: ...
+    @staticmethod
+    def as_version(version: int, value: Subtotal) -> Any: ...
+
 class Revision(NamedTuple):
     tid: int
     size: int

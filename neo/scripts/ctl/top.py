@@ -17,7 +17,7 @@ from ...ctl import top
 from ...ctl.top import Data
 from ...migrate.progress import Line
 from ...protocol.packets import DescribeCluster, DescribeConflicts
-from ...protocol.types import MAX_TIME, StoredRecord
+from ...protocol.types import MAX_TIME
 from ...runtime.ask import NoAnswer
 from .packing import DAY
 from .truncation import masters
@@ -124,26 +124,25 @@ class Steps:
         self._begun = 0
 
     def objects(self, name: str, total: int) -> Watcher:
-        return self._next(name, lambda read, record: (read / max(total, 1), ''))
+        return self._next(name, lambda read, tid: (read / max(total, 1), ''))
 
     def history(self, last_tid: int) -> Watcher:
         """Measure progress by commit time, since the number of revisions is unknown."""
         first = None
 
-        def place(read: int, record: StoredRecord) -> tuple[float, str]:
+        def place(read: int, tid: int) -> tuple[float, str]:
             nonlocal first
-            at = time_of(record.tid)
+            at = time_of(tid)
             first = at if first is None else first
             return (at - first) / max(time_of(last_tid) - first, 1e-6), ', at ' + utc(at)
         return self._next('history', place)
 
-    def _next(self, name: str,
-              place: Callable[[int, StoredRecord], tuple[float, str]]) -> Watcher:
+    def _next(self, name: str, place: Callable[[int, int], tuple[float, str]]) -> Watcher:
         self._begun += 1
         step = 'step %d of %d, %s' % (self._begun, self._number, name)
 
-        def watch(read: int, record: StoredRecord) -> None:
-            part, where = place(read, record)
+        def watch(read: int, tid: int) -> None:
+            part, where = place(read, tid)
             if self._line.is_due():
                 self._line.show('%s: %d%%, %d read%s' % (step, min(99, 100 * part), read, where))
         return watch

@@ -3,7 +3,7 @@ what a client scans in the background no more than its share."""
 import pytest
 
 from neo.protocol.limits import FILL_BUSY
-from neo.protocol.packets import ListObjects, ListRecords, NodesChanged
+from neo.protocol.packets import ListObjects, ListRecords, NodesChanged, SumObjects, SumRecords
 from neo.protocol.types import NO_PACK, Address, NodeInfo, NodeKind, NodeState
 from neo.storage.replication.throttle import SCAN, SEND
 
@@ -98,3 +98,18 @@ def test_a_scan_does_not_wait_for_itself(script, scan):
     scanner = script.client('C2')
     for _ in range(3):
         assert scanner.answer_to(scanner.say(scan)).records
+
+
+@pytest.mark.parametrize('scan', [SumRecords(1, None, 101, ROWS), SumObjects(0, 101, ROWS)])
+def test_sums_replace_the_records_and_get_the_background_share(script, scan):
+    scanner = script.client('C2')
+    answer = scanner.answer_to(scanner.say(scan))
+    assert not answer.records
+    assert [(it.oid, it.records, it.bytes) for it in answer.subtotals] == [
+        (1, 1, len(record(1).data))]
+    later = scanner.say(scan)
+    script.now += .05
+    script.fire(SCAN)
+    assert not scanner.answer_to(later)
+    script.wait(.11)
+    assert scanner.answer_to(later) == answer

@@ -77,8 +77,8 @@ class Read(Operation):
         if peer is None:
             self.nowhere(client, candidates)
         else:
-            self.sent(client)
             self.peer, self.asked = peer, client.now
+            self.sent(client)
             client.ask(peer, self.packet, self)
 
     def nowhere(self, client: 'Client', candidates: Sequence[str]) -> None:
@@ -124,7 +124,7 @@ class Read(Operation):
                 return
 
     def sent(self, client: 'Client') -> None:
-        """Called just before sending, while `packet` can still be changed."""
+        """Called just before sending to `peer`, while `packet` can still be changed."""
 
     def lacks(self, client: 'Client') -> Any:
         if client.phase != self.phase:
