@@ -1,14 +1,17 @@
 """Clusters with the placement `runs` whose storages hold different partitions."""
 import json
 import time
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 
+from ...cluster.partition_table import PartitionTable
 from ..daemons import Cluster
 from ..former import Releases, is_there
+from ..full_disk import SmallDisk
 from .copies import check_copies, stop, wait_complete
 
 GROUPS, SIZE = 12, 70       # more than one run in each partition
@@ -94,3 +97,23 @@ def test_a_cluster_created_with_a_storage_of_the_previous_release_gets_modulo() 
             cluster.master.arguments += ['--placement', 'runs']
             cluster.master.start()
             cluster.wait_log(cluster.master, 'this one keeps modulo')
+
+
+def test_zones_and_disk_sizes(tmp_path: Path) -> None:
+    """The east holds one copy of everything, and the west shares the other by its disks."""
+    with ExitStack() as stack:
+        disks = [stack.enter_context(closing(SmallDisk(tmp_path / str(number), size << 20)))
+                 for number, size in enumerate([200, 200, 600])]
+        cluster = Cluster(storages=3, replicas=1, admin=True, start=False,
+                          databases=[disk.folder + '/data.sqlite' for disk in disks])
+        stack.callback(cluster.close)
+        for storage, label in zip(cluster.storages, ['east/a', 'west/b', 'west/c']):
+            storage.arguments += ['--topology', label]
+        cluster.start()
+        cluster.wait_running()
+        wait_complete(cluster)
+        found = cluster.describe()
+        table = PartitionTable.unpack(found.table)
+        assert {info.topology: len(table.rows_of(info.id)) for info in found.nodes
+                if info.topology} == {'east/a': 12, 'west/b': 3, 'west/c': 9}
+        assert 'any 1 storage, any 1 machine, any 1 zone' in cluster.ctl('print', 'summary')[0]
