@@ -4,22 +4,26 @@ The table says up to which tid, and by then no client needs those revisions.  Th
 which ones to remove (`pack` in engine/interface.py).
 
 A readable partition is packed at once; an out-of-date one after it has been replicated, and before
-it becomes readable.  The progress is durable with the next commit.
+it becomes readable.  The progress is durable with the next commit.  A partition that still is as an
+earlier pack left it needs no scan of all keys (pack_bases.py).
 """
+import logging
 from collections.abc import Callable, Collection
 
 from ..cluster.facts import packed_so_far
 from ..cluster.ids import tid_text
 from ..cluster.partition_table import PartitionTable
+from ..cluster.policies import KEEP_HISTORY, POLICIES
 from ..protocol import limits
 from ..protocol.packets import PackProgress
 from ..protocol.types import CHUNKS, MAX_ID, NO_PACK, ClusterState, Pack
 from .base import StorageBase
 from .commit.transactions import Transactions
 from .conditions import Conditions
-from .engine.interface import BrokenData
+from .engine.interface import BrokenData, Packed
 from .full_disk import Space
-from .replication.damage import Damage
+from .pack_bases import COLLECTED, SCAN, WRITTEN, PackBases
+from .replication.damage import Damage, Place
 from .replication.watermarks import Cells
 
 PACK = 'pack'                   # background work
@@ -45,10 +49,12 @@ class PackSlices:
         self._early: frozenset[int] = frozenset()       # packed although they are incomplete
         # Partitions in progress, the last revision visited, and how many were removed.
         self._active, self._after, self._removed = node.state.packing
+        self._bases = PackBases(node.state)
         # An older release may have finished this pack, or replicated packed partitions.
         table = node.state.in_force
         if self.pack != NO_PACK and (table.term, table.ptid) != node.state.marked:
             node.state.put(unmarked=self.pack)
+            self._bases.forget_all()
         node.engine.unmarked_pack = Pack(*node.state.unmarked)
 
     def lacks(self, partitions: Collection[int]) -> bool:
@@ -66,6 +72,7 @@ class PackSlices:
             self._node.state.put(passed=())
         if self.pack != NO_PACK:
             self._node.state.put(marked=tuple(table.key))
+        self._bases.keep(self._packable())
         self._reset(self._done.union(self._active).difference(self._packable()))
         self.resume()
 
@@ -88,6 +95,7 @@ class PackSlices:
             self._early = self._early.union(cells.complete).difference(cells.copied)
 
     def _reset(self, partitions: Collection[int]) -> None:
+        self._bases.forget(partitions)
         self._done = self._done.difference(partitions)
         self._active = tuple([it for it in self._active if it not in partitions])
         self._save()
@@ -95,6 +103,7 @@ class PackSlices:
     def replicated_further(self, partitions: Collection[int]) -> None:
         """Pack these again, unless the new data is later than the pack or has no room yet."""
         again = set(partitions).difference(self._early, self._complete())
+        self._bases.forget(again)
         if not self._done.union(self._active).isdisjoint(again):
             self._reset(again)
             self.resume()
@@ -110,7 +119,7 @@ class PackSlices:
             return
         self._make_room()
         if not self._active:
-            self._active, self._after = tuple(sorted(self._packable() - self._done)), START
+            self._active, self._after = self._bases.begin(self._packable() - self._done), START
         if self._active:
             node.want_slices(PACK)
             return
@@ -125,8 +134,12 @@ class PackSlices:
         self._node.no_slices(PACK)
 
     # -- doing it -------------------------------------------------------------------------------
-    def repaired(self) -> None:
-        """Pack again where corrupt data was in the way."""
+    def repaired(self, place: Place | None = None) -> None:
+        """Pack again where corrupt data was in the way.  Without a `place`, it was anywhere."""
+        if place is None:
+            self._bases.forget_all()
+        elif place[1] is not None:
+            self._bases.forget([self._damage.partition(place)])
         partitions = self._to_be_packed_again()
         if partitions:
             self._forget_passed(partitions)
@@ -146,25 +159,54 @@ class PackSlices:
         if not self.pack.tid:           # adopted from the source of a copy: nothing is removed
             self._finish()
             return
+        if self._bases.stage != SCAN:
+            self._pack_changes(amount)
+            return
         try:
-            next, removed, oids = node.engine.pack(
+            packed = node.engine.pack(
                 self._after, self.pack, node.placement, self._active,
                 min(amount, self._careful or amount))
         except BrokenData as error:
             self._conditions.broken(error)
-            next = self._skip_corrupt()
+            next: tuple[int, ...] | None = self._skip_corrupt()
         else:
-            self._transactions.current.changed(oids, None)
-            self._removed += removed
+            next = self._count(packed)
             self._step, self._careful = 1, self._careful and 2 * self._careful
         if next is None:
             self._finish()
         else:
-            self._after = tuple(next)
+            self._after = next[0], next[1]
             self._save()
             if node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
                 # The share of the oids is the best estimate there is.
                 self._report(min(999, 1000 * self._after[0] // (node.engine.last_oid() + 1)))
+
+    def _pack_changes(self, amount: int) -> None:
+        node, bases = self._node, self._bases
+        method = node.engine.pack_written if bases.stage == WRITTEN else node.engine.pack_collected
+        try:
+            next = self._count(method(bases.after, self.pack, node.placement, self._active, amount))
+        except BrokenData as error:
+            self._conditions.broken(error)
+            bases.advance(SCAN, ())     # which can skip corrupt data
+        else:
+            if next is not None:
+                bases.advance(bases.stage, tuple(next))
+            elif bases.stage == WRITTEN and bases.may_collect(self.pack):
+                bases.advance(COLLECTED, (-1,))
+            else:
+                self._finish()
+                return
+        self._save()
+        if node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
+            self._report(bases.thousandths(self.pack))
+
+    def _count(self, packed: Packed) -> tuple[int, ...] | None:
+        """Account for what was removed, and return where to continue."""
+        self._transactions.current.changed(packed.oids, None)
+        self._removed += packed.removed
+        next: tuple[int, ...] | None = packed.next
+        return next
 
     def _skip_corrupt(self) -> tuple[int, int] | None:
         """Return where to continue, so that little but the corrupt data stays unpacked."""
@@ -180,8 +222,14 @@ class PackSlices:
         return (oid, 0) if oid <= MAX_ID else None
 
     def _finish(self) -> None:
-        self._node.log('packed %d partitions up to %s: %d revisions were removed',
-                       len(self._active), tid_text(packed_so_far(self.pack)), self._removed)
+        node = self._node
+        is_routine = self._bases.stage != SCAN and (
+            POLICIES[KEEP_HISTORY].active(node.table.policies) is not None)
+        node.log('packed %d partitions up to %s: %d revisions were removed', len(self._active),
+                 tid_text(packed_so_far(self.pack)), self._removed,
+                 level=logging.DEBUG if is_routine else logging.INFO)
+        self._bases.forget(self._early.union(node.state.passed))
+        self._bases.finish(self._active, self.pack)
         partitions, again = set(self._active), self._to_be_packed_again()
         if again < partitions:          # else it would meet the same data again
             self._forget_passed(again)

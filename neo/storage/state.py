@@ -14,7 +14,7 @@ FORMATS = {NEO_2_0: 2, NEO_2_1: 3, NEO_2_2: 4}
 FORMAT = max(FORMATS.values())  # a higher one was written by a later version
 TABLES = 'table', 'in_force'
 # Values that older releases do not read and must not ignore, with the first release that knows
-# each.  They may ignore `origins`, `passed`, `marked` and `unmarked`.
+# each.  They may ignore `origins`, `passed`, `marked`, `unmarked`, and those of incremental packs.
 OBSTACLES = {
     'broken': ('records are corrupt', NEO_2_1),
     'unnamed': ('records are corrupt', NEO_2_1),
@@ -57,6 +57,8 @@ class State:
         # (oid, tid) it goes on there, and how many revisions it has removed.
         'packed': (NO_PACK, ()),
         'packing': ((), (0, 0), 0),
+        'pack_bases': (None, ()),       # see pack_bases.py: timeline, ((Pack, partitions)…)
+        'pack_stage': (0, (), NO_PACK),     # likewise: stage, position and base of `packing`
         'passed': (),           # rows in which it had to leave something, as that was broken
         'marked': (),           # key of the last table in force under which undos were marked
         'unmarked': NO_PACK,    # the last types.Pack under an older release, which marks none
@@ -80,6 +82,8 @@ class State:
     origins: Any
     packed: Any
     packing: Any
+    pack_bases: Any
+    pack_stage: Any
     marked: Any
     unmarked: Any
     cells_packed: Any

@@ -3,7 +3,8 @@ from functools import wraps
 
 from .interface import METHODS
 
-READS = {'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history', 'last_oid',
+READS = {'metadata_tids', 'recorded',
+         'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history', 'last_oid',
          'last_tid', 'load', 'locked', 'measure', 'outlines', 'records', 'small', 'space', 'tid_of',
          'told', 'transactions', 'unused'}
 

@@ -26,9 +26,9 @@ be reserved."""
 # A revision; `has_data` is false for a deletion.
 Outline = namedtuple('Outline', 'tid encoding checksum has_data')
 
-Packed = namedtuple('Packed', 'next removed oids')
-Packed.__doc__ = """After what to go on, an (oid, tid), or None if nothing is left to be looked at;
-how many revisions were removed; the oids of deletions among them, which may have been current."""
+Packed = namedtuple('Packed', 'next removed oids tids', defaults=[()])
+Packed.__doc__ = """The position after which to continue, or None at the end; how many revisions
+were removed; the oids of deletions among them, which may have been current; and their tids."""
 
 SMALL = 4096        # bytes of data that a database keeps with the rest of a revision
 LOOKED_AT = 10      # revisions are looked at by a pack in the time in which one is removed
@@ -262,6 +262,29 @@ class Engine(ABC):
 
         About `amount` revisions are removed, and some more looked at, the first ones after `after`,
         an (oid, tid).  Returns a Packed.  BrokenData: nothing was removed."""
+
+    @abstractmethod
+    def pack_written(self, after, pack, placement, rows, amount):
+        """Do the same for the objects written after `after`, a (tid, oid), and up to `pack.tid`.
+        With `pack_collected`, this turns the result of an earlier pack into that of this one."""
+
+    @abstractmethod
+    def pack_collected(self, after, pack, placement, rows, amount):
+        """Do the same for the objects that have a COLLECTED deletion, after `after`, an (oid,)."""
+
+    # -- pruning --------------------------------------------------------------------------
+    @abstractmethod
+    def metadata_tids(self, start, stop, limit):
+        """Return the first `limit` tids that have metadata, intact or not: start <= tid < stop."""
+
+    @abstractmethod
+    def recorded(self, tids, placement, rows):
+        """Return those of the tids that have a record in these partitions, even a corrupt or a
+        hidden one."""
+
+    @abstractmethod
+    def prune(self, tids):
+        """Remove the metadata of these transactions.  BrokenData: nothing was removed."""
 
     # -- cleaning -------------------------------------------------------------------------
     @property

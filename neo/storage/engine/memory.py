@@ -9,9 +9,10 @@ from functools import partial, wraps
 
 from ...protocol.checksum import NO_DATA
 from ...protocol.limits import FREE_SPACE_RESERVE
-from ...protocol.types import MAX_ID, Encoding, Metadata, Record, RowTid, StoredMetadata, Unfinished
+from ...protocol.types import MAX_ID, Metadata, Record, RowTid, StoredMetadata, Unfinished
 from .hidden import Hidden
-from .interface import COPIED, LOOKED_AT, METHODS, BrokenData, EngineError, Packed, Space
+from .interface import COPIED, METHODS, BrokenData, EngineError, Space
+from .memory_packs import MemoryPacks
 from .memory_reads import MemoryReads, size_of
 from .memory_snapshots import MemorySnapshots
 
@@ -32,7 +33,7 @@ def _counted(method):
     return counted
 
 
-class MemoryEngine(MemoryReads):
+class MemoryEngine(MemoryReads, MemoryPacks):
     """`capacity` is in bytes of data and metadata; a commit of more fails, as on a full disk.
 
     Tests may set `full`: somebody else fills the disk, and what was promised, and the reserve, is
@@ -441,62 +442,6 @@ class MemoryEngine(MemoryReads):
 
     def hides(self, first, last):
         return self.needs_cleaning and bool(self._hidden.overlapping(first, last))
-
-    # -- packing --------------------------------------------------------------------------
-    def pack(self, after, pack, placement, rows, amount):
-        # Of the first object all revisions may have been looked at, of each other one has one.
-        first = bisect_left(self._oids, after[0])
-        found = ((oid, tid) for oid in self._oids[first:first + LOOKED_AT * amount + 1]
-                 for tid in sorted(self._revisions.get(oid, ())) if (oid, tid) > tuple(after))
-        removed, oids, before = 0, {}, after
-        for looked, (oid, tid) in enumerate(found, 1):
-            if placement.of_oid(oid) in rows and self._goes(oid, tid, pack):
-                if (tid, oid) in self.broken:
-                    if removed:
-                        return Packed(before, removed, tuple(oids))
-                    raise BrokenData('object %#x is corrupt at %#x' % (oid, tid), (tid, oid))
-                if self._is_deletion(oid, tid):
-                    oids[oid] = None
-                self._give_data(oid, tid)
-                self._drop_record(oid, tid)
-                removed += 1
-            before = oid, tid
-            if removed == amount or looked == LOOKED_AT * amount:
-                return Packed((oid, tid), removed, tuple(oids))
-        return Packed(None, removed, tuple(oids))
-
-    def _goes(self, oid, tid, pack):
-        visible = self._visible(oid)
-        counting = [other for other in visible
-                    if other <= pack.collected or not self._is_collected(oid, other)]
-        later = [other for other in counting if other > tid]
-        return tid in visible and (
-            bool(later) and later[0] <= pack.tid
-            or tid in counting and tid <= pack.tid and self._is_deletion(oid, tid)
-            or any(other <= pack.collected and self._is_collected(oid, other) for other in later))
-
-    def _is_collected(self, oid, tid):
-        return self._data[oid, tid][0] == Encoding.COLLECTED and self._is_deletion(oid, tid)
-
-    def _is_deletion(self, oid, tid):
-        _, _, data, data_tid = self._data[oid, tid]
-        return data is None and data_tid is None
-
-    def _give_data(self, oid, tid):
-        """To those that point to this one."""
-        for other in self._visible(oid):
-            before = self._data[oid, other]
-            if before[-1] == tid < other:
-                try:
-                    *found, _ = self._found(oid, other)
-                except BrokenData:
-                    continue            # it stays corrupt, until another copy repairs it
-                if found[-1] is None:
-                    self._mark_deletion(oid, other, tid)
-                else:
-                    revision = *found, None
-                    self._used += size_of(revision) - size_of(before)
-                    self._change_revision(oid, other, revision)
 
     # -- cleaning -------------------------------------------------------------------------
     def _make_room(self, first, tid):

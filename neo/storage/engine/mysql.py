@@ -253,6 +253,16 @@ class MysqlEngine(SqlEngine):
         self._space.maintain()
         return super().space()
 
+    def _as_set(self, oids):
+        return tuple(oids)
+
+    def _remove_packed(self, gone, special, amount):
+        """Keep the other recent objects: with `keep-history`, packs are frequent."""
+        for oid, _ in gone:
+            if special.touches_current(oid):
+                self._recent.forget(oid)
+        return super()._remove_packed(gone, special, amount)
+
     def _unused(self):
         return 0
 

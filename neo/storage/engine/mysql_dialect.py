@@ -6,7 +6,7 @@ import re
 
 from . import schema
 from .mysql_server import PART
-from .schema import COLLECTED, POINTING, STATEMENTS
+from .schema import AMONG, COLLECTED, POINTING, STATEMENTS
 
 COMMENT = 'NEO storage, schema '       # of our tables, followed by the version
 
@@ -18,7 +18,7 @@ SPECIAL = 'CASE WHEN %s THEN 2 WHEN %s THEN 1 END' % (COLLECTED, POINTING)
 INDEXES = {
     'PRIMARY': ('newest', 'older', 'history', 'objects', 'pack', 'special'),
     'obj_tid_oid': ('records', 'some_records', 'records_end', 'keys', 'some_keys',
-                    'records_between', 'first_record')}
+                    'records_between', 'first_record', 'written')}
 
 # In what is asked for each of many objects.  To find the last revision of one, MySQL would rather
 # go through all of another index, unless it has to keep to the order of both columns.
@@ -112,6 +112,17 @@ class MysqlDialect(schema.Dialect):
         pointing='SELECT oid, tid, encoding, checksum, data_tid, large FROM obj'
                  ' FORCE INDEX (obj_special_oid_tid)'
                  ' WHERE special IN (1, 2) AND oid = ? AND tid > ?',
+        # Only a literal list makes a server read one range of the index for each object.
+        keys_of=_by('PRIMARY', STATEMENTS['keys_of'].replace(AMONG, 'oid IN ?')),
+        special_of=_by('PRIMARY', STATEMENTS['special_of'].replace(AMONG, 'oid IN ?')),
+        pointing_of='SELECT oid, tid, encoding, checksum, data_tid, large FROM obj'
+                    ' FORCE INDEX (obj_special_oid_tid)'
+                    ' WHERE special IN (1, 2) AND oid IN ? AND tid > ?',
+        collected_oids='SELECT oid FROM obj FORCE INDEX (obj_special_oid_tid)'
+                       ' WHERE special = 2 AND oid > ? ORDER BY special, oid LIMIT ?',
+        recorded="SELECT t FROM JSON_TABLE(?, '$[*]' COLUMNS (t BIGINT PATH '$')) AS wanted"
+                 ' WHERE (SELECT oid FROM obj FORCE INDEX (obj_tid_oid)'
+                 f' WHERE tid = t AND {schema.OID_WANTED} LIMIT 1) IS NOT NULL',
         collected='SELECT COUNT(DISTINCT oid) FROM obj WHERE special = 2 AND oid < %d'
                   % schema.CHUNKS,
         transaction_sizes='SELECT LENGTH(user) + LENGTH(description) + LENGTH(extension)'

@@ -338,4 +338,6 @@ def _literal(value):
         return "x'%s'" % value.hex()
     if type(value) is str:
         return "_utf8mb4 x'%s'" % value.encode().hex()
+    if type(value) is tuple:            # of integers, for IN
+        return '(%s)' % ', '.join(['%d' % it for it in value])
     return '%d' % value

@@ -64,6 +64,7 @@ SPECIAL = '(data IS NULL OR data_tid IS NOT NULL)'
 # The same without those whose data are just large, which can be most revisions of an object.
 POINTING = '(data IS NULL AND large IS NULL OR data_tid IS NOT NULL)'
 COLLECTED = 'encoding = %d' % Encoding.COLLECTED
+AMONG = 'oid IN (SELECT value FROM JSON_EACH(?))'
 
 # Parameters are `?`.  Bounds are inclusive above, so that each fits into 63 bits.
 STATEMENTS = dict(
@@ -96,6 +97,15 @@ STATEMENTS = dict(
     special=f'SELECT {_special} FROM obj WHERE {SPECIAL} AND (oid, tid) >= (?, ?)'
             ' AND (oid, tid) <= (?, ?)',
     pointing=f'SELECT {_special} FROM obj WHERE {POINTING} AND oid = ? AND tid > ?',
+    # Of a set of objects, up to a tid; `pointing_of` above it.
+    keys_of=f'SELECT oid, tid FROM obj WHERE {AMONG} AND tid <= ? ORDER BY oid, tid LIMIT ?',
+    special_of=f'SELECT {_special} FROM obj WHERE {SPECIAL} AND {AMONG} AND tid <= ?',
+    pointing_of=f'SELECT {_special} FROM obj WHERE {POINTING} AND {AMONG} AND tid > ?',
+    written='SELECT tid, oid FROM obj WHERE (tid, oid) > (?, ?) AND tid <= ?'
+            ' ORDER BY tid, oid LIMIT ?',
+    collected_oids=f'SELECT oid FROM obj WHERE {COLLECTED} AND oid > ? ORDER BY oid LIMIT ?',
+    recorded='SELECT value FROM JSON_EACH(?) WHERE EXISTS'
+             f' (SELECT 1 FROM obj WHERE tid = value AND {OID_WANTED})',
     take_data='UPDATE obj SET encoding = ?, checksum = ?, data = ?, data_tid = NULL, large = ?'
               ' WHERE oid = ? AND tid = ?',
 

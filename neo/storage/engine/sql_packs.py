@@ -6,11 +6,13 @@ A small one has those that are deletions, or have their data elsewhere.
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import Encoding
 from .interface import LOOKED_AT, BrokenData, Engine, Packed
+from .rows import as_json, parts
 from .schema import INLINE
-from .sql_reads import map_of
+from .sql_reads import map_of, oids_in
 from .sql_writes import ROW_OF_DATA
 
 NO_KEY = None, None
+OBJECTS = 500           # in one statement: MariaDB turns a list of 1000 into a slow subquery
 
 
 class SqlPacks(Engine):
@@ -19,16 +21,17 @@ class SqlPacks(Engine):
         return self._carefully(self._pack, *args)
 
     def _pack(self, after, pack, placement, rows, amount):
-        left, look, looked_at, removed, oids = amount, amount, 0, 0, []
+        left, look, looked_at, removed, oids, tids = amount, amount, 0, 0, [], set()
         # Looking for the last few would cost as many statements as for all before.
         while after is not None and left > amount // 4 and looked_at < LOOKED_AT * amount:
             looked_at += look
-            (after, count, deleted), left = self._pack_some(
+            (after, count, deleted, emptied), left = self._pack_some(
                 after, pack, placement, rows, look, left)
             removed += count
             oids += deleted
+            tids.update(emptied)
             look = min(2 * look, LOOKED_AT * amount - looked_at)
-        return Packed(after, removed, oids)
+        return Packed(after, removed, oids, tids)
 
     def _pack_some(self, after, pack, placement, rows, look, limit):
         """Look at so many.  Returns what came of it, and how much of `limit` is left."""
@@ -50,10 +53,86 @@ class SqlPacks(Engine):
         removed, left = self._remove_packed(gone, special, limit)
         if len(removed) < len(gone):
             next = removed[-1]
+        return self._packed(next, removed, special), left
+
+    def _packed(self, next, removed, special):
         deleted = [key[0] for key in removed if key in special.deletions]
         self._uncount(set(deleted))     # of all others there is a later one
-        return Packed(next, len(removed), deleted), left
+        return Packed(next, len(removed), deleted, {key[1] for key in removed})
 
+    # -- what has changed since the previous pack -------------------------------------------
+    def pack_written(self, after, pack, *args):
+        def find(after, limit):
+            found = self._execute(self._sql.written, (*after, pack.tid, limit)).fetchall()
+            # Earlier calls have left about one revision of each object, however often it changed.
+            return found, found[-1][0] if found else 0
+        return self._carefully(self._pack_found, find, after, pack, *args)
+
+    def pack_collected(self, after, pack, *args):
+        def find(after, limit):
+            found = self._execute(self._sql.collected_oids, (*after, limit)).fetchall()
+            return found, pack.collected
+        return self._carefully(self._pack_found, find, after, pack, *args)
+
+    def _pack_found(self, find, after, pack, placement, rows, amount):
+        """Pack the objects of `find(after, limit)`, which returns positions that end with an oid,
+        and the tid up to which to read their revisions."""
+        left, unseen, removed, oids, tids = amount, amount, 0, [], set()
+        wanted = set(rows)
+        while after is not None and unseen > 0 and left > 0:
+            limit = min(unseen, OBJECTS)
+            unseen -= limit
+            found, upto = find(after, limit)
+            objects = placement.within({position[-1] for position in found}, wanted)
+            (is_done, count, deleted, emptied), left = self._pack_objects(objects, upto, pack, left)
+            if is_done:
+                after = tuple(found[-1]) if len(found) == limit else None
+            removed += count
+            oids += deleted
+            tids.update(emptied)
+        return Packed(after, removed, oids, tids)
+
+    def _pack_objects(self, oids, upto, pack, amount):
+        """Return a Packed whose `next` says whether these are done, and the rest of `amount`."""
+        if not oids:
+            return Packed(True, 0, ()), amount
+        sql, around, among = self._sql, self._hidden.around, (self._as_set(oids), upto)
+        special = Special([row for statement in (sql.special_of, sql.pointing_of)
+                           for row in self._execute(statement, among).fetchall()
+                           if around(row[1]) is None], pack)
+        limit = 2 * OBJECTS + amount
+        while True:
+            found = self._execute(sql.keys_of, (*among, limit)).fetchall()
+            keys = list(found) if not self._hidden.ranges else [
+                key for key in found if around(key[1]) is None]
+            gone = self._superseded(keys, [*keys[1:], NO_KEY], special, pack.tid)
+            if gone or len(found) < limit:
+                break
+            limit *= 2                  # all of these stay, or are hidden
+        removed, left = self._remove_packed(gone, special, amount)
+        return self._packed(len(found) < limit and removed == gone, removed, special), left
+
+    def _as_set(self, oids):
+        return as_json(oids)
+
+    # -- pruning ----------------------------------------------------------------------------
+    def metadata_tids(self, start, stop, limit):
+        found = self._execute(self._sql.metadata_between, (start, stop - 1, limit)).fetchall()
+        return [tid for tid, in found]
+
+    def recorded(self, tids, placement, rows):
+        wanted = oids_in(placement, rows)
+        return [tid for part in parts(tids) for tid, in self._execute(
+            self._sql.recorded, (as_json(part), *wanted)).fetchall()]
+
+    def prune(self, tids):
+        self._carefully(self._prune, tids)
+
+    def _prune(self, tids):
+        self._write_many(self._sql.drop_metadata, [(tid,) for tid in tids])
+        self._space.removed(len(tids))
+
+    # -- shared by all kinds of packs -------------------------------------------------------
     def _special(self, keys, beyond):
         """Of these keys and all between, and what later revisions of the last object say of them: a
         slice must not cost more where an object has many."""
@@ -127,7 +206,10 @@ class Special:
     def __init__(self, rows, pack):
         self.deletions, self.doubtful, self.floors, self.larges = set(), set(), {}, {}
         self._pointers = []             # ((oid, tid), data_tid)
+        self._unusual = set()           # oids with a deletion or a pointer
         for oid, tid, encoding, sum, data_tid, large in rows:
+            if large is None or data_tid is not None:
+                self._unusual.add(oid)
             if large is not None:
                 self.larges[oid, tid] = large
             if type(data_tid) is int:
@@ -140,6 +222,10 @@ class Special:
                     self.deletions.add((oid, tid))
                 if collected and tid <= pack.collected:
                     self.floors[oid] = max(tid, self.floors.get(oid, 0))
+
+    def touches_current(self, oid):
+        """Return whether the pack may remove or change the last revision of this object."""
+        return oid in self._unusual
 
     def left_by(self, removed):
         """`(key, data_tid)` of those that stay, and point to what is removed."""

@@ -159,7 +159,7 @@ class Repair:
         self._damage.missing.pop(place, None)
         self._damage.save()
         self._conditions.mended(place)
-        self._packing.repaired()
+        self._packing.repaired(place)
         self._on_change()
 
     def _ask(self, place: Place, partition: int) -> bool:

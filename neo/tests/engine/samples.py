@@ -40,10 +40,22 @@ def pack_all(engine, pack, placement=UNPARTITIONED, rows=(0,), amount=1000):
     """To the end; how many revisions were removed."""
     after, total = (0, 0), 0
     while after is not None:
-        after, removed, _ = engine.pack(after, pack, placement, rows, amount)
+        after, removed, *_ = engine.pack(after, pack, placement, rows, amount)
         assert removed <= amount
         total += removed
     return total
+
+
+def pack_changes(engine, before, pack, placement=UNPARTITIONED, rows=(0,), amount=1000):
+    """Advance from the pack `before` without a full scan; return the tids that lost records."""
+    tids = set()
+    for method, after in ((engine.pack_written, (before.tid, MAX_ID)),
+                          (engine.pack_collected, (-1,))):
+        while after is not None:
+            after, removed, _, emptied = method(after, pack, placement, rows, amount)
+            assert removed <= amount
+            tids.update(emptied)
+    return tids
 
 
 def all_records(engine, start=0, stop=MAX_ID + 1, placement=UNPARTITIONED, rows=(0,), max_rows=100,

@@ -8,7 +8,8 @@ from neo.protocol.types import MAX_ID, Encoding, Pack
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite import SqliteEngine
 
-from .samples import add, all_objects, all_records, clean, pack_all, record
+from .samples import (add, all_objects, all_records, all_transactions, clean, metadata, pack_all,
+                      pack_changes, record)
 
 COLLECTED = 'collected'
 LARGE = b'x' * 9000
@@ -42,7 +43,7 @@ def test_deletions_go_and_what_they_have_deleted(engine):
     write(engine, 1, (10, b'a'), (20, None))
     write(engine, 2, (11, b'a'), (21, None), (50, b'b'))
     write(engine, 3, (12, b'a'), (40, None))
-    after, removed, oids = engine.pack((0, 0), Pack(30, 60, 60), Placement(1), (0,), 100)
+    after, removed, oids, _ = engine.pack((0, 0), Pack(30, 60, 60), Placement(1), (0,), 100)
     assert (after, removed, sorted(oids)) == (None, 4, [1, 2])
     assert [tids(engine, oid) for oid in (1, 2, 3)] == [[], [50], [12, 40]]
     assert engine.current(1) is None and engine.measure()[0] == 2
@@ -171,3 +172,63 @@ def test_the_size_of_slices_makes_no_difference(databases, seed):
     assert records[0] == records[1] == records[2]
     assert [pack_all(engine, pack) for engine in engines] == [0, 0, 0]
 
+
+
+@pytest.mark.parametrize('seed', range(4))
+def test_packing_what_has_changed_equals_a_full_scan(databases, seed):
+    full, partial = engines = databases(), databases()
+    rnd, pack, tid, part = random.Random(seed), Pack(0, 0, 0), 0, (Placement(3), (0, 2))
+    for _ in range(8):
+        for _ in range(rnd.randrange(1, 30)):
+            oid, tid = rnd.randrange(9), tid + 1
+            found = [it for it in tids(full, oid) if it > pack.tid]
+            data = rnd.choice([b'%d' % tid, b'a', LARGE, None, COLLECTED, *found[-3:]])
+            is_dropped = rnd.random() < .1
+            for engine in engines:
+                write(engine, oid, (tid, data))
+                if is_dropped:
+                    engine.truncate(tid, tid)
+        before, pack = pack, Pack(rnd.randint(pack.tid, tid), tid, rnd.choice(
+            [pack.collected, rnd.randint(pack.collected, tid)]))
+        keys = {it[:2] for it in all_records(full)[0]}
+        pack_all(full, pack, *part)
+        emptied = pack_changes(partial, before, pack, *part, rnd.choice([1, 3, 1000]))
+        records = all_records(full)[0]
+        assert all_records(partial)[0] == records
+        assert emptied == {tid for _, tid in keys - {it[:2] for it in records}}
+        assert partial.measure()[0] == full.measure()[0]
+        assert [partial.load(oid, MAX_ID) for oid in range(9)] == [
+            full.load(oid, MAX_ID) for oid in range(9)]
+
+
+def test_a_collected_object_with_many_revisions_goes_in_slices(engine):
+    engine.lock(1, 1, 1500, (), (), [record(1, tid=tid) for tid in range(1, 1501)])
+    engine.unlock(1)
+    write(engine, 1, (2000, COLLECTED))
+    assert len(pack_changes(engine, Pack(0, 0, 0), Pack(0, 2000, 2000), amount=200)) == 1500
+    assert tids(engine, 1) == [2000]
+
+
+def test_a_later_pack_costs_what_has_changed(tmp_path):
+    def steps(objects):
+        engine, count = SqliteEngine(str(tmp_path / ('%d.sqlite' % objects))), []
+        add(engine, 1, 1, records=[record(oid, LARGE if oid % 2 else b'a')
+                                   for oid in range(objects)])
+        write(engine, 3, (2, b'b'), (3, LARGE))
+        write(engine, 4, (4, COLLECTED))
+        engine._connection.set_progress_handler(lambda: count.append(1), 1)
+        assert pack_changes(engine, Pack(1, 1, 0), Pack(4, 4, 4)) == {1, 2, 4}
+        engine.close()
+        return len(count)
+    assert steps(1000) < 1.2 * steps(10)
+
+
+def test_transactions_without_records_can_be_found_and_pruned(engine):
+    for tid, oids in (10, [1, 2]), (20, [1]), (30, []), (40, [2]):
+        add(engine, tid, tid, [metadata(*oids)], [record(oid) for oid in oids])
+    engine.truncate(40, 40)
+    assert engine.metadata_tids(10, 40, 2) == [10, 20] and engine.metadata_tids(11, 30, 9) == [20]
+    assert sorted(engine.recorded([10, 20, 30, 40], Placement(2), (0,))) == [10, 40]
+    engine.prune([20, 25, 30])
+    assert [it.tid for it in all_transactions(engine)[0]] == [10]
+    assert engine.tid_of(20) is None

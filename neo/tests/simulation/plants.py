@@ -524,6 +524,9 @@ class Engine:
     def pack(self, after, pack, *args):
         return self._engine.pack(after, pack._replace(tid=pack.last), *args)
 
+    def pack_written(self, after, pack, *args):
+        return self._engine.pack_written(after, pack._replace(tid=pack.last), *args)
+
 
 class PackedTooFar(Storage):
 
