@@ -666,6 +666,7 @@ class ListRecords:
     packed: Pack
     around: New(Bool, False)
     background: New(Bool, False)    # for a client: wait while other clients need the time
+    blobs: New(Bool, False, since=3)    # return only blobs, chunks, and deletions made by a pack
 
     class Answer:
         records: List(StoredRecord)
@@ -702,6 +703,7 @@ class ListObjects:
     before: Tid
     rows: Rows
     background: New(Bool, False)    # as in `ListRecords`
+    blobs: New(Bool, False, since=3)    # likewise
 
     class Answer:
         records: List(StoredRecord)

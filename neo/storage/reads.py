@@ -1,11 +1,14 @@
 """What a storage lets clients read, and other storages copy: never something of which others may
 not know yet."""
+from functools import partial
+
 from ..cluster.node import Refused, handles
 from ..protocol.codec import deflated
 from ..protocol.packets import (CopyHistory, ListObjects, ListRecords, ListTransactions, Load,
                                 LoadSome, Measure, ObjectHistory, RowsTold)
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, NodeKind, RecordPosition,
                               RowTid)
+from . import blobs
 from .engine.interface import BrokenData
 from .serve_clients import available, park
 
@@ -173,6 +176,8 @@ def list_records(node, peer, packet, request_id):
     if len(records) > 1 and len(records[-1].data or b'') > chunk[1]:
         records = records[:-1]                              # the same
         next = RecordPosition(records[-1].tid, records[-1].oid)
+    if packet.blobs:
+        records = blobs.among(records)
     node.answer(peer, request_id, ListRecords.Answer(records, next))
 
 
@@ -195,8 +200,9 @@ def list_objects(node, peer, packet, request_id):
             node, peer, packet, packet.before, request_id):
         return
     rows, size = small_chunk_for(node, peer)
+    objects = partial(blobs.objects, node.engine) if packet.blobs else node.engine.objects
     node.answer(peer, request_id, ListObjects.Answer(*node.query(
-        node.engine.objects, packet.start, packet.before, node.placement, packet.rows,
+        objects, packet.start, packet.before, node.placement, packet.rows,
         rows, size)))
 
 

@@ -131,10 +131,11 @@ class Client(ClientNode):
         """Result: `(StoredMetadata…, next)`, or Regroup."""
         return self.attempt(scans.TransactionsChunk(ListTransactions(start, stop, rows)))
 
-    def list_records(self, rows, start, after_oid, stop, background=False, storage=None):
+    def list_records(self, rows, start, after_oid, stop, background=False, storage=None,
+                     blobs=False):
         """Result: `(StoredRecords, next)`, or Regroup.  `storage` as in RowsRead."""
         return self.attempt(scans.RecordsChunk(
-            ListRecords(start, after_oid, stop, rows, NO_PACK, False, background), storage))
+            ListRecords(start, after_oid, stop, rows, NO_PACK, False, background, blobs), storage))
 
     def begin_undo(self, transaction, tid=0):
         """To be called before `prepare_undo`, and now and then while that goes on: as long as
@@ -156,9 +157,9 @@ class Client(ClientNode):
         these rows, or None: there are none; or Regroup."""
         return self.attempt(scans.Earlier(rows, before, count))
 
-    def list_objects(self, rows, start, before, background=False):
+    def list_objects(self, rows, start, before, background=False, blobs=False):
         """Result: `(StoredRecords, next)`, or Regroup."""
-        return self.attempt(scans.ObjectsChunk(ListObjects(start, before, rows, background)))
+        return self.attempt(scans.ObjectsChunk(ListObjects(start, before, rows, background, blobs)))
 
     def measure(self):
         """Result: `(objects, bytes)`."""

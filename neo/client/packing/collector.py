@@ -44,6 +44,8 @@ class Collector:
 
     WHAT = 'objects'                # that are looked for
     collects = True                 # False once the cluster was told to keep garbage
+    background = False              # True: storages serve other clients first
+    only_blobs = False              # True: storages of 2.2 send no ordinary records
 
     def __init__(self, access, history, referencesf, say):
         self._access = access
@@ -68,7 +70,7 @@ class Collector:
     def find(self, tid):
         """Find what can't be reached from what was current at `tid`, or was written later."""
         count = 0
-        for records in chunks(self._access, _objects(tid + 1), self._groups(), 0):
+        for records in chunks(self._access, self._objects(tid + 1), self._groups(), 0):
             found = self._described(records)
             self._marks.find(found)
             self._collected(records)
@@ -79,6 +81,14 @@ class Collector:
             pass
         self._begin_with_root(count)
         self._marks.follow()
+
+    def _objects(self, before):
+        return lambda core, rows, start: core.list_objects(
+            rows, start, before, self.background, self.only_blobs)
+
+    def _written(self, stop):
+        return lambda core, rows, position: core.list_records(
+            rows, *position, stop, self.background, blobs=self.only_blobs)
 
     def _collected(self, records):
         """The last ones of their objects; some may be deletions by a pack, which can come back."""
@@ -104,7 +114,7 @@ class Collector:
         start, count = self.known + 1, 0
         if start >= stop:
             return 0
-        for records in chunks(self._access, _written(stop), self._groups(), (start, None)):
+        for records in chunks(self._access, self._written(stop), self._groups(), (start, None)):
             self._write(records)
             count += len(records)
             self._progress('%d later revisions were scanned', count)
@@ -244,6 +254,7 @@ class ChunkCollector(Collector):
 
     WHAT = 'blob chunks'
     collects = False
+    only_blobs = True
 
     def __init__(self, access, history, say):
         super().__init__(access, history, lambda data: (), say)
@@ -259,11 +270,3 @@ def _unreadable(oid, tid, reason):
     return NEOStorageError('the pack has stopped: cannot read the references of object %#x in'
                            ' transaction %#x: %s. `neoctl pack --no-gc` removes old revisions only'
                            % (oid, tid, reason))
-
-
-def _objects(before):
-    return lambda core, rows, start: core.list_objects(rows, start, before)
-
-
-def _written(stop):
-    return lambda core, rows, position: core.list_records(rows, *position, stop)

@@ -6,7 +6,7 @@ from .interface import METHODS
 READS = {'metadata_tids', 'recorded',
          'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history', 'last_oid',
          'last_tid', 'load', 'locked', 'measure', 'outlines', 'records', 'small', 'space', 'tid_of',
-         'told', 'transactions', 'unused'}
+         'told', 'transactions', 'unused', 'possible_blobs'}
 
 
 def guard(engine):

@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from ...cluster.ids import without_chunks
 from ...protocol.checksum import checksum
 from ...protocol.limits import SCAN_ROWS
-from ...protocol.types import (MAX_ID, Encoding, Loaded, RecordPosition, Revision,
+from ...protocol.types import (CHUNKS, MAX_ID, Encoding, Loaded, RecordPosition, Revision,
                                StoredRecord)
 from .interface import SMALL, UNREADABLE_TTID, BrokenData, Engine, Outline
 
@@ -151,6 +151,15 @@ class MemoryReads(Engine):
                 raise
             size += size_of(found[-1])
         return found, None
+
+    def possible_blobs(self, start, placement, rows, max_rows):
+        oids = self._oids[bisect_left(self._oids, start):bisect_left(self._oids, CHUNKS)]
+        found = [oid for oid in oids if any(
+            encoding == Encoding.BLOB or data is None or data_tid is not None
+            for encoding, _, data, data_tid in [self._data[oid, at] for at in self._revisions[oid]]
+        )]
+        return (placement.within(found[:max_rows], set(rows)),
+                found[max_rows] if len(found) > max_rows else None)
 
     def _last_of(self, oid, tid):
         encoding, sum, *_ = self._data[oid, tid]

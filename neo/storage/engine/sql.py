@@ -5,6 +5,7 @@ from . import rows
 from .hidden import Hidden
 from .interface import BrokenData, EngineError
 from .lock_journal import LockJournal
+from .sql_blobs import SqlBlobs
 from .sql_copies import SqlCopies
 from .sql_packs import SqlPacks
 from .sql_reads import SqlReads
@@ -12,7 +13,7 @@ from .sql_writes import SqlWrites
 from .undo_chains import UndoChains
 
 
-class SqlEngine(SqlReads, SqlWrites, SqlCopies, SqlPacks):
+class SqlEngine(SqlBlobs, SqlReads, SqlWrites, SqlCopies, SqlPacks):
     """A subclass opens the database, then calls `_read_state`.  It gives `_sql` (the statements),
     `_execute(statement, values)`, which returns a cursor, `_executemany`, `_begin` and `_end`
     (a transaction of the database), `_size()` (bytes of the database), `path` (for messages),

@@ -143,6 +143,7 @@ class SqliteEngine(SqlEngine):
                 sql.add_inline, sql.pend_inline, sql.add_metadata)}
             self._space = Reserve(self.path, self._unused, reserve)
             self._read_state()
+            self._indexes_blobs = bool(self._execute(sql.indexes_blobs).fetchall())
             self._files = Files(self.path, settings['journal_mode'] == 'WAL',
                                 partial(version_of, self.path))
             for name in left_behind(self.path):

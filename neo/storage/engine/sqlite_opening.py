@@ -25,11 +25,19 @@ class SqliteDialect(schema.Dialect):
         schema.ID: 'INTEGER NOT NULL', schema.SMALL: 'INTEGER NOT NULL',
         schema.NAME: 'TEXT NOT NULL', schema.SUM: 'BLOB NOT NULL', schema.BYTES: 'BLOB NOT NULL',
         schema.DATA: 'BLOB NOT NULL', schema.OPTIONAL_ID: 'INTEGER', schema.OPTIONAL_DATA: 'BLOB'}
+    others = dict(
+        # Databases that NEO 2.1 created lack this index, and building it would block the storage.
+        indexes_blobs="SELECT 1 FROM sqlite_master WHERE name = 'obj_blobs'",
+        indexed_blobs=' UNION '.join([
+            'SELECT oid FROM obj INDEXED BY obj_%s WHERE %s AND oid >= ?1 AND oid < ?2' % index
+            for index in (('blobs', schema.BLOB), ('pointing', schema.POINTING))
+        ]) + ' ORDER BY oid LIMIT ?3')
 
     def create(self) -> Iterator[str]:
         yield from super().create()
         for name, columns, condition in (('special', 'oid, tid', schema.SPECIAL),
                                          ('pointing', 'oid, tid', schema.POINTING),
+                                         ('blobs', 'oid', schema.BLOB),
                                          ('collected', 'oid', schema.COLLECTED)):
             yield 'CREATE INDEX obj_%s ON obj (%s) WHERE %s' % (name, columns, condition)
 

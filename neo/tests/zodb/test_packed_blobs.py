@@ -10,8 +10,10 @@ import ZODB
 from ZODB.blob import Blob
 from ZODB.POSException import POSKeyError
 from ZODB.serialize import referencesf
+from ZODB.utils import u64
 
 from ...client.exception import BrokenData
+from ...client.packing.collector import ChunkCollector
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import Encoding
 from ..daemons import Cluster, wait_for
@@ -86,6 +88,24 @@ def test_without_garbage_collection(cluster, db):
     with other.openCommittedBlobFile(removed._p_oid, removed._p_serial) as file:
         assert file.read() == bytes(BLOB_CHUNK + 1)
     assert parts_left(cluster) == 3 + 2
+
+
+@pytest.mark.parametrize('is_before', [True, False])
+def test_without_garbage_collection_no_other_record_is_sent(cluster, db, is_before):
+    """Neither before nor after the time of the pack."""
+    received = set()
+
+    class Watched(ChunkCollector):
+        def _described(self, records):
+            received.update(record.encoding for record in records)
+            return super()._described(records)
+    write(db, blob=b'first')
+    write(db, blob=b'last')
+    storage = cluster.client()
+    with closing(Watched(storage._access, storage._history, print)) as collector:
+        collector.find(u64(db.lastTransaction()) if is_before else 1)
+        assert collector.garbage().objects == is_before
+    assert received - {Encoding.CHUNK} == {Encoding.BLOB}
 
 
 def test_an_undone_change(cluster, db):
