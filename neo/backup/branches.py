@@ -36,6 +36,8 @@ class Branch:
             self._link([file for file in found if file.history == self.origin.history])
         self.holes = sorted([hole for file, last in self.chain for hole in file.holes
                              if hole.start <= last])
+        # Emptied transactions up to this tid may have been left out.
+        self.absent = max([hole.stop for hole in self.holes if not hole.start], default=0)
         self.problem = None
         if not self.files or self.last < extent.last:
             self.problem = 'branch %d is incomplete %s: a file is damaged or missing' % (

@@ -1,6 +1,7 @@
 """Appending new transactions to a backup: choosing the branch, and writing file after file."""
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import chain, islice
 from typing import NamedTuple
 
 from ZODB.POSException import POSError
@@ -10,8 +11,9 @@ from ..cluster.ids import tid_text
 from ..cluster.timelines import since
 from ..migrate.migration import Interrupted
 from ..protocol.limits import MiB
+from ..protocol.types import NO_POLICIES, StoredMetadata
 from .branches import Branch
-from .entries import BLOB, REMOVED
+from .entries import BLOB, RECORD, REMOVED, Entry, Oids
 from .errors import BackupError
 from .files import Name, Summary, Writer
 from .directory import Directory
@@ -24,6 +26,7 @@ FILE_SECONDS = 30.0
 SHARE = 10              # percent of the time
 WORK = 0.02             # seconds between two pauses, at least
 LONGEST = 0.25          # longest pause, in seconds: Ctrl-C is noticed, and --follow keeps up
+WAIT = 0.1              # seconds between two checks whether a pack has finished
 
 
 class Tip(NamedTuple):
@@ -35,6 +38,7 @@ class Tip(NamedTuple):
     after: int = 0
     whole_from: int = 0         # where the holes of earlier files end
     complete: bool = False      # was a backup completed in this branch?
+    pruned: int = 0
 
 
 class Copying:
@@ -48,6 +52,9 @@ class Copying:
         self.copied = self.written = 0
         self._pace = Pace(share)
         self._has_begun = False
+        # The full backup that this process has begun: its number, and the oids that it has.
+        self._announced = ''
+        self._stored: tuple[int, Oids] = 0, Oids()
 
     def catch_up(self) -> State:
         """Copy until the backup is complete or the cluster is empty, and return the cluster's
@@ -62,7 +69,7 @@ class Copying:
         complete."""
         state = self.read_state()
         return not state.last or self._advance(
-            self.unfinished(state) or self._new_copy(), state, seconds)
+            self.unfinished(state) or self._new_copy(state), state, seconds)
 
     def read_state(self) -> State:
         state, file = self.source.read_state(), self._directory.any_file
@@ -79,15 +86,21 @@ class Copying:
         if tip:
             return tip
         if current is None:
-            return self._new_copy()
+            return self._new_copy(state)
         tip = self._forked(current, state)
         if tip:
             self._notify('the cluster was rolled back or promoted: branch %d continues from %s' % (
                 tip.branch, tid_text(tip.fork)))
             return tip
-        self._notify('%s; starting a new full backup' % (
-            current.problem or 'the cluster was rolled back to an earlier state'))
-        return self._new_copy()
+        self._announce('%s; starting a new full backup' % (
+            current.problem or _overtaken(current, state)
+            or 'the cluster was rolled back to an earlier state'))
+        return self._new_copy(state)
+
+    def _announce(self, text: str) -> None:
+        if text != self._announced:     # the full backup may have to wait
+            self._notify(text)
+        self._announced = text
 
     def unfinished(self, state: State) -> Tip | None:
         """Return the tip of the newest branch if that is unfinished and can be continued."""
@@ -115,10 +128,11 @@ class Copying:
         origin = branch.origin
         # A database restored from an old copy has the same timeline, but lacks its end.
         if (branch.problem or origin is None or origin.history != state.history
-                or not self._has(branch.last, state)):
+                or not self._has(branch.last, state, origin.pruned)):
             return None
         return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
-                   max([hole.stop for hole in branch.holes], default=0), branch.complete)
+                   max([hole.stop for hole in branch.holes], default=0), branch.complete,
+                   origin.pruned)
 
     def _forked(self, branch: Branch, state: State) -> Tip | None:
         history = branch.origin.history if branch.origin else b''
@@ -128,14 +142,23 @@ class Copying:
         fork = min(branch.last, *[cut.tid for cut in cuts])
         if not branch.best((fork, fork)) or not self._has(fork, state):
             return None
-        return Tip(branch.copy, self._new_copy().branch, branch.number, fork, fork)
+        return Tip(branch.copy, self._directory.next_number(), branch.number, fork, fork)
 
-    def _has(self, tid: int, state: State) -> bool:
-        return tid <= state.last and self.source.metadata(tid) is not None
+    def _has(self, tid: int, state: State, pruned: int = 0) -> bool:
+        """Return whether the cluster has had this transaction, and still has the later ones that
+        it had when it was `pruned` so far."""
+        if tid > state.last or tid < state.pruned != pruned:
+            return False
+        return tid <= state.pruned or self.source.metadata(tid) is not None
 
-    def _new_copy(self) -> Tip:
+    def _new_copy(self, state: State) -> Tip:
+        newest = next(reversed(self._directory.branches), None)
+        if newest and not newest.complete and (reason := _overtaken(newest, state)):
+            self._announce('%s; starting the full backup again' % reason)
+            if not newest.spans():
+                self._directory.remove(newest.names)
         number = self._directory.next_number()
-        return Tip(number, number)
+        return Tip(number, number, pruned=state.pruned)
 
     # -- one file ---------------------------------------------------------------------------------
     def _advance(self, tip: Tip, state: State, seconds: float) -> bool:
@@ -145,6 +168,12 @@ class Copying:
         self.source.hold(min(tip.after, (self.unfinished(state) or tip).after))
         if tip.complete and tip.after == state.last and self._has_settings(tip):
             return True
+        if not tip.after:
+            # A copy that is being packed may still serve objects whose deletion has been pruned.
+            if state.pruned and self.source.facts.is_packing():
+                time.sleep(WAIT)
+                return False
+            self._stored = tip.branch, Oids()
         if not (self._has_begun and tip.after):     # a run or a new full backup starts
             self._pace.begin(state.last)
             self._has_begun = True
@@ -152,12 +181,13 @@ class Copying:
             try:
                 summary = self._write_file(writer, tip, state, time.monotonic() + seconds)
             except (BackupError, POSError):
-                if self.source.read_state().past == state.past:
+                if _is_valid(tip, state, self.source.read_state()):
                     raise
                 summary = None
             if summary is None:
                 return False
             self._directory.add(writer, summary)
+        self._announced = ''
         self.written += self._directory.size([summary.name])
         return summary.complete
 
@@ -165,25 +195,30 @@ class Copying:
         """Return whether the branch has the cluster's settings.  If not, it gets a file without
         transactions."""
         branch, = [it for it in self._directory.branches if it.number == tip.branch]
-        return (branch.files[-1].facts or Facts()).collects == self.source.facts.read().collects
+        saved, now = branch.files[-1].facts or Facts(), self.source.facts.read()
+        return (saved.collects, saved.policies or NO_POLICIES) == (now.collects, now.policies)
 
     def _write_file(self, writer: Writer, tip: Tip, state: State,
                     deadline: float) -> Summary | None:
-        """Write transactions, and return their summary.  Return None if the cluster was rolled back
-        meanwhile, since their timeline is then unknown."""
-        holes = Holes(state, self.source.metadata(tip.after) if tip.after else None,
-                      [branch.last for branch in self._directory.branches])
+        """Write transactions, and return their summary.  Return None unless it `_is_valid`."""
+        holes = Holes(state, self._previous(tip), [it.last for it in self._directory.branches])
         first, last, count, blobs = 0, tip.after, 0, 0
+        left_out = tip.after < tip.pruned
+        stored = self._stored[1] if self._stored[0] == tip.branch and not tip.complete else None
         for metadata, entries in self.source.transactions(tip.after + 1, state.last + 1):
             holes.see(metadata)
-            for entry in entries:
-                writer.add(entry)
-                if entry[0] == REMOVED:
-                    holes.removed(entry[1])
-                blobs += entry[0] == BLOB
-                self._pace.worked(metadata.tid, self.source.heard)
-            first, last, count = first or metadata.tid, metadata.tid, count + 1
-            self.copied += 1
+            last = metadata.tid
+            if _may_be_left_out(metadata, tip, state, stored):
+                entries, emptied = _peek(entries)
+            else:
+                emptied = False
+            if emptied:
+                left_out = True
+                self._pace.worked(last, self.source.heard)
+            else:
+                blobs += self._write_entries(writer, last, entries, holes, stored)
+                first, count = first or last, count + 1
+                self.copied += 1
             if self._stop() or writer.size >= FILE_SIZE or time.monotonic() >= deadline:
                 break
         else:
@@ -191,15 +226,67 @@ class Copying:
                 raise BackupError('the cluster is missing its last transaction, %#018x: run'
                                   ' `neoctl check`' % state.last)
         facts, after = self.source.facts.read(), self.source.read_state()
-        if after.past != state.past:
+        if not _is_valid(tip, state, after):
             return None
         at_end = last == state.last
+        if left_out:
+            holes.left_out(state)
         found = holes.end(after, at_end)
         return Summary(
             Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
-            upto=last, began=state.time, time=state.time, level=0, facts=facts)
+            upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
+
+    def _previous(self, tip: Tip) -> StoredMetadata | None:
+        """Return the transaction that the file follows, or a blank one if that was pruned."""
+        if not tip.after:
+            return None
+        return self.source.metadata(tip.after) or StoredMetadata(
+            tip.after, 0, ' ', b'', b'', b'', ())
+
+    def _write_entries(self, writer: Writer, tid: int, entries: Iterator[Entry], holes: Holes,
+                       stored: Oids | None) -> int:
+        """Write one transaction, and return the number of its blobs."""
+        blobs = 0
+        for entry in entries:
+            writer.add(entry)
+            if entry[0] == REMOVED:
+                holes.removed(entry[1])
+            elif stored is not None and entry[0] in (RECORD, BLOB):
+                stored.set(entry[1], True)
+            blobs += entry[0] == BLOB
+            self._pace.worked(tid, self.source.heard)
+        return blobs
+
+
+def _is_valid(tip: Tip, before: State, after: State) -> bool:
+    """Return whether a file that was read between these states counts.  After a rollback its
+    timeline is unknown, and pruning may have hidden deletions from it."""
+    return after.past == before.past and after.pruned <= max(tip.after, tip.pruned)
+
+
+def _overtaken(branch: Branch, state: State) -> str | None:
+    """Return why the branch cannot be continued, if pruning is the reason."""
+    if branch.origin is None or state.pruned <= max(branch.last, branch.origin.pruned):
+        return None
+    return ('packs have removed transaction metadata up to %s, and branch %d ends before that, so'
+            ' it would miss deletions' % (tid_text(state.pruned), branch.number))
+
+
+def _may_be_left_out(metadata: StoredMetadata, tip: Tip, state: State, stored: Oids | None) -> bool:
+    """Return whether a full backup does without this transaction if it has no record left.  Above
+    `pruned` it is needed if it may have deleted one of the objects that were `stored` before."""
+    tid = metadata.tid
+    return tid < state.last and (tid <= tip.pruned or (
+        stored is not None and state.prunes and tid <= state.packed
+        and not any(oid in stored for oid in metadata.oids)))
+
+
+def _peek(entries: Iterator[Entry]) -> tuple[Iterator[Entry], bool]:
+    """Return the same entries, and whether no record is left among them.  Records come first."""
+    start = list(islice(entries, 2))
+    return chain(start, entries), len(start) < 2 or start[1][0] == REMOVED
 
 
 class Pace:

@@ -23,6 +23,25 @@ from ..protocol.limits import MiB
 TRANSACTION, RECORD, BLOB, CHUNK, REMOVED = range(5)
 Entry = tuple[Any, ...]
 IN_MEMORY = 4 * MiB             # bytes of the records of a transaction; more wait in a file
+PAGE = 4096                     # oids
+
+
+class Oids:
+    """A set of oids that takes about one bit for each."""
+
+    def __init__(self) -> None:
+        self._pages: dict[int, int] = {}
+
+    def __contains__(self, oid: int) -> bool:
+        return bool(self._pages.get(oid // PAGE, 0) >> oid % PAGE & 1)
+
+    def __iter__(self) -> Iterator[int]:
+        for number, page in sorted(self._pages.items()):
+            yield from [number * PAGE + bit for bit in range(page.bit_length()) if page >> bit & 1]
+
+    def set(self, oid: int, is_in: bool) -> None:
+        page, bit = self._pages.get(oid // PAGE, 0), 1 << oid % PAGE
+        self._pages[oid // PAGE] = page | bit if is_in else page & ~bit
 
 
 class StreamedBlob(ForeignBlob):

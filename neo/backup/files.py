@@ -14,6 +14,7 @@ from ..disk import fsync_path
 from ..cluster.facts import Facts
 from ..protocol.checksum import checksum
 from ..protocol.limits import MiB
+from ..protocol.types import Policies
 from .errors import BackupError, Damaged
 from .seals import TAG, Seal, seal_of
 
@@ -89,6 +90,7 @@ class Summary(NamedTuple):
     time: float
     level: int                  # how often it was merged
     facts: Facts | None = None  # of the cluster after the file was read; NEO 2.1 recorded none
+    pruned: int = 0             # how far the cluster was pruned when this branch began
 
 
 class Writer:
@@ -222,5 +224,13 @@ def _read_summary(file: BinaryIO, name: Name, seal: Seal) -> tuple[Summary, int]
         raise Damaged('%s was renamed: its original name is %s' % (name, Name(*found['name'])))
     found.update(name=name, holes=tuple([Hole(*hole) for hole in found['holes']]))
     facts = found.get('facts')
-    found['facts'] = facts and Facts(*facts[:len(Facts._fields)])
+    found['facts'] = facts and _facts_of(facts)
+    found.setdefault('pruned', 0)
     return Summary(*[found[field] for field in Summary._fields]), end
+
+
+def _facts_of(values: tuple[Any, ...]) -> Facts:
+    """Ignore what a later release has appended."""
+    facts = Facts(*values[:len(Facts._fields)])
+    return facts._replace(
+        policies=facts.policies and Policies(*facts.policies[:len(Policies._fields)]))

@@ -41,6 +41,11 @@ class Holes:
         self._first_removed = self._first_removed or self._last
         self._last_removed = self._last, oid
 
+    def left_out(self, state: State) -> None:
+        """Note that the file may lack emptied transactions.  The hole starts at 0, which marks the
+        branch as lacking them (`Branch.absent`)."""
+        self._found.append(Hole(0, state.whole_from, True))
+
     def end(self, state: State, at_end: bool) -> tuple[Hole, ...]:
         """Return the holes.  `state` dates from after the read; `at_end` means that no later
         transaction was known."""

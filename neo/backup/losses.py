@@ -7,11 +7,11 @@ from collections.abc import Generator, Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 
+from ..cluster.timelines import since
 from .branches import Branch
-from .entries import BLOB, RECORD, REMOVED, TRANSACTION
+from .entries import BLOB, RECORD, REMOVED, TRANSACTION, Oids
 from .errors import Damaged, LostObjects
 from .directory import Directory
-from .restore import Oids
 from .source import State
 
 NAMED = 10                      # oids in a message
@@ -24,40 +24,55 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State) 
     """
     if not new.packed_holes() or old.origin is None or state.lacks_deletions(old.origin.history):
         return
+    if new.absent and _shared(old, state) < new.absent:
+        return                          # what has deleted the objects may be in neither backup
     lost, point = Oids(), new.latest()
     older = _stored(directory, old, point)
     tid = old_tid = 0
-    had: set[int] = set()
+    had: dict[int, bool] = {}
     for entry in directory.entries(new.chain, point):
         yield
         if entry[0] == TRANSACTION:
-            tid = entry[1]
+            before, tid = tid, entry[1]
+            while old_tid < tid and before < new.absent:
+                if before < old_tid <= new.absent:      # `new` has left it out
+                    for oid, has_data in had.items():
+                        lost.set(oid, has_data)
+                old_tid, had = next(older, (point + 1, {}))
+                yield
         elif entry[0] in (RECORD, BLOB):
             lost.set(entry[1], False)
         elif entry[0] == REMOVED:
             while old_tid < tid:
-                old_tid, had = next(older, (point + 1, set()))
+                old_tid, had = next(older, (point + 1, {}))
                 yield
-            lost.set(entry[1], old_tid == tid and entry[1] in had)
+            lost.set(entry[1], old_tid == tid and had.get(entry[1], False))
     older.close()
     if named := list(islice(lost, NAMED)):
         raise LostObjects(_message(named, sum(1 for _ in lost), old))
 
 
+def _shared(branch: Branch, state: State) -> int:
+    """Return the tid up to which the branch has the cluster's current timeline."""
+    if branch.origin is None or branch.origin.history == state.history:
+        return branch.last
+    return min(branch.last, min([cut.tid for cut in since(state.cuts, branch.origin.history)],
+                                default=0))
+
+
 def _stored(directory: Directory, branch: Branch, point: int) -> Generator[
-        tuple[int, set[int]], None, None]:
-    """Yield each tid of a branch with the oids whose data it has.  Corrupt files are skipped."""
+        tuple[int, dict[int, bool]], None, None]:
+    """Yield each tid of a branch with its oids, and whether it has their data.  Corrupt files are
+    skipped."""
     for link in branch.chain:
-        tid, oids = 0, set[int]()
+        tid, oids = 0, dict[int, bool]()
         with suppress(Damaged):
             for entry in directory.entries([link], point):
                 if entry[0] == TRANSACTION:
                     yield tid, oids
-                    tid, oids = entry[1], set()
-                elif entry[0] in (RECORD, BLOB) and entry[2] is not None:
-                    oids.add(entry[1])
-                elif entry[0] == REMOVED:
-                    oids.discard(entry[1])
+                    tid, oids = entry[1], {}
+                elif entry[0] in (RECORD, BLOB, REMOVED):
+                    oids[entry[1]] = entry[0] != REMOVED and entry[2] is not None
             yield tid, oids
 
 

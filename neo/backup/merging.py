@@ -40,7 +40,8 @@ def _merge(directory: Directory, files: list[Summary]) -> Iterator[None]:
                 writer.add_frame(frame)
                 yield
         directory.add(writer, last._replace(
-            name=last.name._replace(after=first.name.after), first=first.first,
+            name=last.name._replace(after=first.name.after),
+            first=next((file.first for file in files if file.first), 0),
             transactions=sum(file.transactions for file in files),
             blobs=sum(file.blobs for file in files),
             holes=tuple([hole for file in files for hole in file.holes]),

@@ -26,6 +26,7 @@ from .directory import Directory
 from .source import Source
 
 USER = 'neobackup'              # of the transactions that restore objects
+PROBED = 1000                   # transactions, to recognize a pruned database
 
 
 class Wanted(NamedTuple):
@@ -47,6 +48,8 @@ class ObjectRestore:
         self._source, self._storage = source, source.storage
         self._spool, self._update = spool, update
         self._has_transaction = cache(lambda tid: source.metadata(tid) is not None)
+        self._last = 0                  # the last transaction up to the point
+        self._pruned = 0                # of the cluster
         self.wanted: dict[int, Wanted] = {}
         self.lost: list[int] = []
 
@@ -61,6 +64,7 @@ class ObjectRestore:
                     'INSERT INTO object VALUES (?, ?, ?, ?, ?) ON CONFLICT (oid) DO UPDATE SET'
                     ' tid = excluded.tid, class = excluded.class, refs = excluded.refs',
                     self._revisions())
+                self._check_cluster(index)
                 self._walk(index, oid)
         except sqlite3.OperationalError as error:
             raise BackupError('%s: %s. Set TMPDIR to a directory with enough space'
@@ -78,16 +82,24 @@ class ObjectRestore:
             elif entry[0] != CHUNK:
                 yield (entry[1], tid, class_name(Encoding.PLAIN, entry[2]), _references(entry[2]),
                        tid)
-        self._check_cluster(tid)
+        self._last = tid
 
-    def _check_cluster(self, last: int) -> None:
+    def _check_cluster(self, index: sqlite3.Connection) -> None:
         """Check that the cluster is the backup's database, in which oids mean the same objects.
         That fails if it was restored from old copies; a truncation never reuses oids."""
         oldest, _ = self._branch.chain[0]
-        state = self._source.read_state()
+        state, last = self._source.read_state(), self._last
+        self._pruned = state.pruned
         same = state.cluster_id == oldest.cluster_id and since(
             state.cuts, self._branch.files[0].history)
-        if not (self._source.metadata(last) or same and self._source.metadata(oldest.first)):
+        if self._has_transaction(last) or same and self._has_transaction(oldest.first):
+            return
+        if state.cluster_id == oldest.cluster_id and (
+                oldest.first if same else last) <= state.pruned:
+            return
+        # A standby or a restored cluster may have pruned it, but not the oldest live revisions.
+        if last > state.pruned or not any(self._has_transaction(tid) for tid, in index.execute(
+                'SELECT DISTINCT tid FROM object WHERE tid ORDER BY tid LIMIT ?', (PROBED,))):
             raise BackupError('cluster %s holds a different database: it never had %s' % (
                 self._source.name, tid_text(last)))
 
@@ -100,7 +112,7 @@ class ObjectRestore:
                 'SELECT tid, class, refs, created FROM object WHERE oid = ?', (oid,)
             ).fetchone() or (None, '', None, 0)
             if created and serial != z64:
-                self._check_identity(oid, created)
+                self._check_identity(oid, created, name)
             if exists and oid != first:
                 continue
             if tid is None and oid == first:
@@ -117,10 +129,15 @@ class ObjectRestore:
             seen |= new
             waiting += sorted(new)
 
-    def _check_identity(self, oid: int, created: int) -> None:
+    def _check_identity(self, oid: int, created: int, name: str) -> None:
         """Check that the cluster means the same object by this oid as the backup, in which
-        transaction `created` wrote it first.  After a takeover, NEO 2.1 gave out oids again."""
+        transaction `created` wrote it first.  After a takeover, NEO 2.1 gave out oids again.
+        If that transaction may have been pruned, only the class `name` can tell."""
         if oid == 0 or self._has_transaction(created):
+            return
+        if created <= self._pruned and (
+                self._source.read_state().cluster_id == self._branch.files[0].cluster_id
+                or not name or self._class_of(oid) in (None, name)):
             return
         oldest = self._storage.history(p64(oid), sys.maxsize)[-1]
         if oldest['user_name'] != USER.encode():
@@ -128,6 +145,12 @@ class ObjectRestore:
                 'cluster %s has reused oid %#x for another object: it lacks %s, which created the'
                 ' one in the backup. Restore into a FileStorage, and import from there' % (
                     self._source.name, oid, tid_text(created)))
+
+    def _class_of(self, oid: int) -> str | None:
+        try:
+            return class_name(Encoding.PLAIN, self._storage.load(p64(oid))[0])
+        except POSKeyError:
+            return None
 
     def _present(self, oid: int) -> tuple[bytes, bool]:
         """Return the tid of the object's last revision in the cluster, and whether it exists."""

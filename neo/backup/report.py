@@ -2,9 +2,12 @@
 from collections.abc import Iterator
 from contextlib import suppress
 
+from ..cluster.facts import Facts
 from ..cluster.ids import tid_text, utc
 from ..cluster.formatting import duration
+from ..cluster.policies import POLICIES
 from ..migrate.progress import MB, Progress
+from ..protocol.types import NO_POLICIES
 from .branches import Branch
 from .errors import Damaged
 from .directory import Directory
@@ -38,6 +41,15 @@ def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
     if branch.files:
         last = branch.files[-1].time
         yield 'last written %s (%s ago)' % (utc(last), duration(max(0, int(now - last))))
+
+
+def suspensions(facts: Facts) -> Iterator[str]:
+    """Yield a line for each policy that is suspended in a restored cluster."""
+    policies = facts.policies or NO_POLICIES
+    for name in policies.suspended:
+        policy = POLICIES[name]
+        yield ('%s is suspended, so that nothing restored is removed. To resume it: neoctl set %s'
+               ' %s' % (name, name, policy.text(policy.of(policies))))
 
 
 def problems(directory: Directory) -> list[str]:

@@ -11,20 +11,19 @@ from ZODB.utils import u64
 from ..client.facts import ClusterFacts
 from ..client.packing.deletions import is_of_pack
 from ..cluster.facts import Facts, beyond
+from ..cluster.policies import for_restore
 from ..migrate.cluster import NEOSide
 from ..migrate.filestorage import NewFileSide
 from ..migrate.migration import Differ, Migration
 from ..migrate.sides import Past, Side, extension_of
 from ..protocol.limits import MiB
-from ..protocol.types import MAX_TID, StoredMetadata
+from ..protocol.types import MAX_TID, Policies, StoredMetadata
 from .branches import Branch
-from .entries import BLOB, CHUNK, RECORD, TRANSACTION, Entry, transactions
+from .entries import BLOB, CHUNK, RECORD, TRANSACTION, Entry, Oids, transactions
 from .directory import Directory
 from .files import Summary
 from .holes import PACKED
 from .source import Source
-
-PAGE = 4096                     # oids
 
 
 class BackupSide(Side):
@@ -75,24 +74,6 @@ class BackupSide(Side):
         return bool(at) and tid <= self._stops[at - 1]
 
 
-class Oids:
-    """A set of oids that takes about one bit for each."""
-
-    def __init__(self) -> None:
-        self._pages: dict[int, int] = {}
-
-    def __contains__(self, oid: int) -> bool:
-        return bool(self._pages.get(oid // PAGE, 0) >> oid % PAGE & 1)
-
-    def __iter__(self) -> Iterator[int]:
-        for number, page in sorted(self._pages.items()):
-            yield from [number * PAGE + bit for bit in range(page.bit_length()) if page >> bit & 1]
-
-    def set(self, oid: int, is_in: bool) -> None:
-        page, bit = self._pages.get(oid // PAGE, 0), 1 << oid % PAGE
-        self._pages[oid // PAGE] = page | bit if is_in else page & ~bit
-
-
 class ClusterSide(NEOSide):
     """A cluster, read back as for a backup: blobs need no files, whatever wrapper stored them."""
 
@@ -108,6 +89,9 @@ class ClusterSide(NEOSide):
     def adopt_settings(self, facts: Facts) -> list[str]:
         """Adopt them with a margin: the source may have allocated oids after the last file."""
         return super().adopt_settings(facts._replace(next_oid=beyond(facts.next_oid)))
+
+    def adopt_policies(self, policies: Policies) -> list[str]:
+        return self._retry(ClusterFacts.adopt_policies, for_restore(policies))
 
     def mark_restore(self, restoring: bool) -> None:
         self._retry(ClusterFacts.mark_restore, restoring)
@@ -178,7 +162,7 @@ class Restore(Migration):
 
 def facts_at(directory: Directory, branch: Branch, point: int) -> Facts:
     """Return the facts for a restore of this point in time.  Later packs do not count; oids that
-    were given out later do, and so does a later `pack-gc false`."""
+    were given out later do, and so do a later `pack-gc false` and the latest policies."""
     files = [(file, min(last, point), most) for file, last, most in _bounded(branch)
              if file.name.after < point]
     known = [Facts(file.packed) if file.facts is None else file.facts
@@ -195,10 +179,12 @@ def facts_at(directory: Directory, branch: Branch, point: int) -> Facts:
             packed = max(packed, min(most, _last_collection(directory, file, last)))
     newest = [branch.files[-1] for branch in directory.branches if branch.files][-1:]
     settings = [*[file for file, _, _ in files[-1:]], *newest]
+    latest = next((file.facts for file in newest if file.facts), Facts())
     return Facts(packed, collected,
                  max([file.facts.next_oid for file in directory.intact.values() if file.facts],
                      default=0),
-                 all(file.facts.collects for file in settings if file.facts)).up_to(point)
+                 all(file.facts.collects for file in settings if file.facts),
+                 min(packed, branch.absent), latest.policies).up_to(point)
 
 
 def _bounded(branch: Branch) -> Iterator[tuple[Summary, int, int]]:

@@ -32,6 +32,8 @@ class State(NamedTuple):
     cuts: tuple[Cut, ...]
     packed: int                 # no record above it was removed
     collected: int              # objects are missing that were deleted as garbage up to there
+    pruned: int = 0             # emptied transactions up to there may be absent
+    prunes: bool = False        # the setting `pack-metadata`
 
     @property
     def whole_from(self) -> int:
@@ -76,7 +78,7 @@ class Source:
             self._held = tid
 
     def metadata(self, tid: int) -> StoredMetadata | None:
-        """Return the metadata of a transaction, or None.  Packs never remove it."""
+        """Return the metadata of a transaction, or None: see `State.pruned`."""
         return self._access.run(Client.transaction_info, tid)
 
     def transactions(self, start: int, stop: int) -> Iterator[
@@ -175,4 +177,4 @@ def _ask(core: Client, packet: Any, partition: int, storage: str) -> Any:
 def _state(core: Client, now: float, last: int) -> State:
     table = core.table
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
-                 table.packed, table.last_pack.collected)
+                 table.packed, table.last_pack.collected, table.pruned, table.policies.prunes)

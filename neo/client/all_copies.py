@@ -3,7 +3,7 @@
 A record that one storage has lost looks like a record that a pack has removed.  Only the other
 copies can show the difference (docs/design/backups.md, "Lost records").
 """
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from heapq import merge
 from itertools import chain, groupby
@@ -104,17 +104,24 @@ class HistoryReader:
         return (record for record in self._union(partitions, tid, tid + 1) if record.oid in oids)
 
     def _union(self, partitions: Iterable[int], start: int, stop: int) -> Iterator[StoredRecord]:
-        held: dict[str | None, list[int]] = {}
-        for partition in sorted(partitions):
-            for storage in self._readable[partition] or (None,):
-                held.setdefault(storage, []).append(partition)
-        scans = [self._scan(storage, tuple(own), start, stop) for storage, own in held.items()]
+        scans = [self._scan(storage, own, start, stop)
+                 for storage, own in by_storage(self._readable, partitions).items()]
         for _, copies in groupby(merge(*scans, key=PLACE), PLACE):
             best, *others = copies
             for other in others:
                 if other != best and (is_dangling(best) or checksum(best.data) != best.checksum):
                     best = other
             yield best
+
+
+def by_storage(readable: Sequence[Sequence[str]], partitions: Iterable[int]) -> dict[
+        str | None, tuple[int, ...]]:
+    """Return which of these partitions each storage can serve; None: those without a copy."""
+    held: dict[str | None, list[int]] = {}
+    for partition in sorted(partitions):
+        for storage in readable[partition] or (None,):
+            held.setdefault(storage, []).append(partition)
+    return {storage: tuple(own) for storage, own in held.items()}
 
 
 def is_dangling(record: StoredRecord) -> bool:

@@ -55,7 +55,7 @@ class ClusterRefused(NEOStorageError):
 
 class OutcomeUnknown(NEOStorageError):
     """The transaction may or may not have been committed: the primary was lost during the commit,
-    and no other primary could be asked in time."""
+    and no other primary could be asked before a timeout, or before a pack removed the evidence."""
 
 
 class FailedAfterVote(NEOStorageError):

@@ -1,10 +1,14 @@
 """How a cluster reports the facts of its history, and adopts those of another one."""
+from contextlib import suppress
 from typing import Any
 
 from ..cluster.facts import Facts
 from ..cluster.ids import tid_text
+from ..cluster.policies import settings_text
+from ..protocol.packets import AdoptFacts, AdoptPolicies, IsPacking
+from ..protocol.types import Policies
 from .core.client import Client
-from .core.primary_requests import Adopt, KeepGarbage, ReadFacts
+from .core.primary_requests import Adopt, KeepGarbage, Question, ReadFacts
 from .exception import RequestRefused
 from .packing.deletions import METADATA, is_of_pack
 
@@ -22,6 +26,9 @@ class ClusterFacts:
 
     def read(self) -> Facts:
         return self._run(ReadFacts)
+
+    def is_packing(self) -> bool:
+        return bool(self._run(Question, IsPacking()).packing)
 
     def _packed_elsewhere(self, after: int) -> int:
         """Return the last transaction above `after` that was imported as packed; 0 if none."""
@@ -44,6 +51,15 @@ class ClusterFacts:
                 dropped.append('the setting `pack-gc false`: %s' % error)
         return dropped
 
+    def adopt_policies(self, policies: Policies) -> list[str]:
+        """Adopt the policies of a backup.  Return what the cluster cannot adopt."""
+        try:
+            if policies != self.read().policies:
+                self._run(Question, AdoptPolicies(policies))
+        except RequestRefused as error:
+            return ['the policies of the backup (%s): %s' % (settings_text(policies), error)]
+        return []
+
     def adopt_pack(self, facts: Facts, after: int = 0) -> list[str]:
         """Adopt the pack of the source of a complete copy.  Return what the cluster cannot adopt.
         An earlier call has covered the transactions up to `after`.
@@ -59,4 +75,9 @@ class ClusterFacts:
         if not self._run(Adopt, Facts(packed, facts.collected)):
             return ['the pack up to %s: %s' % (tid_text(packed), TOO_OLD)]
         self._access.run(Client.order_pack, packed)     # this only waits for the storages
+        if facts.pruned:
+            # A cluster that keeps metadata stays open to older clients.  The copy has all the
+            # deletions that matter, and its status `p` marks the incomplete states.
+            with suppress(RequestRefused):
+                self._run(Question, AdoptFacts(0, 0, 0, None, facts.pruned))
         return []

@@ -17,6 +17,7 @@ from .history import describe, wait_for
 from .records import unpack
 
 NORMAL = ' '                    # the status of a transaction that ZODB lets be undone
+PACKED = 'the transaction cannot be undone: the database has been packed since'
 
 
 def id_of(tid):
@@ -38,7 +39,7 @@ def tid_of(id):
 def fault(table, metadata):
     """Why, by this table, the transaction with these StoredMetadata can't be undone, or None."""
     if metadata.tid <= table.packed:
-        return 'the transaction cannot be undone: the database has been packed since'
+        return PACKED
     if metadata.status != NORMAL:
         return 'the transaction is not undoable: its status is %r' % metadata.status
 
@@ -79,7 +80,8 @@ class Undo:
         pending.give()                  # what was stored counts
         table = pending.session.call(Client.begin_undo, pending.core, tid)
         metadata = pending.session.run(Client.transaction_info, tid)
-        trouble = 'there is no such transaction' if metadata is None else fault(table, metadata)
+        trouble = (fault(table, metadata) if metadata is not None
+                   else PACKED if tid <= table.pruned else 'there is no such transaction')
         if trouble:
             raise UndoError(trouble)
         restored, errors = [], []

@@ -2,7 +2,7 @@
 from typing import NamedTuple
 
 from ..protocol.limits import OID_MARGIN
-from ..protocol.types import MAX_OID, Pack, Table
+from ..protocol.types import MAX_OID, Pack, Policies, Table
 from .partition_table import PartitionTable
 
 
@@ -12,15 +12,19 @@ class Facts(NamedTuple):
     collected: int = 0          # garbage may be gone that still existed before this tid
     next_oid: int = 0           # lower oids may have been given out, whether stored or not
     collects: bool = True       # the setting `pack-gc`
+    pruned: int = 0             # emptied transactions up to this tid may be absent altogether
+    policies: Policies | None = None
 
     @classmethod
     def of_table(cls, table: Table | PartitionTable, next_oid: int = 0) -> 'Facts':
         """Return the facts in a partition table.  Only the primary knows `next_oid`."""
-        return cls(table.packed, table.last_pack.collected, next_oid, table.collects)
+        return cls(table.packed, table.last_pack.collected, next_oid, table.collects,
+                   table.pruned, table.policies)
 
     def up_to(self, last: int) -> 'Facts':
         """Return the facts of a copy that ends with this transaction."""
-        return self._replace(packed=min(self.packed, last), collected=min(self.collected, last))
+        return self._replace(packed=min(self.packed, last), collected=min(self.collected, last),
+                             pruned=min(self.pruned, last))
 
     @property
     def whole_from(self) -> int:

@@ -23,9 +23,14 @@ def of_first_version(packed):
     return Table.of_version(1, (*others, (*pack, 0)))
 
 
-FORGETS = 'this node runs an older release, and the cluster uses newer features: upgrade it'
+FORGETS = 'this node runs an older release, and the cluster uses newer features (%s): upgrade it'
 MISPLACES = ('this cluster was created with --placement runs, which needs NEO 2.2: upgrade this'
              ' node or client. Only a cluster created with --placement modulo serves older ones')
+PRUNES = ('packs of this cluster remove transaction metadata, on which clients older than NEO 2.2'
+          ' rely: upgrade this client, or run `neoctl set pack-metadata false` before the next'
+          ' pack')
+PRUNED = ('packs of this cluster have removed transaction metadata, on which clients older than NEO'
+          ' 2.2 rely: upgrade this client. `neoctl set pack-metadata false` no longer helps')
 DISPUTED = 'copies differ, or are being compared with a designated reference copy'
 
 
@@ -51,8 +56,12 @@ def would_forget(peer, table):
     """Is `peer` a node of an older release, which does not know all of what this Table, or
     PartitionTable, says?  None says nothing.  It may forget disputes: they end by themselves, and
     do not keep an upgrade waiting."""
-    return table is not None and any(since > peer.version and feature != DISPUTED
-                                     for feature, since in newer_features(table).items())
+    return table is not None and bool(_unknown_to(peer, table))
+
+
+def _unknown_to(peer, table):
+    return [feature for feature, since in newer_features(table).items()
+            if since > peer.version and feature != DISPUTED]
 
 
 def would_misplace(peer, table):
@@ -60,9 +69,16 @@ def would_misplace(peer, table):
     return table is not None and table.run > 1 and peer.version < NEO_2_2
 
 
-def too_old_text(table):
+def too_old_text(peer, table):
     """Return why a node that `would_forget` a part of this table is refused."""
-    return MISPLACES if table.run > 1 else FORGETS
+    return MISPLACES if table.run > 1 else FORGETS % '; '.join(_unknown_to(peer, table))
+
+
+def why_misreads(client, table):
+    """Return why this client would take a pruned history for a complete one, or None."""
+    if table is None or client.version >= NEO_2_2:
+        return None
+    return PRUNED if table.pruned else PRUNES if Policies(*table.policies).prunes else None
 
 
 def read_only_text(table):
@@ -243,9 +259,9 @@ class PartitionTable:
         """The next one of the same primary, with this Upstream."""
         return self._changed(upstream=upstream, restoring=False)
 
-    def with_restore(self, restoring):
+    def with_restore(self, restoring, policies):
         """Return the next table, in which a restore has begun, or has finished."""
-        return self._changed(restoring=restoring)
+        return self._changed(restoring=restoring, policies=policies)
 
     @property
     def whole(self):

@@ -82,6 +82,24 @@ def period_text(seconds: int) -> str:
     return '%d%s' % (seconds // UNITS[unit], unit) if seconds else '0'
 
 
+def for_restore(policies: Policies) -> Policies:
+    """Return the policies with those suspended that would remove restored data."""
+    return policies._replace(suspended=tuple([
+        name for name in (KEEP_HISTORY, COLLECT_EVERY) if POLICIES[name].of(policies) is not None]))
+
+
+def are_valid(policies: Policies) -> bool:
+    return (all(policy.allows(policy.of(policies)) for policy in POLICIES.values())
+            and set(policies.suspended) <= set(for_restore(policies).suspended))
+
+
+def settings_text(policies: Policies) -> str:
+    """Return all settings, as `neoctl set` takes them."""
+    return ', '.join([*['%s %s' % (name, policy.text(policy.of(policies)))
+                        for name, policy in POLICIES.items()],
+                      'pack-metadata %s' % str(policies.prunes).lower()])
+
+
 def in_use(policies: Policies) -> list[str]:
     """Describe each setting that differs from the behavior of NEO 2.1."""
     return ['%s is set' % name for name, policy in POLICIES.items()

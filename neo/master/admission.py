@@ -2,7 +2,8 @@
 from typing import Any
 
 from ..cluster.node import Peer, Refused, make_room
-from ..cluster.partition_table import FORGETS, MISPLACES, would_forget, would_misplace
+from ..cluster.partition_table import (MISPLACES, too_old_text, why_misreads, would_forget,
+                                       would_misplace)
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, ErrorCode, NodeKind
@@ -22,7 +23,9 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         master.warn_of(peer, 'refused a node older than NEO 2.2, which lacks --placement runs')
         raise Refused(ErrorCode.VERSION, MISPLACES)
     if packet.kind in (MASTER, STORAGE) and would_forget(peer, _last_table(master)):
-        raise Refused(ErrorCode.VERSION, FORGETS)
+        raise Refused(ErrorCode.VERSION, too_old_text(peer, _last_table(master)))
+    if packet.kind == CLIENT:
+        _check_reads_pruned(master, peer, _last_table(master))
     # Of whatever history a storage is: it may be the only way for others to hear of it.
     if packet.kind != MASTER and not master.cluster.is_another(packet, None):
         master.redirection.send_masters(peer)
@@ -50,6 +53,14 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
     else:
         master.keep_waiting(peer, packet, request_id)
         master.send(peer, master.status.packet())
+
+
+def _check_reads_pruned(master: Any, peer: Peer, table: Any) -> None:
+    fault = why_misreads(peer, table)
+    if fault:
+        master.warn_of(peer, 'refused a client older than NEO 2.2, which cannot read a history'
+                       ' that is packed with pack-metadata true')
+        raise Refused(ErrorCode.VERSION, fault)
 
 
 def _last_table(master: Any) -> Any:
@@ -106,6 +117,7 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
         raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is another cluster of the same name')
     if would_misplace(peer, master.tables.in_force):    # it came before the table was known
         raise Refused(ErrorCode.VERSION, MISPLACES)
+    _check_reads_pruned(master, peer, master.tables.newest)
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'

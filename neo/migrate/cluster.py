@@ -11,6 +11,8 @@ from ..client.exception import NEOStorageError
 from ..client.facts import ClusterFacts
 from ..client.Storage import Storage
 from ..cluster.facts import Facts
+from ..cluster.policies import in_use, settings_text
+from ..protocol.types import Policies
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
 
 T = TypeVar('T')
@@ -58,7 +60,14 @@ class NEOSide(StorageSide):
         return len(self.storage._history.table().cuts)
 
     def adopt_settings(self, facts: Facts) -> list[str]:
-        return self._retry(ClusterFacts.adopt_settings, facts)
+        return [*self._retry(ClusterFacts.adopt_settings, facts),
+                *(self.adopt_policies(facts.policies) if facts.policies else ())]
+
+    def adopt_policies(self, policies: Policies) -> list[str]:
+        """Keep the cluster's own policies, and return how those of the source differ."""
+        if not in_use(policies) or policies == self.facts().policies:
+            return []
+        return ['the policies of the source (%s): use `neoctl set`' % settings_text(policies)]
 
     def adopt_pack(self, facts: Facts) -> list[str]:
         last = self.last_tid()

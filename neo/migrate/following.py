@@ -151,7 +151,8 @@ class Following:
         if tids:
             theirs = self._destination.transactions(tids[0])
             for ours in takewhile(lambda past: past.tid <= last, self._migration.read(tids[0])):
-                self._find(ours, theirs)
+                if not self._migration.may_be_pruned(ours):
+                    self._find(ours, theirs)
             if tids[-1] != last and not is_known:
                 self._check_removed(tids[-1])
         return count - len(tids), len(tids)

@@ -1,7 +1,7 @@
 """Copying the past of one storage into another one, and comparing both."""
 from collections import deque, namedtuple
 from contextlib import contextmanager
-from itertools import islice
+from itertools import chain, islice
 
 from ..client.imports import BATCH_TRANSACTIONS, batches
 from ..cluster.facts import Facts
@@ -100,6 +100,7 @@ class Migration:
         self._carries = False   # `carry_facts` was called
         self._adopts = False    # the destination is yet to adopt their settings
         self._packed = 0        # how far the destination counts as packed
+        self._pruned = 0        # how far either side was known to be pruned
 
     @property
     def total(self):
@@ -143,7 +144,7 @@ class Migration:
         transactions = self.read(start)
         if self.last:
             self._start('comparing')
-            self._compare(transactions, start)
+            transactions = self._compare(transactions, start)
             self._end(self.compared)
         self._copy(transactions)
 
@@ -192,9 +193,7 @@ class Migration:
         self.skipped = self.compared = self.copied = 0
         self.source.position = 0
         self._start('verifying')
-        transactions = self.read()
-        self._compare(transactions, 0)
-        missing = next(transactions, None)
+        missing = next(self._compare(self.read(), 0), None)
         if missing is not None:
             raise Differ('%s is missing transaction %#018x' % (self.destination.name, missing.tid))
         self._end(self.compared)
@@ -221,20 +220,39 @@ class Migration:
             tids.append((tid, place))
             place = self.source.position
         if not tids or tids[-1][0] != self.last:
+            if self.last <= self.source.facts().pruned:
+                raise Differ('%s was packed after the copy was made, and no longer has its last'
+                             ' transaction, %#018x. Use --follow, or copy everything again' % (
+                                 self.source.name, self.last))
             raise Differ('the last transaction of %s, %#018x, is not in %s' % (
                 self.destination.name, self.last, self.source.name))
         start, self.source.position = tids[0]
         return start
 
     def _compare(self, transactions, start):
-        """Take from `transactions` what the destination has."""
+        """Compare what the destination has, and return the rest of `transactions`."""
+        ours = None
         for theirs in self.destination.transactions(start):
-            ours = next(transactions, None)
+            ours = ours or next(transactions, None)
+            while ours is not None and ours.tid < theirs.tid and self.may_be_pruned(ours):
+                ours = next(transactions, None)
+            if (ours is None or ours.tid > theirs.tid) and self.may_be_pruned(theirs):
+                continue
             if ours != theirs and (ours is None or ours.tid != theirs.tid
                                    or difference(*self.comparable(ours, theirs))):
                 raise self._differ(ours, theirs)
+            ours = None
             self.compared += 1
             self._update(self.source.position, self.compared)
+        return chain([ours], transactions) if ours else transactions
+
+    def may_be_pruned(self, past):
+        """Return whether it is an emptied transaction that one side may lack."""
+        if past.revisions:
+            return False
+        if past.tid > self._pruned:
+            self._pruned = max(self.source.facts().pruned, self.destination.facts().pruned)
+        return past.tid <= self._pruned
 
     def _differ(self, ours, theirs):
         packed = self._packed_since(ours, theirs)
@@ -257,7 +275,8 @@ class Migration:
         """The side of which a pack has removed what the other one has; None if they differ for
         another reason."""
         if ours is not None and (
-                ours.tid == theirs.tid or any(tid == self.last for tid in self.source.tids())):
+                ours.tid == theirs.tid or self.last <= self.source.facts().pruned
+                or any(tid == self.last for tid in self.source.tids())):
             if lacks_what_was_packed(ours, theirs):
                 return self.source
             if lacks_what_was_packed(theirs, ours):

@@ -11,13 +11,13 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
                     DiskUse, Durations, EncodingType, ErrorCodeType, Filling, Found, HoldKindType,
-                    Imported, Label, Lag, List, Loaded, Machine, MasterId, Member, Metadata, Name,
-                    New, NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid, Optional, Origin,
-                    Pack, Packing, Part, PolicyStatus, ProtectionType, Record, RecordPosition,
-                    Revision, RowCopy, RowTid, Rows, Session, SlowOperation, Span, Spent,
-                    StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal, Table,
-                    TableKey, Term, Text, Tid, Time, Trail, Ttid, Undone, Unfinished, Unreached,
-                    Upstream, Uuid, Vitals)
+                    Imported, Label, Lag, LastRevision, List, Loaded, Machine, MasterId, Member,
+                    Metadata, Name, New, NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid,
+                    Optional, Origin, Pack, Packing, Part, Policies, PolicyStatus, ProtectionType,
+                    Record, RecordPosition, Revision, RowCopy, RowTid, Rows, Session, SlowOperation,
+                    Span, Spent, StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal,
+                    Table, TableKey, Term, Text, Tid, Time, Trail, Ttid, Undone, Unfinished,
+                    Unreached, Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -327,6 +327,7 @@ class AdoptFacts:
     collected: Tid
     next_oid: Oid
     restoring: New(Optional(Bool), None, since=3)
+    pruned: New(Tid, 0, since=3)            # transactions up to this tid may be absent
 
     class Answer:
         pass
@@ -482,8 +483,8 @@ class Invalidate:
 
 @request(code=32, route='client -> master, master -> storage')
 class WhatBecameOf:
-    """Return the tid of a transaction if it was committed.  None means that it was not, and never
-    will be."""
+    """Return the tid of a transaction if it was committed.  None means that it never will be, and
+    that it was not, unless it got a tid up to `pruned` of the table that precedes the answer."""
     ttid: Ttid
 
     class Answer:
@@ -647,6 +648,7 @@ class ListTransactions:
         next: Optional(Tid)
         broken: New(Optional(Tid), None)    # this one is corrupt; nothing else is returned
         origins: New(List(Origin), ())      # for a storage: the sources of this copy
+        pruned: New(Tid, 0, since=3)        # according to the storage's partition table
 
 
 @request(code=43, route='client -> storage, storage -> storage')
@@ -1081,6 +1083,7 @@ class SetUpstream:
     message: Text
     last_pack: New(Optional(Pack), None, since=3)
     dry_run: New(Bool, False, since=3)      # only answer PlanFollowing
+    pruned: New(Tid, 0, since=3)            # transactions up to this tid were not all copied
 
     class Answer:
         pass
@@ -1296,6 +1299,33 @@ class SumRecords:
 
 
 # -- copies of a pruned history -------------------------------------------------------------
+@request(code=320, route='client -> master', since=3, writes=True)
+class AdoptPolicies:
+    """Replace the policies by those of a backup or, in a standby, by those of its upstream.  Except
+    in a standby, the policies that remove data are suspended."""
+    policies: Policies
+
+    class Answer:
+        pass
+
+
+@request(code=321, route='client -> master', since=3)
+class IsPacking:
+    """Return whether a readable copy may still have revisions that a pack is to remove."""
+    class Answer:
+        packing: Bool
+
+
+@request(code=322, route='client -> storage', since=3)
+class ListSerials:
+    """Like `ListObjects`, without data."""
+    start: Oid
+    before: Tid
+    rows: Rows
+
+    class Answer:
+        serials: List(LastRevision)
+        next: Optional(Oid)
 
 
 # -- catching up after a pack ---------------------------------------------------------------

@@ -2,11 +2,11 @@
 from typing import Any, ClassVar, dataclass_transform
 
 from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, Copies, DiskShortage,
-                    DiskUse, Durations, Filling, Found, Imported, Lag, Loaded, Member, Metadata,
-                    NodeInfo, Note, ObjectSerial, Origin, Pack, Packing, PolicyStatus, Record,
-                    RecordPosition, Revision, RowCopy, RowTid, SlowOperation, Span, Spent,
-                    StorageActivity, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Type,
-                    Undone, Unfinished, Unreached, Upstream, Vitals)
+                    DiskUse, Durations, Filling, Found, Imported, Lag, LastRevision, Loaded, Member,
+                    Metadata, NodeInfo, Note, ObjectSerial, Origin, Pack, Packing, Policies,
+                    PolicyStatus, Record, RecordPosition, Revision, RowCopy, RowTid, SlowOperation,
+                    Span, Spent, StorageActivity, StoredMetadata, StoredRecord, Subtotal, Table,
+                    TableKey, Type, Undone, Unfinished, Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -195,6 +195,7 @@ class AdoptFacts(_Packet):
     collected: int
     next_oid: int
     restoring: bool | None = ...
+    pruned: int = ...
     class Answer(_Packet): ...
 
 class Store(_Packet):
@@ -372,6 +373,7 @@ class ListTransactions(_Packet):
         next: int | None
         broken: int | None = ...
         origins: tuple[Origin, ...] = ...
+        pruned: int = ...
 
 class ListRecords(_Packet):
     start: int
@@ -625,6 +627,7 @@ class SetUpstream(_Packet):
     message: str
     last_pack: Pack | None = ...
     dry_run: bool = ...
+    pruned: int = ...
     class Answer(_Packet): ...
 
 class Digest(_Packet):
@@ -734,3 +737,19 @@ class SumRecords(_Packet):
         subtotals: tuple[Subtotal, ...]
         records: tuple[StoredRecord, ...]
         next: RecordPosition | None
+
+class AdoptPolicies(_Packet):
+    policies: Policies
+    class Answer(_Packet): ...
+
+class IsPacking(_Packet):
+    class Answer(_Packet):
+        packing: bool
+
+class ListSerials(_Packet):
+    start: int
+    before: int
+    rows: tuple[int, ...]
+    class Answer(_Packet):
+        serials: tuple[LastRevision, ...]
+        next: int | None

@@ -493,6 +493,8 @@ tid.  Without data, it is a deletion or a back-pointer to `data_tid` (undo).""",
 StoredRecord = Struct('StoredRecord', """A stored revision.""",
                       oid=Oid, tid=Tid, encoding=EncodingType, checksum=Checksum,
                       data=Optional(Data), data_tid=Optional(Tid))
+LastRevision = Struct('LastRevision', """An object's last revision, which may be a deletion.""",
+                      oid=Oid, tid=Tid, exists=Bool)
 Metadata = Struct('Metadata', """Transaction metadata sent to a storage; `tid` is as in Record.
 `status` is the ZODB status, ' ' or 'p', and `extension` is ZODB's raw bytes.  `oids` lists the
 objects written, in store order.""",

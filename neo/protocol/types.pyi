@@ -551,6 +551,17 @@ class StoredRecord(NamedTuple):
     @staticmethod
     def as_version(version: int, value: StoredRecord) -> Any: ...
 
+class LastRevision(NamedTuple):
+    oid: int
+    tid: int
+    exists: bool
+    @staticmethod
+    def of(value: Any) -> LastRevision: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> LastRevision: ...
+    @staticmethod
+    def as_version(version: int, value: LastRevision) -> Any: ...
+
 class Metadata(NamedTuple):
     tid: int | None
     status: str

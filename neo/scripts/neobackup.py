@@ -252,6 +252,8 @@ class Command:
             except Damaged as error:
                 raise BackupError('%s: %s is incomplete. --check shows what can be restored' % (
                     error, destination.name))
+            for text in report.suspensions(destination.facts()):
+                self.notify(text)
         for tid, lost in sorted(destination.shortened.items()):
             self.notify('%s cannot keep all metadata of transaction %#018x: %s' % (
                 destination.name, tid, lost))

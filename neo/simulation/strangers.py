@@ -20,13 +20,12 @@ from ..protocol import codec
 from ..protocol.checksum import checksum
 from ..protocol.declare import BY_CODE
 from ..protocol.errors import ProtocolError
-from ..protocol.packets import (Abort, AddStorages, AdoptFacts, Check, Conflict, DropStorage,
-                                Error, Finish, ForceStart, GaveWay, GiveWay, Identify, KillNode,
-                                Lock, MastersKnown, MayBeAhead, OrderPack, Ping, Retire,
-                                SetClusterState, SetPackGc, SetPackMetadata, SetPolicy,
-                                SetPrimary, SetReplicas, Store,
-                                TableChanged, TableTaken, TakeOids, TakeTtids, Truncate, Tweak,
-                                Unlock, Vote, WhatBecameOf)
+from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, Check, Conflict,
+                                DropStorage, Error, Finish, ForceStart, GaveWay, GiveWay, Identify,
+                                KillNode, Lock, MastersKnown, MayBeAhead, OrderPack, Ping, Retire,
+                                SetClusterState, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
+                                SetReplicas, Store, TableChanged, TableTaken, TakeOids, TakeTtids,
+                                Truncate, Tweak, Unlock, Vote, WhatBecameOf)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
                               Encoding, Metadata, NodeKind, Record)
 from ..protocol.versions import NEO_2_0, VERSIONS, preamble
@@ -493,6 +492,8 @@ class Liar:
             packet.tid = min(packet.tid, 1) if packet.tid <= self.strangers.last_tid else packet.tid
             packet.collected = min(packet.collected, 1)
         elif kind in (ForceStart, Truncate, MayBeAhead, AdoptFacts, SetPolicy, SetPackMetadata):
+            return None
+        elif kind is AdoptPolicies:
             return None
         elif kind is SetClusterState and packet.state in (
                 ClusterState.RUNNING, ClusterState.STOPPING):

@@ -13,11 +13,12 @@ from ..client.imports import BATCH_TRANSACTIONS
 from ..cluster.facts import beyond
 from ..cluster.ids import tid_text
 from ..cluster.timelines import binding
-from ..protocol.packets import Follow, SetPackGc, SetUpstream, Sync
+from ..protocol.packets import AdoptPolicies, Follow, IsPacking, SetPackGc, SetUpstream, Sync
 from ..protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
+from . import gaps
 from .batch import Batch, Reading
 from .lineage import (cuts_since, has_own_collection, is_packed_beyond, last_in_both, left_of,
-                      shared, took_over_last)
+                      may_be_in_both, shared, took_over_last)
 from .sites import Site, State
 
 # Seconds:
@@ -61,6 +62,8 @@ class Follower:
         self._kept: tuple[Any, str] = None, ''  # the last rescue, and its location
         self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
         self._held: tuple[int, float] | None = None     # the hold upstream: its tid, and when
+        self._reconciled: Any = None            # see _close_gap
+        self._refused: tuple[Any, float] = None, 0.0    # policies: why, and when
 
     def run(self, stop: Callable[[], bool] = lambda: False) -> None:
         while not stop():
@@ -109,6 +112,9 @@ class Follower:
         elif self._agree(here, there) and self._apply_pack(here, there):
             self._hold(here, here.last)
             self._skip_oids(here, there)
+            if not self._close_gap(here, there):
+                return
+            self._adopt_policies(here, there)
             self._copy(here, there)
             if here.table.whole is None:
                 self._as_of = began
@@ -126,11 +132,12 @@ class Follower:
                 return
 
     def _set(self, here: State, upstream: Upstream, keep: int | None = None, pack: Pack = NO_PACK,
-             message: str = '', dry_run: bool = False) -> None:
+             message: str = '', dry_run: bool = False, pruned: int = 0) -> None:
         if message and not dry_run:
             self._host.log(logging.INFO, message)
         self._here.ask(SetUpstream(upstream, here.last, keep, pack, as_reason(message),
-                                   Pack(here.facts.packed, 0, here.facts.collected), dry_run))
+                                   Pack(here.facts.packed, 0, here.facts.collected), dry_run,
+                                   pruned))
 
     def _skip_oids(self, here: State, there: State) -> None:
         """Stay far above the oids of the upstream cluster, so that a takeover can come at any time.
@@ -140,6 +147,20 @@ class Follower:
             self._here.skip_oids(beyond(self._there.next_oid()))
             self._skipped = connections, now
 
+    def _adopt_policies(self, here: State, there: State) -> None:
+        """Keep the policies in step.  Replication continues if an older node prevents that."""
+        (reason, when), now = self._refused, self._host.now()
+        if here.table.policies == there.table.policies or reason and now - when < SKIPPING:
+            return
+        try:
+            self._here.ask(AdoptPolicies(there.table.policies))
+            self._refused = None, now
+        except RequestRefused as error:
+            self._refused = str(error), now
+            if str(error) != reason:
+                self._host.log(logging.WARNING, 'cannot adopt the policies of cluster %s: %s' % (
+                    self._there.name, error))
+
     # -- timelines --------------------------------------------------------------------------------
     def _start(self, here: State, there: State, dry_run: bool) -> None:
         name = self._there.name
@@ -148,7 +169,7 @@ class Follower:
         if here.last and not there.last:
             raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
                                  % (name, ELSEWHERE))
-        fork = last_in_both(self._here, self._there, shared(here, there))
+        fork = self._last_in_both(shared(here, there))
         if here.last and not fork:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
                                  ' %s' % (name, RESYNC))
@@ -175,6 +196,14 @@ class Follower:
         self._set(here, Upstream(name, there.cluster_id, there.history, None, None),
                   fork if fork < here.last else None, message=text, dry_run=dry_run)
 
+    def _last_in_both(self, most: int) -> int:
+        last = last_in_both(self._here, self._there, most)
+        if last is None:
+            raise RequestRefused('cluster %s has lost transactions that this one has, and its packs'
+                                 ' have removed the metadata that would show which. %s'
+                                 % (self._there.name, RESYNC))
+        return last
+
     def _own(self, fork: int, last: int) -> str:
         count = sum(1 for _ in self._here.transactions(fork, last))
         return '%d transaction%s, after %s up to %s' % (
@@ -187,7 +216,7 @@ class Follower:
     def _compare(self, tid: int) -> None:
         """Check that the upstream has this transaction.  A database restored from an old copy has
         the same timeline, but lacks its end."""
-        if self._here.described(tid) != self._there.described(tid):
+        if tid and not may_be_in_both(self._here, self._there, tid):
             raise RequestRefused('cluster %s has lost transaction %s, which this one has. To keep'
                                  ' it, promote this cluster with STOPPING_BACKUP. %s' % (
                                      self._there.name, tid_text(tid), RESYNC))
@@ -221,7 +250,7 @@ class Follower:
             raise RequestRefused('cluster %s does not know the timeline that was replicated. %s'
                                  % (self._there.name, RESYNC))
         most, text = min(here.last, left_of(there, upstream.history)), ''
-        last = last_in_both(self._here, self._there, most)
+        last = self._last_in_both(most)
         if is_packed_beyond(self._here, here, last):
             raise RequestRefused('cluster %s was truncated to %s, and this one was packed after'
                                  ' that. %s' % (self._there.name, tid_text(last), RESYNC))
@@ -256,7 +285,9 @@ class Follower:
         elif upstream.whole is not None or (
                 pack.tid > here.pack.tid or pack.collected > here.pack.collected):
             try:
-                self._set(here, upstream._replace(whole=None), pack=pack)
+                lacks = upstream.whole is not None and upstream.whole < there.pruned
+                self._set(here, upstream._replace(whole=None), pack=pack,
+                          pruned=there.pruned if lacks else 0)
             except TransactionFailed:
                 # The previous pack is still running.  Deletions of the new one must not be shown
                 # while an undo here could still refer to their objects.
@@ -266,6 +297,51 @@ class Follower:
         else:
             return True
         return False
+
+    def _close_gap(self, here: State, there: State) -> bool:
+        """Make up for the transactions that the upstream has pruned before they were copied.
+        Return True if copying can continue in this round.  `_apply_pack` has hidden what follows.
+        """
+        key = there.pruned, there.history, here.history, here.connection
+        if here.last >= there.pruned or self._reconciled == key:
+            return True
+        self._here.ask(IsPacking())     # an older primary refuses this, and would ignore `pruned`
+        if self._there.ask(IsPacking())[0].packing:     # a copy may still have deleted objects
+            self._missing, self._more = self._missing or 1, True
+            self._host.sleep(ROUND)
+            return False
+        if not here.last:
+            self._reconciled = key
+            return True
+        tids = gaps.free_tids(self._there, here.last, there.pruned)
+        if tids.start > here.last + 1:
+            self._copy(here, there._replace(last=tids.start - 1))
+            return False
+        self._missing, self._more = self._missing or 1, True
+        self._host.log(logging.INFO, 'cluster %s has removed transaction metadata up to %s, beyond'
+                       ' the last one copied: comparing all objects' % (
+                           self._there.name, tid_text(there.pruned)))
+
+        def check(last: int) -> None:
+            self._check_timeline(there)
+            self._check_appointed(here._replace(last=last))
+        try:
+            count = gaps.delete(self._here, here, gaps.leftovers(
+                self._here, here, self._there, there), tids, check)
+        except gaps.Diverged as error:
+            self._check_timeline(there)
+            raise RequestRefused(
+                'cluster %s has another revision of object %#x than this one: it has lost'
+                ' transactions. To keep them, promote this cluster with STOPPING_BACKUP. %s' % (
+                    self._there.name, error.args[0], RESYNC)) from None
+        self._host.log(logging.INFO, '%d objects were deleted or replaced in cluster %s meanwhile'
+                       % (count, self._there.name))
+        self._reconciled = key
+        return False
+
+    def _check_timeline(self, before: State) -> None:
+        if self._upstream_state().history != before.history:
+            raise TransactionFailed('cluster %s was truncated during the read' % self._there.name)
 
     # -- transactions -----------------------------------------------------------------------------
     def _copy(self, here: State, there: State) -> None:
@@ -327,4 +403,5 @@ class Follower:
 
 
 def _past(state: State) -> Any:
-    return state.cluster_id, state.history, state.facts.packed, state.facts.collected
+    facts = state.facts
+    return state.cluster_id, state.history, facts.packed, facts.collected, facts.pruned

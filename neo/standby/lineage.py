@@ -1,6 +1,9 @@
 """Finding the last transaction that two clusters share.  Tids alone cannot tell: they may recur
 after a truncation, and a copy by `neomigrate` has the same tids but other blob chunks."""
+from functools import partial
+
 from ..cluster.timelines import since
+from ..protocol.packets import Sync
 from ..protocol.types import MAX_TID, Cut
 from .sites import Site, State
 
@@ -27,13 +30,23 @@ def took_over_last(one: State, other: State) -> bool:
     return _copied(one, other) > _copied(other, one)
 
 
-def last_in_both(here: Site, there: Site, most: int) -> int:
+def may_be_in_both(here: Site, there: Site, tid: int) -> bool:
+    """Return whether both clusters have this transaction, or may have pruned it."""
+    ours, theirs = here.described(tid), there.described(tid)
+    if ours is not None and theirs is not None:
+        return bool(ours == theirs)
+    return all(found is not None or 0 < tid <= site.ask(Sync())[1].table.pruned
+               for site, found in ((here, ours), (there, theirs)))
+
+
+def last_in_both(here: Site, there: Site, most: int) -> int | None:
     """Return the last shared transaction up to `most`, the bound from the tables.  It may be lower:
-    a forced start does not know what only the absent storages had."""
-    def is_in_both(tid: int) -> bool:
-        found = here.described(tid)
-        return found is not None and bool(found == there.described(tid))
-    low = most if is_in_both(most) else 0
+    a forced start does not know what only the absent storages had.  Return None if it is lower,
+    and packs have removed the metadata that would show where."""
+    is_in_both = partial(may_be_in_both, here, there)
+    if is_in_both(most):
+        return most
+    low = 0
     while low < most:
         middle = (low + most) // 2
         following = next(here.transactions(middle, most), None)
@@ -41,7 +54,7 @@ def last_in_both(here: Site, there: Site, most: int) -> int:
             low = following.tid
         else:
             most = middle
-    return low
+    return low if not low or there.described(low) is not None else None
 
 
 def is_packed_beyond(site: Site, state: State, tid: int) -> bool:

@@ -1,12 +1,14 @@
 """Each of the two clusters, as the follower reaches it."""
 from collections.abc import Iterator
+from heapq import merge
 from operator import itemgetter
 from typing import Any, NamedTuple
 
+from ..client.all_copies import by_storage
 from ..client.core.client import Client
 from ..client.core.operation import Operation
 from ..client.core.primary_requests import Adopt, ReadFacts
-from ..client.core.reads.scans import Chunk, RecordsChunk, TransactionsChunk
+from ..client.core.reads.scans import Chunk, RecordsChunk, SerialsChunk, TransactionsChunk
 from ..client.exception import RequestRefused, TransactionFailed
 from ..client.iteration import merged
 from ..cluster.facts import Facts
@@ -14,9 +16,9 @@ from ..cluster.node import Peer
 from ..cluster.partition_table import PartitionTable
 from ..protocol.codec import inflated
 from ..protocol.errors import ProtocolError
-from ..protocol.packets import CopyHistory, ListRecords, ListTransactions
-from ..protocol.types import (MAX_TID, ClusterState, ErrorCode, HoldKind, NodeKind, Pack,
-                              StoredMetadata, StoredRecord)
+from ..protocol.packets import CopyHistory, ListRecords, ListSerials, ListTransactions
+from ..protocol.types import (MAX_ID, MAX_TID, ClusterState, ErrorCode, HoldKind, LastRevision,
+                              NodeKind, Pack, StoredMetadata, StoredRecord)
 
 
 class Core(Client):
@@ -60,6 +62,10 @@ class State(NamedTuple):
         return Pack(facts.packed, 0, facts.collected)
 
     @property
+    def pruned(self) -> int:
+        return min(int(self.table.pruned), self.last)
+
+    @property
     def whole_from(self) -> int:
         """The first point in time from which packs have removed nothing."""
         return self.facts.up_to(self.last).whole_from
@@ -77,7 +83,7 @@ class Request(Operation):
     def resume(self, client: Client) -> None:
         if client.phase != ClusterState.RUNNING:
             client.operations.stall(self)
-        elif client.primary.knows(CopyHistory):
+        elif client.primary.knows(CopyHistory) and client.primary.knows(self.packet):
             client.ask(client.primary, self.packet, self)
         else:
             self.fail(client, _too_old(client, client.primary))
@@ -136,8 +142,37 @@ class DeflatedRecords(Deflated, RecordsChunk):
     __slots__ = ()
 
 
+class Serials(SerialsChunk):
+
+    __slots__ = ()
+
+    def resume(self, client: Client) -> None:
+        for peer in client.peers.values():
+            if peer.kind == NodeKind.STORAGE and not peer.knows(ListSerials):
+                self.fail(client, _too_old(client, peer))
+                return
+        super().resume(client)
+
+
+class FetchSerials(NamedTuple):
+    """The objects that `merged` is to read."""
+    before: int
+    storage: str | None
+
+    @property
+    def stop(self) -> int:
+        return MAX_ID
+
+    @property
+    def order(self) -> Any:
+        return itemgetter(0)
+
+    def chunk(self, partitions: tuple[int, ...], position: Any) -> Chunk:
+        return Serials(ListSerials(position, self.before, partitions), self.storage)
+
+
 class Fetch(NamedTuple):
-    """What `merged` is to read."""
+    """The history that `merged` is to read."""
     metadata: bool
     stop: int
     storage: str | None = None  # as in RowsRead
@@ -146,17 +181,20 @@ class Fetch(NamedTuple):
     def order(self) -> Any:
         return itemgetter(0) if self.metadata else itemgetter(1, 0)
 
+    def chunk(self, partitions: tuple[int, ...], position: Any) -> Chunk:
+        kind = DeflatedTransactions if self.metadata else DeflatedRecords
+        start, after_oid = (position, None) if self.metadata else position
+        return kind(CopyHistory(self.metadata, start, after_oid, self.stop, partitions),
+                    self.storage)
+
 
 class Coming:
     """A prefetched chunk."""
 
-    def __init__(self, session: Any, fetch: Fetch, partitions: tuple[int, ...],
+    def __init__(self, session: Any, fetch: Fetch | FetchSerials, partitions: tuple[int, ...],
                  position: Any) -> None:
         self._session, self.rows, self.position = session, partitions, position
-        kind = DeflatedTransactions if fetch.metadata else DeflatedRecords
-        start, after_oid = (position, None) if fetch.metadata else position
-        self._operation = session.call(Client.attempt, kind(
-            CopyHistory(fetch.metadata, start, after_oid, fetch.stop, partitions), fetch.storage))
+        self._operation = session.call(Client.attempt, fetch.chunk(partitions, position))
 
     def answer(self) -> Any:
         return self._session.run(lambda core: self._operation)
@@ -207,6 +245,13 @@ class Site:
         """Implement `Scan` of all_copies.py."""
         return self._merged(Fetch(False, stop, storage), (start, None), partitions)
 
-    def _merged(self, fetch: Fetch, position: Any, partitions: Any = None) -> Iterator[Any]:
+    def serials(self, table: PartitionTable, before: int) -> Iterator[LastRevision]:
+        """Return each object's last revision below `before`, by oid, once for each copy."""
+        held = by_storage(table.readable, range(table.partitions))
+        return merge(*[self._merged(FetchSerials(before, storage), 0, partitions)
+                       for storage, partitions in held.items()])
+
+    def _merged(self, fetch: Fetch | FetchSerials, position: Any,
+                partitions: Any = None) -> Iterator[Any]:
         groups = [partitions] if partitions else self.session.call(Client.groups)
         return merged(lambda *what: Coming(self.session, *what), groups, fetch, position)

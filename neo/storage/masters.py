@@ -85,7 +85,7 @@ class Masters:
         """From masters that would lose what the table here says, if they led the cluster."""
         for link in self.joined():
             if would_forget(link.peer, node.state.table):
-                node.part(link.peer, too_old_text(node.state.table))
+                node.part(link.peer, too_old_text(link.peer, node.state.table))
 
     def patience(self, peer):
         """Where there are others to be obeyed, a short one."""

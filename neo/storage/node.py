@@ -136,7 +136,7 @@ class Storage(StorageBase):
 
     def joined(self, peer, id, session):
         if would_forget(peer, self.state.table):
-            self.part(peer, too_old_text(self.state.table))
+            self.part(peer, too_old_text(peer, self.state.table))
             return
         link = peer.data
         link.peer, link.id, link.session, link.told = peer, id, session, ''

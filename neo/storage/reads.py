@@ -3,11 +3,12 @@ not know yet."""
 from functools import partial
 
 from ..cluster.node import Refused, handles
+from ..protocol.checksum import NO_DATA
 from ..protocol.codec import deflated
-from ..protocol.packets import (CopyHistory, ListObjects, ListRecords, ListTransactions, Load,
-                                LoadSome, Measure, ObjectHistory, RowsTold)
-from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, NodeKind, RecordPosition,
-                              RowTid)
+from ..protocol.packets import (CopyHistory, ListObjects, ListRecords, ListSerials,
+                                ListTransactions, Load, LoadSome, Measure, ObjectHistory, RowsTold)
+from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, LastRevision, NodeKind,
+                              RecordPosition, RowTid)
 from . import blobs
 from .engine.interface import BrokenData
 from .serve_clients import available, park
@@ -149,7 +150,8 @@ def list_transactions(node, peer, packet, request_id):
         if i and size > 2 * chunk[1]:
             transactions, next = transactions[:i], tid      # a large one comes alone
             break
-    node.answer(peer, request_id, ListTransactions.Answer(transactions, next, None, origins))
+    node.answer(peer, request_id, ListTransactions.Answer(
+        transactions, next, None, origins, node.table.pruned))
 
 
 @handles(ListRecords, sender=(CLIENT, STORAGE), phase=RUNNING)
@@ -204,6 +206,19 @@ def list_objects(node, peer, packet, request_id):
     node.answer(peer, request_id, ListObjects.Answer(*node.query(
         objects, packet.start, packet.before, node.placement, packet.rows,
         rows, size)))
+
+
+@handles(ListSerials, sender=CLIENT, phase=RUNNING)
+def list_serials(node, peer, packet, request_id):
+    if range_must_wait(node, peer, packet, packet.before, request_id):
+        return
+    rows, size = chunk_for(node, peer)
+    records, next = node.query(node.engine.objects, packet.start, packet.before, node.placement,
+                               packet.rows, rows, 4 * size)
+    # A blob chunk comes without its data, but with its checksum.
+    node.answer(peer, request_id, ListSerials.Answer(
+        [LastRevision(it.oid, it.tid, it.data is not None or it.checksum != NO_DATA)
+         for it in records], next))
 
 
 @handles(RowsTold, sender=STORAGE, phase=RUNNING)

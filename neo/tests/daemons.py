@@ -12,6 +12,7 @@ from collections import deque
 from weakref import WeakSet
 
 from ..cluster.placement import MODULO
+from ..protocol.packets import SetPackMetadata, SetPolicy
 from ..local.cluster import LocalCluster
 from ..local.mariadb import in_memory
 from ..local.process import POLL, Process, poll
@@ -124,6 +125,12 @@ class Cluster(LocalCluster):
         process = Process(name, module, arguments, self.directory, (machine or self.here).spawn)
         self.others.append(process)
         return process.start()
+
+    def drop_policies(self):
+        """Turn off the policies of a new cluster, which keep older releases out."""
+        for request in (SetPolicy('rebuild-after', None), SetPolicy('check-every', None),
+                        SetPackMetadata(False)):
+            self.ask(request)
 
     def ctl(self, *arguments):
         """What neoctl prints, and its exit status."""

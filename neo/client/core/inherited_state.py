@@ -6,6 +6,8 @@ class Unsettled(NamedTuple):
     """A transaction for which *finish* has been, or may have been, sent."""
     ttid: int
     oids: tuple                     # written ones, ascending
+    lowest: int                     # see Finishing
+    imposed: int | None
 
 
 class Legacy(NamedTuple):
@@ -30,8 +32,8 @@ def legacy_of(client, unsettled=True):
     return Legacy(
         client.identity if unsettled else None,
         client.cluster_id, client.history, client.term, client.last_tid,
-        tuple(Unsettled(operation.ttid, operation.oids) for operation in finishing
-              if not operation.done),
+        tuple(Unsettled(operation.ttid, operation.oids, operation.lowest, operation.imposed)
+              for operation in finishing if not operation.done),
         {ttid: operation for ttid, operation in inherited.items() if operation.done},
         client.seek.masters, client.keeping is not None and not (
             client.keeping.done and client.keeping.error is None),

@@ -215,6 +215,22 @@ class PromotionCheck(Synchronization):
         self.succeed(client)
 
 
+class Question(PrimaryRequest):
+    """Result: the primary's answer to this packet."""
+
+    __slots__ = 'packet',
+
+    def __init__(self, packet: Any) -> None:
+        super().__init__()
+        self.packet = packet
+
+    def send(self, client: 'Client') -> None:
+        self.ask_if_known(client, self.packet)
+
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+        self.succeed(client, answer)
+
+
 class ReadFacts(PrimaryRequest):
     """Result: the Facts of the cluster.  A primary of NEO 2.1 does not report `next_oid`."""
 

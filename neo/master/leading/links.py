@@ -70,7 +70,7 @@ class Links:
         node, state = self._node, self._state
         if would_forget(peer, state.table):
             node.close(peer)
-            self._failed(fellow, too_old_text(state.table))
+            self._failed(fellow, too_old_text(peer, state.table))
         elif type(answer) is Identify.Answer:
             fellow.term = max(fellow.term, answer.term)
             node.accept(peer, MASTER, self._members.id_of(fellow))

@@ -95,7 +95,7 @@ def confirm_term(master: 'Master', peer: Peer, packet: ConfirmTerm, request_id: 
 def request_term(master: 'Master', peer: Peer, packet: RequestTerm, request_id: int) -> None:
     state = master.state
     if would_forget(peer, state.table):
-        raise Refused(ErrorCode.VERSION, too_old_text(state.table))
+        raise Refused(ErrorCode.VERSION, too_old_text(peer, state.table))
     granted = grants_term(packet, state.term, state.candidate)
     if granted:
         members = master.members

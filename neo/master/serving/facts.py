@@ -2,13 +2,17 @@
 
 from typing import TYPE_CHECKING
 
-from ...cluster.ids import highest_oid, tid_text
+from ...cluster.ids import highest_oid, node_order, tid_text
 from ...cluster.node import Peer, Refused, handles, refused
 from ...cluster.partition_table import read_only_text
-from ...protocol.packets import AdoptFacts, NextOid
+from ...cluster.policies import are_valid, for_restore, settings_text
+from ...cluster.roles import may_send_commands
+from ...protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, NextOid
 from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ...protocol.versions import NEO_2_2
 from ..announcements import ordered
+from ..members import Members
+from .policies import check_releases
 
 if TYPE_CHECKING:
     from ..node import Master
@@ -19,10 +23,41 @@ def next_oid(master: 'Master', peer: Peer, packet: NextOid, request_id: int) -> 
     master.answer(peer, request_id, NextOid.Answer(master.serving.oids.next))
 
 
+@handles(IsPacking, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def is_packing(master: 'Master', peer: Peer, packet: IsPacking, request_id: int) -> None:
+    master.answer(peer, request_id, IsPacking.Answer(not master.serving.packing.is_over()))
+
+
+@handles(AdoptPolicies, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def adopt_policies(master: 'Master', peer: Peer, packet: AdoptPolicies, request_id: int) -> None:
+    table, policies = master.tables.newest, packet.policies
+    if not may_send_commands(peer.role):
+        raise refused('changing policies requires an operator certificate')
+    if not are_valid(policies):
+        raise refused('these policies are not valid')
+    if master.tables.pending or master.truncations:
+        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+    if table.follows:
+        master.serving.standby.check_writer(peer)
+    else:
+        policies = for_restore(policies)
+    if policies == table.policies:
+        master.answer(peer, request_id, AdoptPolicies.Answer())
+        return
+    check_releases(master.members, table.policies, policies)
+    ordered(master, peer, 'adopting the policies of %s: %s', 'cluster ' + table.upstream.cluster
+            if table.follows else 'a backup', settings_text(policies))
+    master.serving.commands.write(peer, request_id, table.with_policies(policies),
+                                  AdoptPolicies.Answer())
+
+
 @handles(AdoptFacts, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: int) -> None:
     if packet.restoring is not None:
         _mark_restore(master, peer, packet.restoring, request_id)
+        return
+    if packet.pruned:
+        _adopt_pruning(master, peer, packet.pruned, request_id)
         return
     serving, table = master.serving, master.tables.newest
     packs = packet.packed > table.packed or bool(
@@ -56,18 +91,48 @@ def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: in
         serving.oids.flush(answer)
 
 
-def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int) -> None:
-    table = master.tables.newest
-    if table.follows:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+def check_may_lack_metadata(members: Members) -> None:
+    """Raise Refused if a connected node or client would misread a pruned history."""
+    older = sorted([id for id, peer in {**members.joined, **members.reached()}.items()
+                    if peer.kind != NodeKind.ADMIN and peer.version < NEO_2_2], key=node_order)
+    if older:
+        raise refused('a history from which packs have removed transaction metadata needs NEO 2.2:'
+                      ' upgrade %s', ', '.join(older))
+
+
+def _check_writable(master: 'Master') -> None:
+    if master.tables.newest.follows:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
     if master.tables.pending or master.truncations:
         raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+
+
+def _adopt_pruning(master: 'Master', peer: Peer, pruned: int, request_id: int) -> None:
+    table = master.tables.newest
+    _check_writable(master)
+    if pruned <= table.pruned:
+        master.answer(peer, request_id, AdoptFacts.Answer())
+        return
+    if not table.policies.prunes:
+        raise refused('pack-metadata is false here')
+    if pruned > table.packed:
+        raise refused('the history is not packed up to %s', tid_text(pruned))
+    check_may_lack_metadata(master.members)
+    ordered(master, peer, 'the copied history lacks emptied transactions up to %s',
+            tid_text(pruned))
+    master.serving.commands.write(peer, request_id, table.with_pruned(pruned), AdoptFacts.Answer())
+
+
+def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int) -> None:
+    table = master.tables.newest
+    _check_writable(master)
+    policies = for_restore(table.policies) if restoring else table.policies
     # An older master or storage would be locked out by the mark.
-    if restoring == table.restoring or restoring and any(
+    if (restoring, policies) == (table.restoring, table.policies) or restoring and any(
             other.version < NEO_2_2 and other.kind in (NodeKind.MASTER, NodeKind.STORAGE)
             for other in [*master.members.joined.values(), *master.members.reached().values()]):
         master.answer(peer, request_id, AdoptFacts.Answer())
         return
     ordered(master, peer, 'a restore begins' if restoring else 'the restore has finished')
-    master.serving.commands.write(peer, request_id, table.with_restore(restoring),
-                                AdoptFacts.Answer())
+    master.serving.commands.write(peer, request_id, table.with_restore(restoring, policies),
+                                  AdoptFacts.Answer())

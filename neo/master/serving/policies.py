@@ -71,6 +71,12 @@ def set_policy(master: 'Master', peer: Peer, packet: SetPolicy | SetPackMetadata
     if policies == table.policies == master.tables.in_force.policies:
         master.answer(peer, request_id, packet.Answer(text))
         return
+    if master.serving.standby.is_in_step():
+        raise refused('a standby has the policies of its upstream: set this in cluster %s',
+                      table.upstream.cluster)
+    if table.follows:
+        text += ('. This standby returns to the policies of cluster %s once it can copy them'
+                 % table.upstream.cluster)
     check_releases(master.members, table.policies, policies)
     ordered(master, peer, '%s', text)
     master.serving.commands.write(peer, request_id, table.with_policies(policies),

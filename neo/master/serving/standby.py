@@ -14,6 +14,7 @@ from ...protocol.versions import NEO_2_1, NEO_2_2
 from ..announcements import ordered
 from ..members import Members
 from ..tables import Tables
+from .facts import check_may_lack_metadata
 from .packing import Packing
 from .pending_commands import PendingCommands
 from .tids import Transactions
@@ -57,6 +58,12 @@ class Standby:
     def check_writer(self, peer: Peer) -> None:
         if peer is not self._appointed:
             raise Refused(ErrorCode.READ_ONLY, read_only_text(self._tables.in_force))
+
+    def is_in_step(self) -> bool:
+        """Return whether the follower would overwrite a policy that is set here."""
+        follower = self._follower()
+        return bool(self._tables.in_force.follows and follower is not None
+                    and follower.version >= NEO_2_2 and not self._lag.trouble)
 
     def lag(self) -> Lag | None:
         if not self._tables.in_force.follows:
@@ -198,6 +205,8 @@ class Standby:
             return
         if packet.pack != NO_PACK:
             table = self._packing.schedule(table, packet.pack)
+        if packet.pruned:
+            table = table.with_pruned(packet.pruned)
         shows = before.whole is not None and table.whole is None
         self._commands.write(peer, request_id, table, SetUpstream.Answer(),
                            self._show if shows else None)
@@ -219,6 +228,10 @@ class Standby:
         if packet.upstream.ended is not None or max(
                 kept, pack.tid, pack.collected, packet.upstream.whole or 0) > last:
             raise refused('that is above the last transaction, %s', tid_text(last))
+        if packet.pruned > max(pack.tid, table.packed):
+            raise refused('the history is not packed up to %s', tid_text(packet.pruned))
+        if packet.pruned > table.pruned:
+            check_may_lack_metadata(self._members)
         if packet.last_pack not in (None, Pack(table.packed, 0, table.last_pack.collected)):
             raise Refused(ErrorCode.NOT_READY, 'this cluster was packed meanwhile')
         if packet.last_pack is None and 0 < kept < table.packed:    # a follower of NEO 2.1

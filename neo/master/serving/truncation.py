@@ -90,7 +90,7 @@ class Truncation:
         following = table.cut(cut)
         if not last:                    # where nothing is left, nothing was packed
             following = PartitionTable.unpack(
-                following.pack()._replace(packed=0, last_pack=NO_PACK))
+                following.pack()._replace(packed=0, last_pack=NO_PACK, pruned=0))
         self._tables.write(following)
         return cut
 

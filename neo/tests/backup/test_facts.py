@@ -193,6 +193,7 @@ def test_monitoring_warns_until_a_restore_is_finished_or_abandoned(site: Site, c
                                                                    finishes: bool) -> None:
     site.commit({0: b'root'})
     site.commit({0: b'later'})
+    site.cluster.drop_policies()
     site.back_up()
     with Cluster(admin=True, placement='modulo') as other:
         def wait_for_status(text: str) -> None:

@@ -88,6 +88,7 @@ def test_no_way_back_while_a_newer_feature_is_used(releases: Releases) -> None:
     with Cluster(storages=2, replicas=1, masters=3, admin=True, spawn=releases,
                  placement='modulo') as cluster:
         wait_complete(cluster)
+        cluster.drop_policies()
         for master in cluster.master_daemons:       # older releases do not know the option
             at = master.arguments.index('--placement')
             del master.arguments[at:at + 2]

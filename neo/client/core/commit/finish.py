@@ -30,8 +30,9 @@ class Outcomes:
     def inherit(self, legacy):
         self.era = legacy.era
         self.inherited.update(legacy.settled)
-        for ttid, oids in legacy.unsettled:
+        for ttid, oids, lowest, imposed in legacy.unsettled:
             operation = Finishing(ttid, oids)
+            operation.lowest, operation.imposed = lowest, imposed
             self.inherited[ttid] = self.finishing[ttid] = self.unknown[ttid] = operation
 
     def find_out(self, ttid):
@@ -70,9 +71,12 @@ class Outcomes:
         operation = self.unknown.pop(ttid, None)
         self._asked.discard(ttid)
         if operation is not None:
-            if tid is None:
+            if tid is None and operation.lowest <= client.table.pruned:
+                operation.cannot_be_known(client)
+            elif tid is None:
                 operation.not_committed(client)
             else:
+                tid = operation.imposed or tid      # a part of an import may have been pruned
                 if not client.told.claim(tid, operation):
                     # Others may have been committed before it, which are not known here.
                     client.told.add(tid, None)
@@ -87,7 +91,7 @@ class Outcomes:
 class Finishing(Operation):
     """Result: the tid.  It is the context of its request too."""
 
-    __slots__ = 'ttid', 'oids', 'transaction', 'internal', 'era', 'slowest'
+    __slots__ = 'ttid', 'oids', 'transaction', 'internal', 'era', 'slowest', 'lowest', 'imposed'
 
     def __init__(self, ttid, oids, transaction=None):
         """`transaction` is None if another client has sent it, which this one replaces."""
@@ -98,12 +102,16 @@ class Finishing(Operation):
         self.internal = transaction is not None and transaction.importing is not None
         self.era = 0                    # in which the primary was lost
         self.slowest = None, 0.0, None  # the storage that took longest, its seconds, and Spent
+        self.lowest = 0                 # the lowest tid that it can get
+        self.imposed = None             # the last tid of an import
 
     def send(self, client):
-        client.outcomes.finishing[self.ttid] = self
         transaction, imports, oids = self.transaction, self.transaction.imports, self.oids
         if transaction.imposed is not None:
             imports = Imported(transaction.imposed, oids),
+        self.imposed = imports[-1].tid if imports else None
+        self.lowest = self.imposed or client.heard + 1
+        client.outcomes.finishing[self.ttid] = self
         transaction.become(FINISHING)
         client.operations.wait_for(client, self)
         if self.internal and transaction.importing.future:
@@ -123,6 +131,12 @@ class Finishing(Operation):
             self.fail(client, transaction.error)
         else:
             self.fail(client, TransactionFailed(message))
+
+    def cannot_be_known(self, client):
+        """Fail for good: no storage knows the transaction, but a pack may have removed it."""
+        self.fail(client, OutcomeUnknown(
+            'transaction %#x may or may not have been committed: packs have removed the transaction'
+            ' metadata of that time. Check what it wrote before you retry' % self.ttid))
 
     def settled(self, client):
         """It is known what became of it, and so are all who have to know."""
@@ -190,9 +204,7 @@ class Finishing(Operation):
         self.settled(client)
 
     def _fault(self, client, answer):
-        transaction = self.transaction
-        imposed = transaction.imports[-1].tid if transaction.imports else transaction.imposed
-        if answer.ttid != self.ttid or answer.tid != (imposed or answer.tid):
+        if answer.ttid != self.ttid or answer.tid != (self.imposed or answer.tid):
             return 'the answer to finish is for another transaction'
         return tid_fault(client, answer.tid)
 

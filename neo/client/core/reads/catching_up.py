@@ -2,6 +2,7 @@
 (docs/architecture.md, "Reads and caches")."""
 import logging
 
+from ....cluster.ids import tid_text
 from ....protocol import limits
 from ....protocol.packets import ListTransactions
 from ....protocol.types import ClusterState
@@ -25,6 +26,10 @@ class Missed(TransactionsChunk):
     def phase(self):
         return self.whole.phase
 
+    def take(self, client, answer):
+        self.whole.pruned = max(self.whole.pruned, answer.pruned)
+        super().take(client, answer)
+
     def finished(self, client):
         self.whole.came(client, self)
 
@@ -36,7 +41,9 @@ class Missing:
     """All transactions above `heard` up to `last`.
 
     `heard` itself has to be there as well.  Else an older copy of the database was put back, and
-    others have committed since then: what is known here may never have been.
+    others have committed since then: what is known here may never have been.  And none
+    above `heard` may have been pruned: its deletions would be invisible.  Each storage says how far
+    it has pruned, since the client's table may be older.
 
     Ends with `_succeed(client)` or `give_up(client, reason)`, in which `stop` is called."""
 
@@ -45,6 +52,7 @@ class Missing:
     def ask_all(self, client, heard, last):
         self.heard, self.last = heard, last
         self._agrees = not heard        # it is there
+        self.pruned = 0
         self._found = {}                # tid -> oids
         self._count = 0                 # of both
         self._chunks = set()            # that have not ended
@@ -61,15 +69,19 @@ class Missing:
         self._chunks.discard(chunk)
         if self._stopped:
             return
+        pruned = min(max(self.pruned, client.table.pruned), self.last)
         if chunk.error is not None:
             self.give_up(client, str(chunk.error))
+        elif self.heard < pruned:
+            self.give_up(client, 'packs have removed transaction metadata up to %s, so it is'
+                                 ' unknown what has changed' % tid_text(pruned))
         elif type(chunk.result) is Regroup:
             for rows in chunk.result.groups:
                 self._ask(client, rows, chunk.packet.start)
         else:
             self._take(client, chunk.packet.rows, *chunk.result)
         if not self._chunks and not self._stopped:
-            if self._agrees:
+            if self._agrees or self.heard == pruned < self.last:
                 self._succeed(client)
             else:
                 self.give_up(client, 'the cluster has lost transaction %#x: a database was restored'

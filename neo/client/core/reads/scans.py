@@ -118,11 +118,25 @@ class ObjectsChunk(Chunk):
         return self.packet.start, self.packet.before
 
     def makes_sense(self, answer: Any) -> bool:
+        return self._is_page(answer.records, answer.next)
+
+    def _is_page(self, records: Sequence[Any], next: int | None) -> bool:
         start, before = self.ids()
-        oids = [record.oid for record in answer.records]
+        oids = [record.oid for record in records]
         return _within(oids, start, MAX_ID) and _ascending(oids) and (
-            all([record.tid < before for record in answer.records])) and (
-                answer.next is None or answer.next > (oids[-1] if oids else start))
+            all([record.tid < before for record in records])) and (
+                next is None or next > (oids[-1] if oids else start))
+
+
+class SerialsChunk(ObjectsChunk):
+
+    __slots__ = ()
+
+    def makes_sense(self, answer: Any) -> bool:
+        return self._is_page(answer.serials, answer.next)
+
+    def take(self, client: 'Client', answer: Any) -> None:
+        self.succeed(client, (answer.serials, answer.next))
 
 
 def _place(tid: int, after_oid: int | None) -> tuple[int, int]:
