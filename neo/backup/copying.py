@@ -53,7 +53,7 @@ class Copying:
         self._pace = Pace(share)
         self._has_begun = False
         # The full backup that this process has begun: its number, and the oids that it has.
-        self._announced = ''
+        self._announced: set[str] = set()
         self._stored: tuple[int, Oids] = 0, Oids()
 
     def catch_up(self) -> State:
@@ -98,9 +98,10 @@ class Copying:
         return self._new_copy(state)
 
     def _announce(self, text: str) -> None:
-        if text != self._announced:     # the full backup may have to wait
+        """Notify once until the next file is written: a full backup may have to wait."""
+        if text not in self._announced:
+            self._announced.add(text)
             self._notify(text)
-        self._announced = text
 
     def unfinished(self, state: State) -> Tip | None:
         """Return the tip of the newest branch if that is unfinished and can be continued."""
@@ -171,6 +172,7 @@ class Copying:
         if not tip.after:
             # A copy that is being packed may still serve objects whose deletion has been pruned.
             if state.pruned and self.source.facts.is_packing():
+                self._announce('the full backup starts once the running pack has finished')
                 time.sleep(WAIT)
                 return False
             self._stored = tip.branch, Oids()
@@ -187,7 +189,7 @@ class Copying:
             if summary is None:
                 return False
             self._directory.add(writer, summary)
-        self._announced = ''
+        self._announced.clear()
         self.written += self._directory.size([summary.name])
         return summary.complete
 

@@ -12,6 +12,7 @@ from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ...protocol.versions import NEO_2_2
 from ..announcements import ordered
 from ..members import Members
+from ..tables import Tables
 from .policies import check_releases
 
 if TYPE_CHECKING:
@@ -100,16 +101,16 @@ def check_may_lack_metadata(members: Members) -> None:
                       ' upgrade %s', ', '.join(older))
 
 
-def _check_writable(master: 'Master') -> None:
-    if master.tables.newest.follows:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
-    if master.tables.pending or master.truncations:
+def _check_writable(tables: Tables, is_truncating: bool) -> None:
+    if tables.newest.follows:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(tables.newest))
+    if tables.pending or is_truncating:
         raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
 
 
 def _adopt_pruning(master: 'Master', peer: Peer, pruned: int, request_id: int) -> None:
     table = master.tables.newest
-    _check_writable(master)
+    _check_writable(master.tables, bool(master.truncations))
     if pruned <= table.pruned:
         master.answer(peer, request_id, AdoptFacts.Answer())
         return
@@ -125,7 +126,7 @@ def _adopt_pruning(master: 'Master', peer: Peer, pruned: int, request_id: int) -
 
 def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int) -> None:
     table = master.tables.newest
-    _check_writable(master)
+    _check_writable(master.tables, bool(master.truncations))
     policies = for_restore(table.policies) if restoring else table.policies
     # An older master or storage would be locked out by the mark.
     if (restoring, policies) == (table.restoring, table.policies) or restoring and any(
