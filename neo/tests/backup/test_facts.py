@@ -69,7 +69,9 @@ def test_a_restored_cluster_has_the_facts_of_its_source(site: Site, backs_up: bo
         for _ in range(2):
             succeeds('--restore', site.folder, *address(other))
         restored, storage = facts_of(other), other.client()
-        assert restored._replace(next_oid=0) == source._replace(next_oid=0)
+        # A backup that was made before the pack lacks no transaction.
+        assert restored == source._replace(next_oid=restored.next_oid,
+                                           pruned=0 if backs_up else source.packed)
         assert undoable(storage) == [later]
         assert contents(storage, Site.OIDS) == site.contents()
         assert 'packed up to' in other.ctl('truncate', hex(deleted - 1))[0]

@@ -187,6 +187,7 @@ def test_a_full_backup_that_lacks_a_live_object_is_not_kept(single: Site) -> Non
 def test_the_last_backup_of_a_live_object_does_not_expire(single: Site) -> None:
     """The old backup cannot be continued here, so the new one stays."""
     site = single
+    site.cluster.drop_policies()        # a pruned transaction could have deleted the object
     first = site.commit({0: b'root 1', 1: b'live'})
     site.back_up()
     for _ in range(2):

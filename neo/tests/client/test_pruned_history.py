@@ -32,6 +32,7 @@ def test_an_outcome_is_certain_unless_its_tid_may_be_pruned(pruned: int, error: 
         c.master.breaks()
         c.wait(1)
         c.welcome(term=2, last_tid=20)
+        c.next_ttid = 2 << 43
         c.catches_up([(20, (1,))])
     ask_after_pruning(c, pruned, None)
     assert isinstance(finish.error, error)
