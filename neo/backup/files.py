@@ -232,5 +232,5 @@ def _read_summary(file: BinaryIO, name: Name, seal: Seal) -> tuple[Summary, int]
 def _facts_of(values: tuple[Any, ...]) -> Facts:
     """Ignore what a later release has appended."""
     facts = Facts(*values[:len(Facts._fields)])
-    return facts._replace(
-        policies=facts.policies and Policies(*facts.policies[:len(Policies._fields)]))
+    policies: Any = facts.policies
+    return facts._replace(policies=policies and Policies(*policies[:len(Policies._fields)]))

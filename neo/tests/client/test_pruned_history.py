@@ -58,7 +58,7 @@ def test_the_outcome_of_an_import(pruned: int, found: int | None, outcome: type 
 def report_changes(storage: Any, pruned: int) -> None:
     """Transaction 10 is gone, and 20 has changed object 2.  The client's table says nothing."""
     _, answer = storage.hears(ListTransactions)
-    answer(ListTransactions.Answer([StoredMetadata(20, 20, ' ', b'', b'', b'', (2,))], None,
+    answer(ListTransactions.Answer((StoredMetadata(20, 20, ' ', b'', b'', b'', (2,)),), None,
                                    None, (), pruned))
 
 
