@@ -12,6 +12,9 @@ FIGURES: dict[str, str] = {
     # check-every
 
     # keep-history
+    'automatic_packs': 'Automatic packs that this primary has started',
+    'history_held': '1 while a snapshot, backup, standby or absent storage holds packs back',
+    'history_seconds': 'Age of the oldest state that can still be read',
 
     # collect-every
 }

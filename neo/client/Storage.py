@@ -246,6 +246,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def registerDB(self, wrapper):
         super().registerDB(wrapper)
         self._access.delivery.db = wrapper
+        self._access.connections.adapter = None
 
     def _is_blob(self, data):
         """… which a wrapper may have changed on their way."""
@@ -263,9 +264,12 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def lastTransaction(self):
         """Return the tid of the last committed transaction of which ZODB has been notified."""
         self._restoring.settle()
-        self._access.ready()
-        self._access.delivery.settled()
-        return p64(self._access.core.last_tid)
+        access = self._access
+        if access.connections.adapter is None:      # a connection is about to take its snapshot
+            access.connections.watch(access.delivery.db)
+        access.ready()
+        access.delivery.settled()
+        return p64(access.core.last_tid)
 
     def pack(self, pack_time, referencesf, gc=True, dry_run=False):
         """Remove the revisions that were no longer current at `pack_time` (a Unix time), and with

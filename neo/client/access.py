@@ -8,6 +8,7 @@ import os
 from collections import deque
 from contextlib import suppress
 
+from ..protocol.types import HoldKind
 from ..runtime.forks import begin_anew, here
 from ..runtime.locks import reentrant_lock
 from ..runtime.threaded import ThreadedNode
@@ -15,6 +16,7 @@ from .core.client import Client
 from .core.holds import Snapshot
 from .delivery import Delivery
 from .exception import ClientReplaced, NEOStorageError, Reentered, StorageClosed
+from .open_connections import OpenConnections
 from .read_connections import ReadConnections
 
 ATTEMPTS = 4            # of what is lost again and again, and not by chance
@@ -53,6 +55,7 @@ class Access:
         self.closed = False
         self._process = os.getpid()
         self._chores = deque()          # functions
+        self.connections = OpenConnections(lambda: self.core.table)
         core = make_core()
         self.delivery = Delivery(core, log)
         self.session = self._session(core, self.delivery)
@@ -66,6 +69,7 @@ class Access:
                 self._chores.popleft()()
             delivery.deliver()
 
+        core.holds.connections = self.connections.tids
         threads = ThreadedNode(core, StorageClosed, ClientReplaced, Reentered, self._log, news,
                                tell, certificates=self._certificates)
         readers = threads.attached = ReadConnections(core, threads, self._certificates, self._log)
@@ -162,6 +166,9 @@ class Access:
         self.closed = True
         with self._lock:
             session = self.session
+        if session.core.has_automatic_packs:
+            with suppress(NEOStorageError):     # otherwise the primary waits for a reconnection
+                session.call(Client.hold_history, HoldKind.SNAPSHOT, None)
         session.threads.close()
 
     # -- forks ------------------------------------------------------------------------------

@@ -40,6 +40,10 @@ class TimelineChanged(TransactionFailed, ReadConflictError):
     the transaction has read may no longer exist."""
 
 
+class SnapshotExpired(TransactionFailed, ReadConflictError):
+    """A pack has removed the state that the connection reads: see `keep-history`."""
+
+
 class ClientReplaced(TransactionFailed):
     """This process has reconnected, because a thread was interrupted in an operation that no other
     thread can complete."""

@@ -55,8 +55,10 @@ class History:
 
     def iterator(self, start=None, stop=None):
         end = self.last_tid() if stop is None else min(self.last_tid(), bound(stop))
-        return Iterator(self._ask, self.groups, self.decode,
-                        bound(start) if start else 0, end + 1, packed=self.table().packed)
+        first = bound(start) if start else 0
+        hold = self._access.hold(max(0, first - 1))
+        return Iterator(self._ask, self.groups, self.decode, first, end + 1,
+                        packed=self.table().packed, hold=hold)
 
     def stored_metadata(self, start, stop):
         """Iterate over the StoredMetadata with start <= tid < stop."""

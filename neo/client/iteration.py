@@ -229,14 +229,17 @@ class Iterator(Stream):
     in Records.  Transactions up to `packed` have the status 'p', as in a FileStorage.
     """
 
-    def __init__(self, ask, groups, decode, start, stop, keep=ITERATION_MEMORY, packed=0):
+    def __init__(self, ask, groups, decode, start, stop, keep=ITERATION_MEMORY, packed=0,
+                 hold=None):
         self._records = Records(ask, groups, decode, stop, keep)
+        self._records.hold = hold       # for as long as a transaction can read its records
         super().__init__(map(Transaction, repeat(self._records), count(),
                              merged(ask, groups(), Transactions(stop), start), repeat(packed)))
 
     def close(self):
         self._items = iter(())
         self._records.forget()
+        self._records.hold = None
 
 
 class Transaction(TransactionRecord):

@@ -71,9 +71,11 @@ class Reads:
         except NoRevision:
             self._access.prepare_retry(MAX_ID)      # ZODB raises ReadConflictError
             self._check_snapshot(tid)
+            self._access.connections.check(tid)
             return None
         except NoObject:
             self._check_snapshot(tid)
+            self._access.connections.check(tid)
             raise POSKeyError(oid)
         core = self._access.session.core
         if core.outcomes.era:

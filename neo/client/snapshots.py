@@ -27,7 +27,7 @@ class Snapshots:
 
     def expire(self, db: Any) -> None:
         """Mark every snapshot that exists now as stale; `db` is what `registerDB` was given."""
-        instances = list(getattr(_adapter(db), '_instances', ()))
+        instances = list(getattr(find_adapter(db), '_instances', ()))
         # The previous snapshots stay, since another thread may be about to check one of them.
         self._stale.update({id(start): start for start in [it._start for it in instances] if start})
         for instance in instances:
@@ -49,7 +49,7 @@ class Snapshots:
         return guarded
 
 
-def _adapter(db: Any) -> MVCCAdapter | None:
+def find_adapter(db: Any) -> MVCCAdapter | None:
     """Find ZODB's adapter: each wrapper keeps, in some attribute, the next one to invalidate."""
     level = [db]
     for _ in range(WRAPPERS):

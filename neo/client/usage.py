@@ -63,6 +63,7 @@ class Usage:
 
     def __init__(self, access: Access, history: History) -> None:
         self._access, self._history = access, history
+        self._hold = access.hold(0)     # for the lifetime of this object
         self.last_tid: int = history.last_tid()
         self.classes: dict[str, ClassUsage] = {}
         self._largest: list[Written] = []               # a heap

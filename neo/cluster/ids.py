@@ -31,6 +31,11 @@ def node_order(id):
     return id[0], int(id[1:])
 
 
+def standby_key(cluster_id):
+    """Return the number by which an upstream cluster tells this standby from others."""
+    return int.from_bytes(cluster_id[:4], 'big')
+
+
 def may_be(oid):
     """Is there room for what follows it?"""
     return oid % CHUNKS <= MAX_OID

@@ -100,6 +100,11 @@ def settings_text(policies: Policies) -> str:
                       'pack-metadata %s' % str(policies.prunes).lower()])
 
 
+def removes_history(policies: Policies) -> bool:
+    """Return whether the cluster may pack without a command."""
+    return policies.keep_history is not None or policies.collect_every is not None
+
+
 def in_use(policies: Policies) -> list[str]:
     """Describe each setting that differs from the behavior of NEO 2.1."""
     return ['%s is set' % name for name, policy in POLICIES.items()

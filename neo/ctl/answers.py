@@ -3,7 +3,7 @@ from ..cluster import wording_2_1
 from ..cluster.addresses import readable
 from ..cluster.node import handles
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DescribeConflicts, DropStorage,
-                                Error, ForceStart, Identify, KillNode, PlanFollowing,
+                                Error, ForceStart, Identify, KillNode, PlanFollowing, PlanHistory,
                                 PlanForcedStart, Retire, SetClusterState, SetPackGc,
                                 SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Shrink,
                                 Truncate, Tweak)
@@ -28,7 +28,8 @@ def accepted(ctl, peer, answer, context):
          PlanForcedStart.Answer, DescribeConflicts.Answer, AddStorages.Answer,
          Check.Answer, Tweak.Answer, DropStorage.Answer, SetReplicas.Answer, KillNode.Answer,
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
-         PlanFollowing.Answer, SetPolicy.Answer, SetPackMetadata.Answer, sender=ADMIN)
+         PlanFollowing.Answer, SetPolicy.Answer, SetPackMetadata.Answer, PlanHistory.Answer,
+         sender=ADMIN)
 def answered(ctl, peer, answer, context):
     ctl.answered(peer, answer)
 
@@ -36,6 +37,7 @@ def answered(ctl, peer, answer, context):
 @handles(Error, sender=ADMIN)
 def refused(ctl, peer, error, context):
     if peer.identified:
+        ctl.may_repeat = error.error == ErrorCode.NOT_READY
         ctl.fail(error.message, error.error == ErrorCode.VERSION if peer.version >= NEO_2_2
                  else wording_2_1.is_unsupported(error.message))
     else:

@@ -389,7 +389,10 @@ def _add_set(what, add):
               ' backups and standbys of NEO 2.1')
     sub.add_argument('prunes', type=boolean, metavar='true|false')
     for name, help in policies.HELP.items():
-        policies.add_value(add(what, name, _set_policy, help), name)
+        sub = add(what, name, _set_policy, help)
+        if name == policies.KEEP_HISTORY:
+            _add_care(sub, 'only show what would be lost')
+        policies.add_value(sub, name)
 
 
 def _add_changes(commands, add):

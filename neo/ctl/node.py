@@ -29,6 +29,7 @@ class Ctl(Node):
         self.result = None
         self.failure = None
         self.unsupported = False        # it failed because a node is too old for the request
+        self.may_repeat = False         # it was refused for now
         self.stops = type(request) is SetClusterState and request.state == ClusterState.STOPPING
 
     def starting(self):

@@ -46,8 +46,8 @@ from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
 from .notes import Notes
-from .serving import (commands, commits, facts, holds, outcomes, packing, policies, reachability,
-                      replication, reports, retiring, standby, truncation)
+from .serving import (automatic_packs, commands, commits, facts, holds, outcomes, packing, policies,
+                      reachability, replication, reports, retiring, standby, truncation)
 from .serving.parts import Serving
 from .silent_storages import Suspicion
 from .starting import forcing
@@ -467,5 +467,5 @@ class Master(Node):
         acknowledged,
         activity, backups, candidate, commits, confirmation, facts, replication, standby,
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,
-        holds,
+        automatic_packs, holds,
         notes, policies, reports, retiring, truncation, vitals, voter)

@@ -7,12 +7,13 @@ from typing import Any, TypeVar
 from transaction.interfaces import TransientError
 from ZODB.utils import p64
 
+from ..client.core.client import Client
 from ..client.exception import NEOStorageError
 from ..client.facts import ClusterFacts
 from ..client.Storage import Storage
 from ..cluster.facts import Facts
 from ..cluster.policies import in_use, settings_text
-from ..protocol.types import Policies
+from ..protocol.types import HoldKind, Policies
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
 
 T = TypeVar('T')
@@ -83,11 +84,16 @@ class NEOSide(StorageSide):
             except TransientError as error:
                 self._unavailable(error)
 
+    def _hold(self, kind: HoldKind, tid: int) -> None:
+        """Hold automatic packs back until the storage is closed."""
+        self._retry(lambda _: self.storage._access.run(Client.hold_history, kind, tid))
+
     def tids(self, start: int = 0) -> Iterator[int]:
         # Records are fetched only when a transaction is iterated over.
         return self._resume(super().tids, int, start)
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
+        self._hold(HoldKind.BACKUP, max(0, start - 1))
         return self._resume(super().transactions, lambda past: past.tid, start)
 
     def _resume(self, read: Callable[[int], Iterable[T]], tid_of: Callable[[T], int],
@@ -111,6 +117,7 @@ class NEOSide(StorageSide):
     def write(self, batches: Iterable[Batch]) -> Iterator[Batch]:
         """Import the batches.  They must not raise TransientError, which would be blamed on the
         cluster."""
+        self._hold(HoldKind.IMPORT, 0)
         under_way = deque[Batch]()
 
         def taken() -> Iterator[Batch]:

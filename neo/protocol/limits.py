@@ -362,8 +362,19 @@ class HoldLimits(NamedTuple):
     snapshot: float = 4 * 3600
     backup: float = 10 * 86400      # a weekly backup never causes the warning
     standby: float = 4 * 86400      # nor does a long weekend
+    storage: float = 86400          # an absent one whose copies have not been replaced
     older_client: float = 3600      # it cannot report its snapshots
     reconnect: float = 2 * WAIT_TIMEOUT
+
+
+class PackCadence(NamedTuple):
+    """An automatic pack is due after a tenth of keep-history, but within these seconds.  At the
+    shortest interval it is also due when clients have stored enough on a storage."""
+    shortest: float = 60.0
+    longest: float = 6 * 3600.0
+    growth: float = 0.1         # of the size of its database …
+    least: int = MiB            # … and at least these bytes
+    tick: float = 1.0           # seconds between two measurements
 
 
 class Amounts(NamedTuple):
@@ -388,6 +399,7 @@ class Amounts(NamedTuple):
     delay_per_client: float = DELAY_PER_CLIENT
     invalidation_delay: float = INVALIDATION_DELAY
     holds: HoldLimits = HoldLimits()
+    packs: PackCadence = PackCadence()
 
 
 AMOUNTS = Amounts()

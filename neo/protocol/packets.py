@@ -1257,6 +1257,27 @@ class OldestSnapshot:
         age: Count                  # the longest time that one has held packs back, in seconds
 
 
+@request(code=282, route='master -> storage', since=3)
+class MeasureGrowth:
+    """Report what decides whether an automatic pack up to `upto` is due."""
+    upto: Tid
+
+    class Answer:
+        last_tid: Tid               # of the last transaction up to `upto`
+        written: Count              # bytes that clients have stored since the process started
+        used: Optional(Count)       # bytes of the database
+
+
+@request(code=283, route='ctl -> admin, admin -> master', since=3)
+class PlanHistory:
+    """Report what `keep-history` with this value would remove."""
+    seconds: Count
+
+    class Answer:
+        upto: Tid                   # transactions up to this tid could no longer be undone
+        copies: List(Text)          # the effect on each backup and standby
+
+
 # -- space usage ----------------------------------------------------------------------------
 @request(code=290, route='client -> storage', since=3)
 class SumObjects:

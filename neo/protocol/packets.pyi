@@ -717,6 +717,19 @@ class OldestSnapshot(_Packet):
         tid: int
         age: int
 
+class MeasureGrowth(_Packet):
+    upto: int
+    class Answer(_Packet):
+        last_tid: int
+        written: int
+        used: int | None
+
+class PlanHistory(_Packet):
+    seconds: int
+    class Answer(_Packet):
+        upto: int
+        copies: tuple[str, ...]
+
 class SumObjects(_Packet):
     start: int
     before: int

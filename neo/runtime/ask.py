@@ -16,6 +16,10 @@ class Unsupported(NoAnswer):
     """The admin node or the primary runs a release that lacks this request."""
 
 
+class NotReady(NoAnswer):
+    """The request was refused for now."""
+
+
 def ask(address, request, timeout=TIMEOUT, certificates=None):
     """The answer packet of the admin node at `(host, port)`; raises NoAnswer, or a
     KeyboardInterrupt that says if an order was on its way."""
@@ -41,5 +45,6 @@ def _run(node, certificates):
     finally:
         driver.close()
     if node.failure is not None:
-        raise (Unsupported if node.unsupported else NoAnswer)(node.failure)
+        raise (Unsupported if node.unsupported else NotReady if node.may_repeat
+               else NoAnswer)(node.failure)
     return node

@@ -9,6 +9,7 @@ from difflib import get_close_matches
 
 from .. import __version__
 from ..cluster.formatting import printable
+from ..cluster.policies import KEEP_HISTORY
 from ..cluster.summary import Nothing
 from ..ctl import completion, top
 from ..ctl.commands import Misused, NotAvailable, add_commands, message, named, names_nodes
@@ -16,6 +17,7 @@ from ..protocol.packets import DescribeCluster, ForceStart, PlanFollowing, PlanF
 from ..protocol.types import ClusterState
 from ..runtime.ask import TIMEOUT, NoAnswer, Unsupported
 from ..runtime.protection import ProtectionError, protection
+from .ctl import history
 from .ctl.admin_connection import Admins, admin_addresses, tls_files
 from .ctl.confirmation import confirmed, is_terminal
 from .ctl.waiting import wait
@@ -185,7 +187,12 @@ def run(options):
     if getattr(options, 'state', None) == ClusterState.STARTING_BACKUP and not follows(
             options, answers):
         return 0
-    answer = answers(command.request)
+    if getattr(options, 'what', None) == KEEP_HISTORY and not history.is_meant(
+            options, answers, tls):
+        return 0
+    answer = answers(command.request) if options.command != 'truncate' else (
+        history.after_automatic_pack(answers, command.request, answers.until,
+                                     lambda text: print('neoctl: ' + text, file=sys.stderr)))
     awaited = command.awaited
     if awaited is not None and awaited.is_due(answer):
         wait(answers, awaited, answers.until)

@@ -95,9 +95,9 @@ class Follower:
 
     def _round(self) -> None:
         answer, here = self._report()
-        if self._held and not here.table.follows:
+        if self._held and not (answer.appointed and here.table.follows):
             self._held = None
-            self._there.release(here.cluster_id)
+            self._there.abandon_hold()
         if not answer.appointed:
             self._as_of = self._missing = None
             self._host.sleep(ROUND)

@@ -12,6 +12,7 @@ from ..client.core.reads.scans import Chunk, RecordsChunk, SerialsChunk, Transac
 from ..client.exception import RequestRefused, TransactionFailed
 from ..client.iteration import merged
 from ..cluster.facts import Facts
+from ..cluster.ids import standby_key
 from ..cluster.node import Peer
 from ..cluster.partition_table import PartitionTable
 from ..protocol.codec import inflated
@@ -200,10 +201,6 @@ class Coming:
         return self._session.run(lambda core: self._operation)
 
 
-def _key(cluster_id: bytes) -> int:
-    return int.from_bytes(cluster_id[:4], 'big')
-
-
 class Site:
     """`session` has a Core, and `run` and `call` as in neo.client.access.Session."""
 
@@ -216,11 +213,11 @@ class Site:
 
     def hold(self, standby: bytes, tid: int) -> None:
         """Hold the history at `tid` for the standby with this cluster id."""
-        self.session.run(Client.hold_history, HoldKind.STANDBY, tid, _key(standby))
+        self.session.run(Client.hold_history, HoldKind.STANDBY, tid, standby_key(standby))
 
-    def release(self, standby: bytes) -> None:
-        """End that hold without waiting.  In a cluster that stays down, it expires."""
-        self.session.call(Client.hold_history, HoldKind.STANDBY, None, _key(standby))
+    def abandon_hold(self) -> None:
+        """Stop renewing the hold.  It stays until its limit, so that the sites can swap roles."""
+        self.session.call(lambda core: core.holds.standing.clear())
 
     def next_oid(self) -> int:
         return int(self.session.run(Client.attempt, ReadFacts()).next_oid)

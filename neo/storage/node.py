@@ -5,7 +5,8 @@ from ..cluster.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
-from . import activity, masters, notes, reads, serve_clients, serve_master, shrinking, undo, usage
+from . import (activity, growth, masters, notes, reads, serve_clients, serve_master, shrinking,
+               undo, usage)
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT, StorageBase
 from .commit.preparing import PREPARE, Preparing
@@ -302,4 +303,4 @@ class Storage(StorageBase):
 
     handlers = handler_table(
         activity, digests, links, masters, notes, reads, serve_clients, serve_master, shrinking,
-        undo, usage, vitals)
+        growth, undo, usage, vitals)

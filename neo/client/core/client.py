@@ -9,6 +9,7 @@ from collections import deque
 
 from ...cluster.ids import tid_text
 from ...cluster.ids import may_be
+from ...cluster.policies import removes_history
 from ...protocol.limits import STORED_AT_ONCE
 from ...protocol.packets import (HoldHistory, ListObjects, ListRecords, ListTransactions,
                                  ObjectHistory)
@@ -178,6 +179,10 @@ class Client(ClientNode):
                     tid_text(tid), tid_text(self.heard))))
         return self.attempt(PackRequest(tid, collected, past, garbage))
 
+    @property
+    def has_automatic_packs(self):
+        return self.table is not None and removes_history(self.table.policies)
+
     def hold_history(self, kind, tid, key=0):
         """Hold the history at `tid` for a BACKUP, a STANDBY or an IMPORT, in place of this client's
         previous hold of that HoldKind, also under later primaries.  None ends the hold."""
@@ -187,8 +192,7 @@ class Client(ClientNode):
         """Hold the history for a Snapshot (holds.py).  Afterwards `table.packed` shows whether a
         pack came first."""
         self.holds.add(snapshot)
-        if self.table is not None and self.table.policies.keep_history is None and (
-                self.table.policies.collect_every is None):
+        if self.table is not None and not self.has_automatic_packs:
             return DONE
         return self.hold_history(HoldKind.SNAPSHOT, min(max(snapshot.tid, 0), MAX_ID))
 

@@ -47,7 +47,8 @@ class Packer:
                 if self._latest.locked():
                     raise NEOStorageError('this storage is already being packed')
                 self._latest = mine
-            return self._run(seconds, referencesf, gc, dry_run)
+            with self._access.hold(0):
+                return self._run(seconds, referencesf, gc, dry_run)
 
     def _run(self, seconds, referencesf, gc, dry_run):
         last, packed = self._access.run(Client.sync), self._history.table().packed

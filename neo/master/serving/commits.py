@@ -87,6 +87,7 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
     highest = check_oids(packet, highest_oid(serving.oids.next, may_be_ahead))
     if packet.imposed:
         check_imposed(master, tables, transactions, serving.clock, packet, may_be_ahead)
+        serving.holds.imported()
     table = tables.in_force
     if table.follows:
         serving.standby.check_writer(peer)

@@ -74,6 +74,8 @@ def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: in
     if max(packet.packed, packet.collected) > serving.transactions.last_told:
         raise refused('the pack to adopt is above the last transaction, %s',
                       tid_text(serving.transactions.last_told))
+    if packs:
+        serving.packing.wait_for_automatic()
     if packet.packed and (master.tables.pending or master.truncations) or (
             packs and not serving.packing.is_over()):
         raise Refused(ErrorCode.NOT_READY, 'a pack or another change is in progress')

@@ -4,10 +4,12 @@ A hold at a tid keeps everything that is needed to read the database at that tid
 and standbys report theirs.  Clients are asked for their snapshots just before a pack.
 """
 from collections.abc import Callable
+from contextlib import suppress
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ...cluster.context import Gathering
-from ...cluster.ids import tid_at
+from ...cluster.ids import standby_key, tid_at
 from ...cluster.node import Node, Peer, Refused, handles, refused
 from ...cluster.policies import KEEP_HISTORY, POLICIES
 from ...cluster.roles import READER
@@ -34,7 +36,7 @@ class Hold(NamedTuple):
     operator is warned before."""
     holder: str
     tid: int
-    until: float = float('inf')
+    until: float = inf
     limit: float = 0.0
 
 
@@ -53,6 +55,7 @@ class Holds:
         self._transactions, self._clock, self._backups = transactions, clock, backups
         self._notes, self._limits = notes, limits
         self._snapshots: dict[Peer, Hold] = {}
+        self._asked: dict[Peer, float] = {}             # since when each owes an answer
         self._running: dict[Peer, Progress] = {}        # backups and exports
         self._importers: dict[Peer, None] = {}
         numbers = notes.get(NOTE)[:3 * MAX_STANDBYS]
@@ -67,10 +70,11 @@ class Holds:
         return self._clock.cautious_time()
 
     # -- what is held ---------------------------------------------------------------------------
-    def copies(self) -> list[Hold]:
-        """Return the holds of backups and standbys, including those beyond their limit."""
-        limits, last = self._limits, self._backups.last
-        kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
+    def copies(self, kept: int) -> list[Hold]:
+        """Return the holds of backups and standbys, including those beyond their limit, which comes
+        on top of the `kept` seconds of keep-history."""
+        limits, last, table = self._limits, self._backups.last, self._tables.in_force
+        upstream = standby_key(table.upstream.cluster_id) if table.follows else None
 
         def hold(holder: str, tid: int, time: float, limit: float) -> Hold:
             return Hold(holder, tid, time + kept + limit, limit)
@@ -79,14 +83,21 @@ class Holds:
             *[hold('the backup or export by ' + self._members.describe(peer.id), *it, limits.backup)
               for peer, it in self._running.items()],
             *[hold('standby %08x' % key, *it, limits.standby)
-              for key, it in self._standbys.items()]]
+              for key, it in self._standbys.items() if key != upstream]]
 
-    def clients(self) -> list[Hold]:
-        """Return the holds of clients, as of the last `poll`."""
+    def of_clients(self) -> list[Hold]:
+        """Return the holds of the clients that cannot be asked for their snapshots."""
         return [*[it for it in self._away if it.until > self.now()],
                 *[Hold('the import by ' + self._members.describe(peer.id), 0)
                   for peer in self._importers],
-                *map(self._of_client, self._members.clients.values())]
+                *[self._of_client(peer) for peer in self._members.clients.values()
+                  if not peer.knows(OldestSnapshot)]]
+
+    def snapshots(self) -> list[Hold]:
+        """Return the holds of all other clients, as of the last `poll`."""
+        overdue = self.now() - self._limits.snapshot
+        return [self._of_client(peer) for peer in self._members.clients.values()
+                if peer.knows(OldestSnapshot) and self._asked.get(peer, inf) > overdue]
 
     def _of_client(self, peer: Peer) -> Hold:
         name = self._members.describe(peer.id)
@@ -97,13 +108,13 @@ class Holds:
 
     def for_copies(self) -> int:
         """Return the tid up to which all backups and standbys have everything, or MAX_TID."""
-        now = self.now()
-        return min([it.tid for it in self.copies() if it.until > now], default=MAX_TID)
+        now, kept = self.now(), POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
+        return min([it.tid for it in self.copies(kept) if it.until > now], default=MAX_TID)
 
     def horizon(self) -> int:
         """Return the highest tid up to which an automatic pack may remove history.  Without a
         recent `poll` it is lower than necessary, but still safe."""
-        return min([self.for_copies(), *[it.tid for it in self.clients()]])
+        return min([self.for_copies(), *[it.tid for it in self.of_clients() + self.snapshots()]])
 
     def poll(self, wanted: int, then: Callable[[], None]) -> None:
         """Ask all clients for their snapshots below `wanted`, and call `then` once: when all have
@@ -118,16 +129,19 @@ class Holds:
         question = OldestSnapshot(wanted, int(self._limits.snapshot))
         asking = Asking(self._node, {
             peer: question for peer in self._members.clients.values()
-            if peer.knows(question) and not peer.silent}, done, self._answered)
+            if peer.knows(question) and peer not in self._asked}, done, self._answered)
+        self._asked.update(dict.fromkeys(asking.waiting, self.now()))
         if asking.waiting:      # one timer for each caller
             self._node.set_timer('snapshots for ' + then.__qualname__,
                                  self._node.now + PEER_TIMEOUT / 4, expired)
 
     def _answered(self, peer: Peer, answer: OldestSnapshot.Answer) -> None:
+        self._asked.pop(peer, None)
         if peer in self._snapshots:
             limit = self._limits.snapshot
             self._snapshots[peer] = Hold(
-                self._snapshots[peer].holder, answer.tid, self.now() + limit - answer.age, limit)
+                self._snapshots[peer].holder, answer.tid,
+                self.now() + limit - min(answer.age, limit), limit)
 
     # -- clients --------------------------------------------------------------------------------
     def joined(self, peer: Peer, packet: Identify, last_shown: int) -> None:
@@ -143,7 +157,14 @@ class Holds:
         self._leave('%s, which may still reconnect' % peer.id,
                     0 if peer in self._importers else tid)
         self._snapshots.pop(peer, None)
+        self._asked.pop(peer, None)
         self._importers.pop(peer, None)
+
+    def promoted(self, upstream: bytes, last: int) -> None:
+        """The former upstream cluster may return as a standby, with everything up to `last`."""
+        if self._tables.in_force.policies.keep_history is not None:
+            with suppress(Refused):
+                self._hold_for_standby(standby_key(upstream), last)
 
     def imported(self) -> None:
         """An import may continue after a pause."""

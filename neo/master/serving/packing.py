@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 DONE = 1000                     # thousandths
 COLLECTS = 'packs remove unreferenced objects'
 KEEPS = 'packs remove old revisions only, and keep unreferenced objects'
+CLAIM = 10.0                    # seconds in which a waiting command is repeated
 PACK = 'pack'                   # timer
 
 
@@ -54,20 +55,45 @@ class Packing:
         self._progress: dict[Peer, PackProgress] = {}
         self._first: dict[Peer, tuple[float, int]] = {}     # the first report: when, and `done`
         self._orders: dict[tuple[Peer, int], None] = {}     # waiting clients, with request ids
+        # The previous primary may have started one.
+        self._is_automatic = table.policies.keep_history is not None
+        self._claimed_until = 0.0       # no automatic pack starts before then
 
     # -- the command ----------------------------------------------------------------------------
     def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
         table = self._tables.newest
         if packet.tid > table.packed:
+            self.wait_for_automatic()
             if not self.is_over():
                 raise Refused(ErrorCode.REFUSED, 'a pack up to %s is running: neoctl print pack'
                               % tid_text(table.packed))
-            self._due = True
+            self._due, self._is_automatic = True, False
             ordered(self._node, peer, 'a pack up to %s begins', tid_text(packet.tid))
             self._tables.write(table.to_be_packed(packet.tid))
+        self._claimed_until = self._node.now + CLAIM    # its next step may follow
         self._collected = max(self._collected, packet.collected)
         self._orders[peer, request_id] = None
         self.advance()
+
+    def start_automatic(self, tid: int) -> None:
+        """Start a pack without garbage collection, when `is_over`."""
+        self._due = self._is_automatic = True
+        self._tables.write(self._tables.newest.to_be_packed(tid))
+        self.advance()
+
+    def yields(self) -> bool:
+        """Let a command go before the next automatic pack.  Return whether one is still running."""
+        self._claimed_until = self._node.now + CLAIM
+        return self._is_automatic and not self.is_over()
+
+    def wait_for_automatic(self) -> None:
+        """Like `yields`, but raise Refused while the command has to wait."""
+        if self.yields():
+            raise Refused(ErrorCode.NOT_READY, 'an automatic pack is running. The next one waits'
+                          ' for this command: repeat it in a few seconds')
+
+    def is_claimed(self) -> bool:
+        return bool(self._orders) or self._node.now < self._claimed_until
 
     def schedule(self, table: PartitionTable, pack: Pack) -> PartitionTable:
         """Return the table that starts the upstream cluster's pack, when `is_over`."""

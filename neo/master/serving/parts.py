@@ -8,6 +8,7 @@ from ..leading.confirmation import Confirmation
 from ..leading.election import settle_voters
 from ..past_cells import BEFORE_ALL
 from . import commands
+from .automatic_packs import AutomaticPacks
 from .blocking_clients import IDLE, BlockingClients
 from .checking import CHECK, MEND, Checking
 from .commits import Commits
@@ -15,6 +16,7 @@ from .departing_cells import Departures
 from .holds import Holds
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
+from .limited_holds import LimitedHolds
 from .oids import Oids
 from .outcomes import Outcomes
 from .packing import PACK, Packing
@@ -84,10 +86,15 @@ class Serving:
         self.truncation = Truncation(node, members, tables, transactions, self.packing,
                                      master.truncations)
         self.standby = Standby(node, members, tables, transactions, self.packing,
-                                   self.truncation, self.commands)
+                                   self.truncation, self.commands, self.holds)
 
         # Policies.
         self.policies: list[PolicyPart] = []
+        self.automatic_packs = AutomaticPacks(
+            node, tables, transactions, self.packing, self.holds, LimitedHolds(
+                node, members, tables, self.clock, self.holds, master.notes, master.amounts.holds,
+                last_told), self._obstacle_to_packs, master.amounts.packs)
+        self.policies.append(self.automatic_packs)
 
         self.timers = {
             IDLE: self._poll_clients, FILL: self.replication.taken, PACK: self.packing.advance,
@@ -97,6 +104,15 @@ class Serving:
         self.replication.resume()
         self._master.handle_late(commands.add, self.commands.take_parked())
         self.retiring.advance()
+
+    def _obstacle_to_packs(self) -> str:
+        """Return what an automatic pack would disturb, in words, or ''."""
+        master = self._master
+        if master.phase != ClusterState.RUNNING or master.hand_over.begun:
+            return 'the next primary'
+        if master.truncations or self.standby.is_starting:
+            return 'a command'
+        return 'replication' if self.replication.is_advancing() else ''
 
     def _poll_clients(self) -> None:
         self.blocking.poll(self.kept_cells.waits_for(), self.packing.waits_for(),

@@ -15,6 +15,7 @@ from ..announcements import ordered
 from ..members import Members
 from ..tables import Tables
 from .facts import check_may_lack_metadata
+from .holds import Holds
 from .packing import Packing
 from .pending_commands import PendingCommands
 from .tids import Transactions
@@ -32,10 +33,11 @@ NOBODY = 'no admin node with `upstream-cluster` and `upstream-masters` is runnin
 class Standby:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 packing: Packing, truncation: Truncation, commands: PendingCommands) -> None:
+                 packing: Packing, truncation: Truncation, commands: PendingCommands,
+                 holds: Holds) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._packing = transactions, packing
-        self._truncation, self._commands = truncation, commands
+        self._truncation, self._commands, self._holds = truncation, commands, holds
         self._appointed: Peer | None = None
         self._gives_way = False                     # it has reported a problem, and may be replaced
         self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
@@ -80,6 +82,10 @@ class Standby:
 
     # -- the operator ---------------------------------------------------------------------------
     @property
+    def is_starting(self) -> bool:
+        return self._starting is not None
+
+    @property
     def is_dry_run(self) -> bool:
         return self._starting is not None and self._dry_run
 
@@ -98,6 +104,7 @@ class Standby:
         self._check_releases()
         if not dry_run:
             ordered(node, peer, 'making the cluster a standby')
+        self._packing.yields()
         self._starting, self._appointed, self._dry_run = (peer, request_id), None, dry_run
         node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
 
@@ -144,6 +151,7 @@ class Standby:
             text += '. That cluster %s later transactions, which are not here' % (
                 'has' if lag.transactions else 'may have')
         ordered(node, peer, '%s', text)
+        self._holds.promoted(table.upstream.cluster_id, last)
         history = node.rnd.randbytes(16)
         cut = self._truncation.cut(table.with_upstream(
             table.upstream._replace(whole=last, ended=history)), last, history)
@@ -170,6 +178,8 @@ class Standby:
             if follower is not None and not (follows and self._gives_way):
                 return False
             self._appointed, self._gives_way = peer, False
+        if not follows and self._packing.yields():
+            return False                # the follower asks again
         if follows and self._transactions.are_under_way:
             return False                # the previous follower is still committing
         self._check_settled()

@@ -211,6 +211,7 @@ class Clock:
         self._ahead = max(offsets)              # the largest offset
         votes = sorted([0.0, *offsets])
         self._behind = min(0.0, votes[(len(votes) - 1) // 2])
+        self.is_behind = votes[len(votes) // 2] > CLOCK_TOLERANCE       # … half of the nodes
         self._offset = 0.0                      # what is added to the clock of this master
         if self._ahead < -CLOCK_TOLERANCE:
             self._offset = self._ahead

@@ -53,6 +53,7 @@ class Truncation:
                           tid_text(last_told))
         if 0 < tid < table.packed:
             raise refused(PACKED, tid_text(tid), tid_text(table.packed))
+        self._packing.wait_for_automatic()
         if not self._packing.is_over():
             raise refused('a pack is running: wait until it has finished (`neoctl print pack`)')
 

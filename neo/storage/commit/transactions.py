@@ -26,6 +26,7 @@ class Transactions:
         self.kept = {}
         self.blind = None           # (placement, rows that are being filled), or None
         self.doubted = frozenset()  # rows that have become blind since `Blind` has begun to look
+        self.written = 0            # bytes that clients have stored
         self._clear()
 
     def _clear(self):
@@ -166,6 +167,7 @@ class Transactions:
                 size += len(data)
             self._take(txn, oid, False)
         txn.size += size
+        self.written += size
         for oid, serial in checks:
             if txn.checks.setdefault(oid, serial) != serial:
                 txn.checks[oid] = NONE      # they can't both be current
@@ -223,6 +225,7 @@ class Transactions:
         txn.become(VOTING)
         txn.vote, txn.metadata = request_id, metadata
         txn.client.described += size - txn.described
+        self.written += size + RECORD_OVERHEAD
         txn.described = size
         imposed = [described.tid for described in metadata if described.tid is not None]
         if imposed:

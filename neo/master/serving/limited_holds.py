@@ -1,0 +1,132 @@
+"""The limits of the holds on automatic packs, and the warnings before one is passed."""
+import logging
+
+from ...cluster.formatting import duration
+from ...cluster.ids import node_order, time_of, utc
+from ...cluster.node import Node
+from ...protocol.limits import HoldLimits
+from ..members import Members
+from ..notes import Notes
+from ..tables import Tables
+from .holds import Hold, Holds
+from .tids import Clock
+
+NOTICE = 3600.0                 # seconds between a warning and its limit, at least
+SLOW_CLOCK = 'slow clock'       # note: the last tid before, and when a right clock took over
+
+
+class LimitedHolds:
+    """Adds the cluster's own holds to those of `holds`.  `snapshots` are the ones that have held
+    back the last attempt to pack.  In all methods, `kept` is the value of keep-history."""
+
+    def __init__(self, node: Node, members: Members, tables: Tables, clock: Clock, holds: Holds,
+                 notes: Notes, limits: HoldLimits, last_told: int) -> None:
+        self._node, self._members, self._tables, self._clock = node, members, tables, clock
+        self._holds, self._notes, self._limits = holds, notes, limits
+        self._first_tid = last_told     # of the term
+        self.snapshots: list[Hold] = []
+        self._warned: dict[str, float] = {}             # by holder: since when
+        self._absent: tuple[int, float] | None = None   # what an absent storage has, and since when
+        self._is_new = True
+
+    # -- the cluster's own holds ----------------------------------------------------------------
+    def _missing(self) -> list[str]:
+        """Return the absent storages whose out-of-date copies have not been replaced."""
+        table = self._tables.in_force
+        return sorted([id for id, rows in table.out_of_date.items()
+                       if id not in self._members.storages
+                       and any(len(table.readable[row]) <= table.replicas for row in rows)],
+                      key=node_order)
+
+    def table_changed(self, settled: int) -> None:
+        """All readable copies had the transactions up to `settled` before this table."""
+        if not self._tables.in_force.out_of_date:
+            self._absent = None
+        elif self._absent is None:
+            self._absent = 0 if self._is_new else settled, self._holds.now()
+        self._is_new = False
+
+    def _of_storages(self, kept: int) -> list[Hold]:
+        """A forced start with an out-of-date copy is impossible once a pack has passed its end."""
+        if self._absent is None or not (missing := self._missing()):
+            return []
+        (tid, since), limit = self._absent, self._limits.storage
+        return [Hold('the absent storage ' + missing[0], tid, since + kept + limit, limit)]
+
+    def _of_clock(self, kept: int) -> list[Hold]:
+        """The tids from a primary whose clock was behind look older than they are."""
+        tid, ended = (*self._notes.get(SLOW_CLOCK), 0, 0)[:2]
+        now, holder = self._holds.now(), 'the tids from a master whose clock was behind'
+        is_noted = bool(self._notes.get(SLOW_CLOCK)) and (not ended or now < ended + kept)
+        if self._clock.is_behind:
+            tid = tid if is_noted else self._first_tid
+            self._notes.put(SLOW_CLOCK, tid, 0)
+            return [Hold(holder, tid)] if kept else []
+        if is_noted and not ended:
+            self._notes.put(SLOW_CLOCK, tid, ended := int(now))
+        return [Hold(holder, tid, ended + kept)] if is_noted else []
+
+    # -- limits ---------------------------------------------------------------------------------
+    def _limited(self, kept: int) -> list[Hold]:
+        """Return the holds of copies.  None expires without a warning, even after a downtime."""
+        now, packed = self._holds.now(), self._tables.in_force.packed
+        holds = [it if it.tid < packed else it._replace(until=max(
+            it.until, self._warned.get(it.holder, now) + min(NOTICE, it.limit / 4)))
+            for it in [*self._holds.copies(kept), *self._of_storages(kept)]]
+        return [it for it in holds if it.until > now]
+
+    def without_snapshots(self, kept: int) -> list[Hold]:
+        return [*self._limited(kept), *self._of_clock(kept), *self._holds.of_clients()]
+
+    def _expiring(self, holds: list[Hold]) -> list[Hold]:
+        now = self._holds.now()
+        return [it for it in holds if it.limit and it.until - now <= it.limit / 4]
+
+    def warn(self, kept: int) -> None:
+        """Log each hold that has used up three quarters of its limit, once."""
+        self._of_clock(kept)
+        now = self._holds.now()
+        for hold in self._expiring([*self._limited(kept), *self.snapshots]):
+            if hold.holder not in self._warned:
+                self._warned[hold.holder] = now
+                self._node.log('%s', _warning(hold), level=logging.WARNING)
+        if self._warned:
+            self._warned = {it.holder: self._warned[it.holder] for it in self._expiring([
+                *self._holds.copies(kept), *self._of_storages(kept), *self.snapshots])
+                if it.holder in self._warned}
+
+    def problem(self, kept: int) -> str:
+        if kept and self._clock.is_behind:
+            return ("the primary's clock is behind those of the storages, so newer revisions are"
+                    ' not removed: correct the clock, and restart that master')
+        expiring = self._expiring([*self._limited(kept), *self.snapshots])
+        return _warning(min(expiring, key=lambda it: it.holder)) if expiring else ''
+
+    # -- in words -------------------------------------------------------------------------------
+    def describe(self, hold: Hold) -> str:
+        text = 'packs are held back by ' + hold.holder
+        if hold.tid:
+            text += ' at ' + utc(time_of(hold.tid))
+        if hold.until < float('inf'):
+            text += ', for %s more at most' % duration(max(1, hold.until - self._holds.now()))
+        return text
+
+    def effects(self, kept: int, wanted: int) -> list[str]:
+        """Describe how packs up to `wanted` would affect each backup and standby."""
+        lines = []
+        for hold in self._holds.copies(kept):
+            has = '%s has %s' % (hold.holder, 'everything up to ' + utc(time_of(hold.tid))
+                                 if hold.tid else 'nothing yet')
+            if hold.until <= self._holds.now():
+                lines.append('%s, and is beyond its limit of %s: it will miss the revisions that'
+                             ' are removed' % (has, duration(hold.limit)))
+            else:
+                lines.append('%s, and %s packs back until %s at the latest' % (
+                    has, 'holds' if hold.tid < wanted else 'can hold', utc(hold.until)))
+        return lines
+
+
+def _warning(hold: Hold) -> str:
+    return ('%s is close to the limit of %s for which it can hold back packs; then revisions that'
+            ' it needs are removed. Bring it up to date or end it, or raise keep-history'
+            % (hold.holder, duration(hold.limit)))
