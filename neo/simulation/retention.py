@@ -32,6 +32,11 @@ def keep_history(sim: Any, rnd: Random) -> None:
     sim.amounts = sim.amounts._replace(holds=HOLDS, packs=CADENCE)
 
 
+def choose_retention(sim: Any, seed: object, packer: Any) -> 'Retention | None':
+    rnd = Random('retention %s' % seed)
+    return Retention(sim, rnd, packer) if rnd.random() < SHARE else None
+
+
 class Retention:
     """`packer` orders packs too, which ignore snapshots; it may be None."""
 
@@ -46,10 +51,13 @@ class Retention:
         self.active = True
         self._look()
 
+    def end(self) -> None:
+        """Let the packs go on, which have to come to rest by themselves."""
+        self.active = False
+
     def _look(self) -> None:
         world = self._sim.world
-        primary = max([node for name in self._sim.master_names if (node := world.node(name))
-                       and node.serving is not None], key=lambda node: node.term, default=None)
+        primary = self._sim.primary()
         self._readers = [it for it in self._readers if not it.application.process.dead]
         for reader in self._readers:
             self._check(reader, primary)

@@ -42,6 +42,7 @@ from .losses import Losses
 from .old_disk import LONG_ENOUGH, OldDisk
 from .operator import Operator
 from .packs import Packer, put_back
+from .retention import choose_retention
 from .saved_caches import SavedCaches
 from .simulation import Simulation
 from .workers import Workers
@@ -175,6 +176,8 @@ class Run:
         disks = Random('caches %s' % seed)
         if disks.random() < CACHES:
             self.workers.saved_caches = SavedCaches(disks, lambda: self.workers.stopping)
+        self.retention = None if aimed or self.upgraded else choose_retention(
+            sim, seed, self.packer)
         sim.on_application = self.workers.give
 
     def _choose_collecting(self, rnd, aimed):
@@ -319,6 +322,8 @@ class Run:
             self.checks.begin()
         if self.packer is not None:
             self.packer.begin()
+        if self.retention is not None:
+            self.retention.begin()
         if self.collecting is not None:
             self.collecting.begin()
         if not early:
@@ -460,6 +465,8 @@ class Run:
         workers.stopping = True
         if self.packer is not None:
             self.packer.active = False
+        if self.retention is not None:
+            self.retention.end()
         self._require(lambda: not workers.working, END, lambda: 'threads end: %s' % [
             (a.label, a.waiting()) for a in sim.applications.values()])
         # As in neo.runtime, slices that take no time grow: else what piled up would take long.

@@ -8,7 +8,7 @@ from ..client.core.reads.changes import Changes
 from ..cluster.downgrade import stored
 from ..master.node import Master
 from ..protocol.limits import AMOUNTS, CHANGES, LOCK_PATIENCE
-from ..protocol.types import ClusterState
+from ..protocol.types import NO_POLICIES, ClusterState
 from ..storage.node import Storage
 from ..storage.readers.reader import Reader
 from . import oracles
@@ -84,6 +84,7 @@ class Simulation:
         self.amounts = amounts
         self.partitions, self.replicas = partitions, replicas
         self.run_length = run
+        self.policies = NO_POLICIES     # with which the cluster is created
         self.autostart = autostart or storages
         self.storage_names = ['S%d%s' % (i + 1, site) for i in range(storages)]
         self.world = World(seed, show, beside and beside.world)
@@ -146,7 +147,7 @@ class Simulation:
             rnd, CLUSTER, machine.address, self.partitions, self.replicas, self.autostart,
             machine.name, self.amounts, self.masters if len(self.masters) > 1 else (),
             machine.store, LOCK_PATIENCE, LOCK_PATIENCE,        # runs are short
-            run=self.run_length)
+            run=self.run_length, policies=self.policies)
         master.verifies_addresses = self.verifies_addresses
         return master
 

@@ -26,6 +26,7 @@ from ..standby.sites import Core
 from .application import load
 from .choices import choose_readers, choose_run
 from .run import Result
+from .retention import SHARE, keep_history
 from .simulation import CLUSTER, Simulation
 from .turns import Wait, in_turns
 from .world import Machine
@@ -186,7 +187,8 @@ class TwoSites:
     """Initially, site `a` serves and `b` is empty.  `shape` overrides the random shape of both."""
 
     def __init__(self, seed: int, show: Any = None, kind: type[Follower] = Follower,
-                 batch: int | None = None, readers: bool = False, **shape: Any) -> None:
+                 batch: int | None = None, readers: bool = False, retains: bool = False,
+                 **shape: Any) -> None:
         self.seed, rnd = seed, Random('two sites %s' % seed)
         self._rnd = rnd
         sites: list[Site] = []
@@ -199,6 +201,8 @@ class TwoSites:
                 'amounts': AMOUNTS._replace(chunk_rows=rnd.choice([3, 20, 2000])),
                 'beside': sites[0].sim if sites else None, 'site': name,
                 'run': choose_run('%s%s' % (seed, name)), **shape})
+            if retains:
+                keep_history(sim, Random('retention %s' % sim.seed))
             if readers:
                 sim.use_readers(*choose_readers(Random('readers ' + sim.seed), sim.storage_names))
             sites.append(Site(sim.start(), name, rnd))
@@ -323,8 +327,9 @@ class TwoSites:
 
 
 def run_two_sites(seed: int, show: Any = None) -> Result:
-    with closing(TwoSites(seed, show, readers=True)) as sites, closing(sites.a.sim), closing(
-            sites.b.sim):
+    retains = Random('retention %s' % seed).random() < SHARE
+    with closing(TwoSites(seed, show, readers=True, retains=retains)) as sites, closing(
+            sites.a.sim), closing(sites.b.sim):
         violations = sites.run()
     result = Result(SimpleNamespace(seed=seed, sim=sites.a.sim))
     result.violations, result.counts = violations, sites.counts
