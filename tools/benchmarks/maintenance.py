@@ -14,6 +14,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from . import history_free
 from .network import CLONE_NEWNET, LIBC, NAMESPACE
 from .peers import NEO, BenchError, of_checkout
 
@@ -107,6 +108,14 @@ class Site:
             'transactions': peer.ask('visits_left')}
 
 
+def all_rows(kind: Any, options: Namespace) -> Rows:
+    with kind(options.profiler) as peer:
+        yield from Site(peer, options.maintenance).rows()
+    if kind is ThreeStorages:           # another checkout may have no policies
+        with kind(options.profiler) as peer:
+            yield from history_free.rows(peer, options.maintenance)
+
+
 def maintenance(options: Namespace) -> None:
     kinds = [ThreeStorages, *([of_checkout(options.against, ThreeStorages)]
                               if options.against else [])]
@@ -115,12 +124,11 @@ def maintenance(options: Namespace) -> None:
         for kind in kinds:
             if not options.json:
                 print('%s, %d objects of 500 bytes:' % (kind.name, options.maintenance))
-            with kind(options.profiler) as peer:
-                for title, figures in Site(peer, options.maintenance).rows():
-                    results.setdefault(kind.name, {})[title] = figures
-                    if not options.json:
-                        print('    %-45s %s' % (title, ', '.join([
-                            '%.*f %s' % (0 if value >= 100 or value % 1 == 0 else 2, value, unit)
-                            for unit, value in figures.items()])), flush=True)
+            for title, figures in all_rows(kind, options):
+                results.setdefault(kind.name, {})[title] = figures
+                if not options.json:
+                    print('    %-45s %s' % (title, ', '.join([
+                        '%.*f %s' % (0 if value >= 100 or value % 1 == 0 else 2, value, unit)
+                        for unit, value in figures.items()])), flush=True)
     if options.json:
         print(json.dumps(results, indent=2))

@@ -65,3 +65,16 @@ def rewrite_blobs(worker: Any) -> None:
     for _ in range(2):
         worker.connection.root()['blob'] = Blob(os.urandom(1000))
         worker.manager.commit()
+
+
+def rewrite_entries(worker: Any, commits: str, objects: str) -> None:
+    """Give so many random entries new data in each commit."""
+    worker.open()
+    oids = []
+    for folder in worker.connection.root()['folders'].values():
+        oids += [entry._p_oid for entry in folder.entries]
+        worker.connection.cacheGC()
+    for _ in range(int(commits)):
+        for oid in random.sample(oids, int(objects)):
+            worker.connection.get(oid).data = os.urandom(DATA)
+        worker.manager.commit()

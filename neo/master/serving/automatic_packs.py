@@ -107,9 +107,9 @@ class AutomaticPacks:
             if hold is not None and hold.tid <= packed:
                 self._held_by(hold)
             else:
-                self._measure(kept, wanted if hold is None else hold.tid)
+                self._measure(kept, wanted if hold is None else hold.tid, hold)
 
-    def _measure(self, kept: int, upto: int) -> None:
+    def _measure(self, kept: int, upto: int, hold: Hold | None) -> None:
         def measured(node: Node, answers: dict[Peer, Any]) -> None:
             self._is_asking = False
             found = {peer: it for peer, it in answers.items() if type(it) is MeasureGrowth.Answer}
@@ -118,8 +118,8 @@ class AutomaticPacks:
                 return
             last = min(upto, max([it.last_tid for it in found.values()]))
             if last <= self._tables.in_force.packed:
-                self._held_by(None)
-                self._due_at = node.now + self._interval(kept)
+                self._held_by(hold)
+                self._schedule(kept, hold)
                 return
             self._is_asking = True
             self._holds.poll(last, lambda: self._start(kept, last, reason, found))
@@ -154,8 +154,7 @@ class AutomaticPacks:
             return
         self._held_by(None)
         self._written = {peer: it.written for peer, it in found.items()}
-        self._due_at, self._pause = node.now + (
-            self._interval(kept) if hold is None else self._cadence.shortest), 0.0
+        self._schedule(kept, hold)
         tid = tid if hold is None else hold.tid
         self._count += 1
         if node.now >= self._log_at:
@@ -165,6 +164,11 @@ class AutomaticPacks:
                      ' (%d more since the last message)' % unlogged if unlogged else '')
             self._log_at, self._logged_count = node.now + LOG_EVERY, self._count
         self._packing.start_automatic(tid)
+
+    def _schedule(self, kept: int, hold: Hold | None) -> None:
+        """Set the time of the next pack, which comes early if `hold` has shortened this one."""
+        self._pause = 0.0
+        self._due_at = self._node.now + (self._cadence.shortest if hold else self._interval(kept))
 
     def _held_by(self, hold: Hold | None, snapshots: list[Hold] | None = None) -> None:
         self._holding = hold

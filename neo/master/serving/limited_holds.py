@@ -2,13 +2,13 @@
 import logging
 
 from ...cluster.formatting import duration
-from ...cluster.ids import node_order, time_of, utc
+from ...cluster.ids import time_of, utc
 from ...cluster.node import Node
 from ...protocol.limits import HoldLimits
 from ..members import Members
 from ..notes import Notes
 from ..tables import Tables
-from .holds import Hold, Holds
+from .holds import Hold, Holds, Progress
 from .tids import Clock
 
 NOTICE = 3600.0                 # seconds between a warning and its limit, at least
@@ -26,32 +26,27 @@ class LimitedHolds:
         self._first_tid = last_told     # of the term
         self.snapshots: list[Hold] = []
         self._warned: dict[str, float] = {}             # by holder: since when
-        self._absent: tuple[int, float] | None = None   # what an absent storage has, and since when
+        self._behind: dict[str, Progress] = {}          # storages with out-of-date copies
         self._is_new = True
 
     # -- the cluster's own holds ----------------------------------------------------------------
-    def _missing(self) -> list[str]:
-        """Return the absent storages whose out-of-date copies have not been replaced."""
-        table = self._tables.in_force
-        return sorted([id for id, rows in table.out_of_date.items()
-                       if id not in self._members.storages
-                       and any(len(table.readable[row]) <= table.replicas for row in rows)],
-                      key=node_order)
-
     def table_changed(self, settled: int) -> None:
         """All readable copies had the transactions up to `settled` before this table."""
-        if not self._tables.in_force.out_of_date:
-            self._absent = None
-        elif self._absent is None:
-            self._absent = 0 if self._is_new else settled, self._holds.now()
+        new = Progress(0 if self._is_new else settled, self._holds.now())
+        self._behind = {id: self._behind.get(id, new) for id in self._tables.in_force.out_of_date}
         self._is_new = False
 
     def _of_storages(self, kept: int) -> list[Hold]:
-        """A forced start with an out-of-date copy is impossible once a pack has passed its end."""
-        if self._absent is None or not (missing := self._missing()):
-            return []
-        (tid, since), limit = self._absent, self._limits.storage
-        return [Hold('the absent storage ' + missing[0], tid, since + kept + limit, limit)]
+        """A forced start with an out-of-date copy is impossible once a pack has passed its end.  So
+        an absent storage holds the history until its copies have been replaced."""
+        table, limit, holds = self._tables.in_force, self._limits.storage, []
+        for id, (tid, since) in self._behind.items():
+            if id in self._members.storages:
+                self._behind[id] = Progress(tid, self._holds.now())
+            elif any(len(table.readable[row]) <= table.replicas
+                     for row in table.out_of_date.get(id, ())):
+                holds.append(Hold('the absent storage ' + id, tid, since + kept + limit, limit))
+        return holds
 
     def _of_clock(self, kept: int) -> list[Hold]:
         """The tids from a primary whose clock was behind look older than they are."""

@@ -11,6 +11,10 @@ from ZODB.utils import p64, u64
 
 from ....client.undo import id_of
 from ....cluster.ids import time_of
+from ....cluster.summary import pack as pack_state
+from ....cluster.summary import policies
+from ....local.process import poll
+from ...daemons import DEADLINE, wait_for
 from ..life import Life, operation
 from ..model import EMPTY, Version, Violation, dangling, reachable
 from ..sites import Site
@@ -74,6 +78,29 @@ def pack_site(life: Life, site: Site, version: Version | None = None) -> None:
 @operation(4, then='undo truncate back_up migrate lose_record catch_up')
 def pack(life: Life) -> None:
     pack_site(life, life.live)
+
+
+@operation(2, then='finish_request finish_request undo catch_up back_up')
+def keep_no_history(life: Life) -> None:
+    """Let the cluster pack by itself.  That outlives no open request."""
+    site = life.live
+    before = site.cluster.describe().table.packed
+    site.must('set', 'keep-history', '0')
+    life.one_of(['commit'])
+
+    def has_settled() -> bool:
+        status = policies(site.cluster.describe())['keep-history']['status'] or ''
+        return site.cluster.describe().table.packed > before or any(
+            text in status for text in ('held back', 'waits for', 'nothing was committed'))
+    if not poll(has_settled, DEADLINE, .1):
+        raise Violation('no progress', '%s does not pack by itself' % site)
+    life.say(policies(site.cluster.describe())['keep-history']['status'])
+    site.must('set', 'keep-history', 'all')
+    wait_for(lambda: (pack_state(site.cluster.describe()) or {}).get('state', 'done') == 'done',
+             'the end of the pack')
+    packed = site.cluster.describe().table.packed
+    site.packed = max([site.packed, *[it for it in site.head.history() if it.tid <= packed]],
+                      key=lambda it: it.tid)
 
 
 @operation(3, then='finish_request finish_request catch_up back_up commit')

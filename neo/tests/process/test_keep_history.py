@@ -1,0 +1,78 @@
+"""A history-free cluster, with real processes and ZODB."""
+import json
+from contextlib import closing
+from typing import Any
+
+import pytest
+import ZODB
+from BTrees.Length import Length
+from persistent.mapping import PersistentMapping
+from transaction import TransactionManager
+from ZODB.blob import Blob
+from ZODB.POSException import ReadConflictError
+from ZODB.utils import u64
+
+from ..daemons import Cluster, wait_for
+from .test_truncate import on_a_terminal
+
+
+def edit(db: Any, value: int) -> bytes:
+    with db.transaction() as connection:
+        root = connection.root()
+        root['page']['value'] = value
+        root['visits'].change(1)
+        with root['blob'].open('w') as file:
+            file.write(b'%d' % value)
+    return bytes(db.lastTransaction())
+
+
+def test_a_history_free_site() -> None:
+    with Cluster(admin=True) as cluster, closing(ZODB.DB(cluster.client(cache_size=0))) as db:
+        with db.transaction() as connection:
+            connection.root().update(page=PersistentMapping(), visits=Length(), blob=Blob())
+        pooled = db.open(TransactionManager())
+        past = db.open(TransactionManager(), at=edit(db, 1))
+        iterator = db.storage.iterator(edit(db, 2))
+        held = edit(db, 3)
+        manager = TransactionManager()
+        slow = db.open(manager)
+        pooled.close()
+        edit(db, 4)
+
+        def oldest() -> int:
+            return int(db.storage._access.call(
+                lambda core: core.holds.oldest(core, 0, 1000).tid))
+        assert oldest() == u64(past.before) - 1
+        past.close()
+        assert u64(past.before) <= oldest() < u64(held)
+        iterator.close()
+        assert oldest() == u64(held)
+
+        said, status = cluster.ctl('--json', 'set', 'keep-history', '-n', '0')
+        assert json.loads(said)['transactions'] == 6 and not status
+        status, said = on_a_terminal(cluster, b'no\n', 'set', 'keep-history', '0')
+        assert status and '6 transactions, up to' in said and 'nothing was changed' in said
+        assert cluster.describe().table.policies.keep_history is None
+        assert not cluster.ctl('set', 'keep-history', '0')[1]
+        wait_for(lambda: cluster.describe().table.last_pack.tid == u64(held), 'a pack')
+
+        slow.cacheMinimize()
+        assert slow.root()['page']['value'] == 3
+        slow.root()['visits'].change(1)
+        manager.commit()                # resolves a conflict
+        blob = slow.root()['blob']
+        assert slow.root()['visits']() == 5 and blob._p_activate() is None
+
+        # Like a pack after the limit, a manual one ignores snapshots.
+        with closing(ZODB.DB(cluster.client())) as other:
+            edit(other, 5)
+            edit(other, 6)
+            other.pack()
+        with pytest.raises(ReadConflictError, match='retry'):
+            slow.root()['page']['value']
+        db.storage._blobs.folder.forget_known()
+        with pytest.raises(ReadConflictError, match='retry'):
+            blob.open()
+        db.storage.sync()
+        manager.abort()
+        assert slow.root()['page']['value'] == 6

@@ -1,0 +1,220 @@
+"""`keep-history`: when the primary packs by itself, and what holds it back."""
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from neo.client.core.holds import Snapshot
+from neo.cluster import summary
+from neo.cluster.ids import time_of
+from neo.protocol.limits import AMOUNTS, HoldLimits, PackCadence
+from neo.protocol.packets import DescribeCluster, PlanHistory, SetPolicy, Truncate
+from neo.protocol.types import MAX_TID, HoldKind
+from neo.protocol.versions import NEO_2_0, NEO_2_1
+from neo.simulation.simulation import Simulation
+from neo.simulation.two_sites import START, TwoSites
+
+from .clusters import Neoctl
+
+HOLDS = HoldLimits(snapshot=40, backup=80, standby=60, storage=40, older_client=20, reconnect=10)
+SHORT = AMOUNTS._replace(holds=HOLDS, packs=PackCadence(shortest=3, least=10_000))
+
+
+class Site(Simulation):
+    """Its history-free cluster has one commit, and is at rest."""
+
+    def __init__(self, kept: int | None = 0, amounts: Any = SHORT, **shape: Any) -> None:
+        super().__init__(**{'storages': 2, 'replicas': 1, 'clients': 2, **shape}, amounts=amounts)
+        self.policies = self.policies._replace(keep_history=kept)
+
+    def begin(self) -> 'Site':
+        self.start()
+        self.ctl = Neoctl(self)
+        self.first = self.write()
+        self.run_for(5)
+        return self
+
+    def write(self) -> int:
+        done = self.commit('C1', o0=len(self.history.attempts))
+        self.wait(done)
+        return int(done.tid)
+
+    def call(self, method: str, *arguments: Any) -> Any:
+        def thread() -> Iterator[Any]:
+            yield getattr(self.applications['C2'].client, method)(*arguments)
+        done = self.do('C2', thread())
+        self.wait(done)
+        assert done.error is None
+
+    def packed(self, seconds: float = 0) -> int:
+        self.run_for(seconds)
+        return int(self.primary().tables.in_force.packed)
+
+    def report(self) -> dict[str, Any]:
+        return summary.policies(self.ctl.ask(DescribeCluster()))['keep-history']
+
+    def fail_over(self) -> None:
+        self.kill('M1')
+        self.restart('M1')
+        assert self.run_for(30, self.running)
+
+
+def test_old_revisions_go_and_an_idle_cluster_rests() -> None:
+    site = Site().begin()
+    tids = [site.write() for _ in range(5)]
+    assert site.packed(6) == tids[-1] and site.past().revisions[0] == tids[-1:]
+    key = site.primary().tables.in_force.key
+    site.run_for(60)
+    assert site.primary().tables.in_force.key == key
+    assert 'nothing was committed since' in site.report()['status'] and not site.judge()
+
+
+def test_the_kept_time_stays_and_packs_are_rare() -> None:
+    site = Site(kept=100).begin()
+    for _ in range(80):
+        site.write()
+        assert time_of(site.packed(2)) <= site.primary().now - 100
+    assert site.primary().now - time_of(site.packed()) < 100 + 10 + 5
+    assert 3 <= site.report()['figures']['automatic_packs'] <= 7
+
+
+def test_packs_follow_the_bytes_written() -> None:
+    site = Site(amounts=SHORT._replace(packs=PackCadence(shortest=600, least=10_000))).begin()
+    site.write()
+    assert site.packed(10) == site.first
+    tids = [site.write() for _ in range(60)]
+    assert site.packed(3) in tids
+
+
+@pytest.mark.parametrize('kind, limit, holder', [
+    (HoldKind.SNAPSHOT, HOLDS.snapshot, 'a snapshot of C'), (None, HOLDS.backup, 'the last backup'),
+    (HoldKind.BACKUP, HOLDS.backup, 'the backup or export by C'),
+    (HoldKind.STANDBY, HOLDS.standby, 'standby 00000007')])
+def test_a_hold_lasts_until_its_limit_with_a_warning_before(kind: HoldKind | None, limit: float,
+                                                            holder: str) -> None:
+    site = Site().begin()
+    snapshot = Snapshot(site.first)
+    site.call(*(('report_backup', site.first, 0) if kind is None else ('hold_snapshot', snapshot)
+                if kind == HoldKind.SNAPSHOT else ('hold_history', kind, site.first, 7)))
+    last = site.write()
+    assert site.packed(limit * .6) == site.first
+    assert 'held back by ' + holder in site.report()['status'] and not site.report()['problem']
+    assert site.primary().serving.holds.for_copies() == (
+        MAX_TID if kind == HoldKind.SNAPSHOT else site.first)
+    assert site.packed(limit * .3) == site.first and holder in site.report()['problem']
+    assert site.packed(limit * .1 + 10) == last and not site.report()['problem']
+    assert site.primary().serving.holds.for_copies() == MAX_TID
+
+
+def test_a_backup_that_is_already_too_old_causes_the_warning_first() -> None:
+    site = Site(kept=None).begin()
+    site.call('report_backup', site.first, 1000)
+    last = site.write()
+    assert 'beyond its limit' in site.ctl.ask(PlanHistory(0)).copies[0]
+    site.ctl.ask(SetPolicy('keep-history', 0))
+    assert site.packed(10) == site.first and 'the last backup' in site.report()['problem']
+    assert site.packed(HOLDS.backup / 4) == last
+
+
+def test_a_client_that_is_cut_off_during_a_failover_keeps_its_snapshot() -> None:
+    site = Site().begin()
+    snapshot = Snapshot(site.first)
+    site.call('hold_snapshot', snapshot)
+    site.freeze('C2')
+    site.fail_over()
+    last = site.write()
+    assert site.packed(5) == site.first and 'reconnect' in site.report()['status']
+    site.thaw('C2')
+    assert site.packed(15) == site.first
+    snapshot.release()
+    assert site.packed(5) == last
+
+
+def test_standbys_are_remembered_after_a_failover() -> None:
+    site = Site().begin()
+    site.call('hold_history', HoldKind.STANDBY, site.first, 1)
+    site.call('hold_history', HoldKind.STANDBY, site.write(), 2)
+    site.kill('C2')
+    site.write()
+    site.fail_over()
+    assert site.packed(2 * HOLDS.reconnect) == site.first
+    assert len(site.ctl.ask(PlanHistory(0)).copies) == 2
+
+
+def test_an_older_client_holds_a_fixed_time() -> None:
+    site = Site()
+    site.world.machines['C2'].versions = NEO_2_0, NEO_2_1
+    last = site.begin().write()
+    assert site.packed(HOLDS.older_client - 2) < last and 'older than' in site.report()['status']
+    assert site.packed(8) == last
+
+
+def test_an_import_stops_the_packs() -> None:
+    site = Site().begin()
+    site.call('hold_history', HoldKind.IMPORT, 0)
+    last = site.write()
+    site.fail_over()
+    assert site.packed(30) == site.first and 'the import by' in site.report()['status']
+    site.call('hold_history', HoldKind.IMPORT, None)
+    assert site.packed(5) == last
+
+
+def test_the_copies_of_an_absent_storage_stay_usable_until_the_limit() -> None:
+    site = Site(storages=3, replicas=2).begin()
+    site.kill('S3')
+    site.run_for(1)
+    last = site.write()
+    assert site.packed(HOLDS.storage * .8) == site.first
+    assert 'absent storage S3' in site.report()['problem']
+    assert site.packed(HOLDS.storage * .2 + 5) == last
+
+
+@pytest.mark.parametrize('wrong', [200, 86400, -86400])
+def test_one_wrong_clock_removes_nothing_early(wrong: int) -> None:
+    site = Site(kept=100)
+    site.world.machines['M1'].clock_offset = wrong
+    site.begin().write()
+    assert not site.packed(30)
+    assert ('clock' in (site.report()['problem'] or '')) == (wrong < 0)
+    site.world.machines['M1'].clock_offset = 0
+    site.fail_over()
+    assert not site.packed(50) and site.packed(300)
+
+
+def test_commands_wait_for_the_running_pack_and_go_before_the_next() -> None:
+    site = Site().begin()
+    packing = site.primary().serving.packing
+    last = site.write()
+    assert site.run_for(10, lambda: not packing.is_over())
+    site.freeze('S2')
+    assert 'automatic pack is running' in site.ctl.refused(Truncate(last))
+    site.thaw('S2')
+    kept = site.write()
+    site.write()
+    assert site.packed(5) < kept and 'waits for a command' in site.report()['status']
+    assert 'were removed' in site.ctl.ask(Truncate(kept)).message
+
+    packing = site.primary().serving.packing
+    site.write()
+    assert site.run_for(30, lambda: not packing.is_over())
+    last = site.write()
+    site.call('sync')
+    site.call('order_pack', last)
+    assert site.packed() == last
+
+
+def test_a_standby_holds_its_upstream_while_the_line_is_cut() -> None:
+    with closing(TwoSites(1, amounts=SHORT, storages=1, replicas=0, masters=1,
+                          stateful=())) as sites:
+        sites.a.writes = True
+        sites.b.order(START)
+        sites.a.order(SetPolicy('keep-history', 0))
+        sites.run_for(3)
+        sites.cut_line()
+        sites.run_for(6)
+        upstream, standby = [site.sim.primary() for site in (sites.a, sites.b)]
+        assert 0 < upstream.tables.in_force.packed <= standby.serving.transactions.last_told
+        assert not sites.judge()
+        sites.run_for(5)
+        assert standby.tables.in_force.packed == upstream.serving.transactions.last_told
