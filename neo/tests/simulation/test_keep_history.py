@@ -146,7 +146,8 @@ def test_an_older_client_holds_a_fixed_time() -> None:
     site = Site()
     site.world.machines['C2'].versions = NEO_2_0, NEO_2_1
     last = site.begin().write()
-    assert site.packed(HOLDS.older_client - 2) < last and 'older than' in site.report()['status']
+    assert not site.packed(10) and 'older than' in site.report()['status']
+    assert site.packed(HOLDS.older_client - 12) < last
     assert site.packed(8) == last
 
 
