@@ -1,8 +1,8 @@
-"""What `keep-history 0` costs a site that rewrites its objects: rows of `tools/bench --maintenance`.
+"""What `keep-history 0` costs a site that rewrites its objects, for `tools/bench --maintenance`.
 
 One application rewrites every object twice on average, as fast as it can: first history-free, then
-with all history kept.  The size is the peak of the database files, with their write-ahead logs,
-relative to their size before the first rewrite.
+with all history kept.  The size is the peak of the database files, relative to their size
+before the first rewrite; write-ahead logs do not grow with the data, and are left out.
 """
 import threading
 import time
@@ -18,8 +18,7 @@ LOOK = 0.2                  # seconds between two looks at the files
 
 
 def size(cluster: Any) -> int:
-    return sum(path.stat().st_size for database in cluster.databases
-               for path in (Path(database), Path('%s-wal' % database)) if path.exists())
+    return sum(Path(database).stat().st_size for database in cluster.databases)
 
 
 def rewrite(peer: Any, kept: int | None, commits: int) -> tuple[float, float, int]:
@@ -43,6 +42,7 @@ def rewrite(peer: Any, kept: int | None, commits: int) -> tuple[float, float, in
 
 def rows(peer: Any, objects: int) -> Iterator[tuple[str, dict[str, float]]]:
     """`peer` has an empty cluster."""
+    peer.cluster.ask(SetPolicy('keep-history', 0))
     peer.ask('populate', objects)
     peer.dismiss()
     live, commits = size(peer.cluster), REWRITES * objects // PER_COMMIT
