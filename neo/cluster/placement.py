@@ -52,6 +52,11 @@ class Placement(NamedTuple):
                          % partitions)
         return found
 
+    def of_any(self, oids: Iterable[int]) -> set[int]:
+        """Return the partitions that have any of these oids; each run is computed once."""
+        run = self.run
+        return set(self.of_oids({oid - oid % run if oid < CHUNKS else oid for oid in oids}))
+
     def within(self, oids: Iterable[int], partitions: Container[int]) -> list[int]:
         """Return the oids that belong to these partitions."""
         oids = list(oids)

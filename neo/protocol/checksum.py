@@ -12,4 +12,15 @@ def checksum(data):
     return sum.digest()
 
 
+def checksums(values):
+    """Return the checksum of each, without a call for each."""
+    new, found = _of_nothing.copy, []
+    for data in values:
+        sum = new()
+        if data:
+            sum.update(data)
+        found.append(sum.digest())
+    return found
+
+
 NO_DATA = checksum(None)

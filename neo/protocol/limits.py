@@ -133,6 +133,13 @@ CHUNK_ROWS = 2000
 # The same for a storage that copies rows from another one.
 FILL_CHUNK = MiB
 FILL_ROWS = 4000
+# Sources that a storage replicates from at once.  Each takes two pages of its memory.
+FILL_SOURCES = 4
+# The log of packed deletions: its segments, and the ranges of oids in each, at 16 bytes per range.
+TOMBSTONE_SEGMENTS = 256
+TOMBSTONE_RANGES = 256
+# A sweep asks about so many records at once, each of which is one lookup.
+SWEEP_KEYS = 500
 # Parts of the history that a row lacks and that are copied one by one.  Who has missed more copies
 # what is between the last ones as well.
 FILL_PARTS = 100
@@ -151,13 +158,13 @@ MAX_CLIENTS = 10_000
 MAX_ANNOUNCED = 3 * MAX_CLIENTS
 # A storage that copies says how far it has come so often.
 PROGRESS_INTERVAL = 5.0
-# A pack waits for rows that are being copied, since that would have to begin again: but not for who
-# has come no further for so long, maybe for want of the space that it frees.
+# A pack waits for partitions that are catching up, or they might never finish: but not for a
+# storage that has made no progress for so long, maybe for lack of the space that the pack frees.
 FILL_STUCK = 30.0
 # A row that is copied waits so long for a transaction whose vote conflicts with it.  The client has
 # heard of that conflict from another copy, and has aborted or stored again long before.
 FILL_PATIENCE = 60.0
-# While clients are active, a storage copies for so much of the time.
+# While clients are active, a source sends pages for so much of the time.
 FILL_SHARE = 0.5
 # A chunk that took longer counts as this: a process that was stopped does not pause for as long.
 FILL_BUSY = 5.0

@@ -7,7 +7,8 @@ depend on this.
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES,
                      MAX_NOTES, MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, RECORDS_AT_ONCE,
-                     SLOW_OF_ALL, SLOW_OF_CLIENT, UNDO_OBJECTS, VOTE_TIMEOUT)
+                     SLOW_OF_ALL, SLOW_OF_CLIENT, SWEEP_KEYS, TOMBSTONE_SEGMENTS, UNDO_OBJECTS,
+                     VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
                     DiskUse, Durations, EncodingType, ErrorCodeType, Filling, Found, HoldKindType,
@@ -16,8 +17,8 @@ from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checks
                     Optional, Origin, Pack, Packing, Part, Policies, PolicyStatus, ProtectionType,
                     Record, RecordPosition, Revision, RowCopy, RowTid, Rows, Session, SlowOperation,
                     Span, Spent, StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal,
-                    Table, TableKey, Term, Text, Tid, Time, Trail, Ttid, Undone, Unfinished,
-                    Unreached, Upstream, Uuid, Vitals)
+                    Table, TableKey, Term, Text, Tid, Time, TombstoneSegment, Trail, Ttid, Undone,
+                    Unfinished, Unreached, Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -1350,3 +1351,25 @@ class ListSerials:
 
 
 # -- catching up after a pack ---------------------------------------------------------------
+@request(code=330, route='storage -> storage', since=3)
+class ListTombstones:
+    """Return which objects may have had a deletion from tid `start` on that a pack has removed.
+    Refused until the receiver has finished the pack `packed` in these partitions."""
+    start: Tid
+    rows: Rows
+    packed: Pack
+
+    class Answer:
+        segments: List(TombstoneSegment, TOMBSTONE_SEGMENTS)
+
+
+@request(code=331, route='storage -> storage', since=3)
+class FindMissing:
+    """Return the positions of the revisions that these partitions lack.  A corrupt one counts as
+    present.  Refused like `ListTombstones`."""
+    rows: Rows
+    packed: Pack
+    keys: List(ObjectSerial, SWEEP_KEYS)
+
+    class Answer:
+        missing: List(Count, SWEEP_KEYS)

@@ -6,7 +6,8 @@ from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, C
                     Metadata, NodeInfo, Note, ObjectSerial, Origin, Pack, Packing, Policies,
                     PolicyStatus, Record, RecordPosition, Revision, RowCopy, RowTid, SlowOperation,
                     Span, Spent, StorageActivity, StoredMetadata, StoredRecord, Subtotal, Table,
-                    TableKey, Type, Undone, Unfinished, Unreached, Upstream, Vitals)
+                    TableKey, TombstoneSegment, Type, Undone, Unfinished, Unreached, Upstream,
+                    Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -766,3 +767,17 @@ class ListSerials(_Packet):
     class Answer(_Packet):
         serials: tuple[LastRevision, ...]
         next: int | None
+
+class ListTombstones(_Packet):
+    start: int
+    rows: tuple[int, ...]
+    packed: Pack
+    class Answer(_Packet):
+        segments: tuple[TombstoneSegment, ...]
+
+class FindMissing(_Packet):
+    rows: tuple[int, ...]
+    packed: Pack
+    keys: tuple[ObjectSerial, ...]
+    class Answer(_Packet):
+        missing: tuple[int, ...]

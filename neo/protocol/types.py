@@ -525,6 +525,9 @@ or, with None, at the first record.""", tid=Tid, after_oid=Optional(Oid))
 RecordPosition.place = property(
     lambda self: (self.tid, -1 if self.after_oid is None else self.after_oid),
     doc='The highest (tid, oid) that is not behind it, for comparisons.')
+OidRange = Struct('OidRange', """Consecutive oids; both ends are included.""", first=Oid, last=Oid)
+TombstoneSegment = Struct('TombstoneSegment', """Packs may have removed deletions of these objects,
+none of them above `tid`.""", tid=Tid, ranges=List(OidRange, limits.TOMBSTONE_RANGES))
 RowCopy = Struct('RowCopy', """One storage's copy of a partition.""", row=Count, storage=StorageId)
 CheckedRow = Struct('CheckedRow', """A partition to check (None: all), and the storage whose copy is
 authoritative (None: the majority decides).""", row=Optional(Count), reference=Optional(NodeId))

@@ -675,6 +675,26 @@ class RecordPosition(NamedTuple):
     @staticmethod
     def as_version(version: int, value: RecordPosition) -> Any: ...
 
+class OidRange(NamedTuple):
+    first: int
+    last: int
+    @staticmethod
+    def of(value: Any) -> OidRange: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> OidRange: ...
+    @staticmethod
+    def as_version(version: int, value: OidRange) -> Any: ...
+
+class TombstoneSegment(NamedTuple):
+    tid: int
+    ranges: tuple[OidRange, ...]
+    @staticmethod
+    def of(value: Any) -> TombstoneSegment: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> TombstoneSegment: ...
+    @staticmethod
+    def as_version(version: int, value: TombstoneSegment) -> Any: ...
+
 class RowCopy(NamedTuple):
     row: int
     storage: str

@@ -28,6 +28,7 @@ from .replication.repair import Repair
 from .replication.replicator import FILL, Filling
 from .replication.sources import Sources
 from .replication.throttle import SCAN, Throttle
+from .replication.tombstones import Tombstones
 from .replication.watermarks import Cells
 
 CHECKPOINT = 'checkpoint'       # timer
@@ -75,13 +76,15 @@ class Storage(StorageBase):
         cells, origins = self.cells, self.origins = Cells(self), Origins(self)
         self.links = links.Links(on_connected=lambda: self.filling.go_on(self))
         self.space = Space(self, transactions, conditions, cells, on_room=self._has_room)
+        self.tombstones = Tombstones(self)
         self.packing = PackSlices(self, transactions, damage, conditions, cells, self.space,
-                                  on_packed=lambda: self.filling.tell(self))
+                                  self.tombstones, on_packed=lambda: self.filling.packed(self))
         self.repair = Repair(self, transactions, damage, conditions, cells, origins, self.links,
                              self.packing, on_change=lambda: self.filling.tell(self))
         self.blind = Blind(self, transactions, cells, self.silence)
-        self.filling = Filling(transactions, damage, conditions, cells, origins, self.packing,
-                               self.repair, self.blind, Sources(self, self.links, self.space))
+        self.filling = Filling(
+            self, transactions, damage, conditions, cells, origins, self.tombstones, self.packing,
+            self.repair, self.blind, Sources(self, self.links, self.space))
         self.cleanup = Cleanup(self, transactions, conditions)
         self.compared = digests.Compared(self)
         self.throttle, self.scans = Throttle(), Throttle(SCAN, background_share)

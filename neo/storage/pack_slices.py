@@ -24,6 +24,7 @@ from .engine.interface import BrokenData, Packed
 from .full_disk import Space
 from .pack_bases import COLLECTED, SCAN, WRITTEN, PackBases
 from .replication.damage import Damage, Place
+from .replication.tombstones import Tombstones
 from .replication.watermarks import Cells
 
 PACK = 'pack'                   # background work
@@ -34,11 +35,11 @@ class PackSlices:
     """`on_packed()` is called when more partitions have been packed."""
 
     def __init__(self, node: StorageBase, transactions: Transactions, damage: Damage,
-                 conditions: Conditions, cells: Cells, space: Space,
+                 conditions: Conditions, cells: Cells, space: Space, tombstones: Tombstones,
                  on_packed: Callable[[], None]) -> None:
         self._node, self._transactions, self._damage = node, transactions, damage
         self._conditions, self._cells, self._space = conditions, cells, space
-        self._on_packed = on_packed
+        self._tombstones, self._on_packed = tombstones, on_packed
         self._reported: Pack | None = None      # to the primary, as finished
         self._reported_at = 0.0                 # the progress
         self._careful: int | None = None        # size of the next slice, after corrupt data
@@ -56,6 +57,7 @@ class PackSlices:
             node.state.put(unmarked=self.pack)
             self._bases.forget_all()
         node.engine.unmarked_pack = Pack(*node.state.unmarked)
+        tombstones.unknown(node.engine.unmarked_pack.tid)
 
     def lacks(self, partitions: Collection[int]) -> bool:
         """Return whether any of these is not packed yet, or lacks the space to become readable."""
@@ -72,7 +74,7 @@ class PackSlices:
             self._node.state.put(passed=())
         if self.pack != NO_PACK:
             self._node.state.put(marked=tuple(table.key))
-        self._bases.keep(self._packable())
+        self._bases.keep(self._packable().union(self._cells.behind))
         self._reset(self._done.union(self._active).difference(self._packable()))
         self.resume()
 
@@ -82,7 +84,7 @@ class PackSlices:
     def _complete(self) -> set[int]:
         """Return the out-of-date partitions that lack only transactions later than the pack."""
         last = max(self.pack.tid, self.pack.collected)
-        return {partition for partition, tid in self._cells.complete.items() if tid >= last > 0}
+        return {it for it, tid in self._cells.positions().items() if tid >= last > 0}
 
     def _make_room(self) -> None:
         """Pack incomplete partitions too if the disk is full, and again once they are complete."""
@@ -103,7 +105,7 @@ class PackSlices:
     def replicated_further(self, partitions: Collection[int]) -> None:
         """Pack these again, unless the new data is later than the pack or has no room yet."""
         again = set(partitions).difference(self._early, self._complete())
-        self._bases.forget(again)
+        self._bases.forget(again.difference(self._cells.behind))
         if not self._done.union(self._active).isdisjoint(again):
             self._reset(again)
             self.resume()
@@ -204,6 +206,7 @@ class PackSlices:
     def _count(self, packed: Packed) -> tuple[int, ...] | None:
         """Account for what was removed, and return where to continue."""
         self._transactions.current.changed(packed.oids, None)
+        self._tombstones.packed(self.pack.tid, packed.oids)
         self._removed += packed.removed
         next: tuple[int, ...] | None = packed.next
         return next

@@ -5,8 +5,9 @@ from functools import partial
 from ..cluster.node import Refused, handles
 from ..protocol.checksum import NO_DATA
 from ..protocol.codec import deflated
-from ..protocol.packets import (CopyHistory, ListObjects, ListRecords, ListSerials,
-                                ListTransactions, Load, LoadSome, Measure, ObjectHistory, RowsTold)
+from ..protocol.packets import (CopyHistory, FindMissing, ListObjects, ListRecords, ListSerials,
+                                ListTombstones, ListTransactions, Load, LoadSome, Measure,
+                                ObjectHistory, RowsTold)
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, LastRevision, NodeKind,
                               RecordPosition, RowTid)
 from . import blobs
@@ -228,6 +229,31 @@ def rows_told(node, peer, packet, request_id):
     rows = set(packet.rows)
     node.answer(peer, request_id, RowsTold.Answer(
         [RowTid(*it) for it in node.engine.told() if it.row in rows]))
+
+
+def sweep_must_wait(node, peer, packet, request_id):
+    """Refuse unless the partitions are readable and packed; return whether the request waits."""
+    if range_must_wait(node, peer, packet, packet.packed.tid + 1, request_id):
+        return True
+    if node.table.last_pack != packet.packed or node.packing.lacks(packet.rows):
+        raise Refused(ErrorCode.NOT_READY, 'these partitions are being packed')
+    return node.throttle.must_wait(node, peer, packet, request_id)
+
+
+@handles(ListTombstones, sender=STORAGE, phase=RUNNING)
+def list_tombstones(node, peer, packet, request_id):
+    if not sweep_must_wait(node, peer, packet, request_id):
+        node.answer(peer, request_id, ListTombstones.Answer(
+            node.tombstones.segments(packet.start - 1)))
+
+
+@handles(FindMissing, sender=STORAGE, phase=RUNNING)
+def find_missing(node, peer, packet, request_id):
+    if not node.placement.of_any([it.oid for it in packet.keys]).issubset(packet.rows):
+        raise Refused(ErrorCode.REFUSED, 'these objects are in other partitions')
+    if not sweep_must_wait(node, peer, packet, request_id):
+        node.answer(peer, request_id, FindMissing.Answer(
+            node.query(node.engine.missing, packet.keys)))
 
 
 @handles(Measure, sender=CLIENT, phase=RUNNING)

@@ -14,7 +14,8 @@ FORMATS = {NEO_2_0: 2, NEO_2_1: 3, NEO_2_2: 4}
 FORMAT = max(FORMATS.values())  # a higher one was written by a later version
 TABLES = 'table', 'in_force'
 # Values that older releases do not read and must not ignore, with the first release that knows
-# each.  They may ignore `origins`, `passed`, `marked`, `unmarked`, and those of incremental packs.
+# each.  They may ignore `origins`, `passed`, `behind`, `marked`, `unmarked`, and those of
+# incremental packs.
 OBSTACLES = {
     'broken': ('records are corrupt', NEO_2_1),
     'unnamed': ('records are corrupt', NEO_2_1),
@@ -64,6 +65,8 @@ class State:
         'unmarked': NO_PACK,    # the last types.Pack under an older release, which marks none
         'cells_packed': NO_PACK,    # the last types.Pack, when that was told of those:
         'cells': (),            # what is being filled: ((tid up to which it is complete, rows)…)
+        # Partitions that have missed a pack: (key of the table, ((since, position, partitions)…)).
+        'behind': ((), ()),
     }
 
     format: int
@@ -88,6 +91,7 @@ class State:
     unmarked: Any
     cells_packed: Any
     cells: Any
+    behind: Any
 
     def __init__(self, engine, cluster, identity, log=lambda text: None):
         self._engine, self._log = engine, log

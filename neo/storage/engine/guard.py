@@ -3,7 +3,7 @@ from functools import wraps
 
 from .interface import METHODS
 
-READS = {'metadata_tids', 'recorded',
+READS = {'metadata_tids', 'missing', 'recorded', 'revisions',
          'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history', 'last_oid',
          'last_tid', 'load', 'locked', 'measure', 'outlines', 'records', 'small', 'space', 'tid_of',
          'told', 'transactions', 'unused', 'possible_blobs'}

@@ -234,6 +234,19 @@ class Engine(ABC):
         read here either."""
 
     @abstractmethod
+    def revisions(self, after, last_oid, limit):
+        """Return the first `limit` keys, (oid, tid), above `after` and up to the object `last_oid`,
+        hidden ones included.  No data is read."""
+
+    @abstractmethod
+    def missing(self, keys):
+        """Return the positions of the keys, (oid, tid), that the history lacks; read no data."""
+
+    @abstractmethod
+    def discard(self, keys):
+        """Remove these revisions, none of which is locked.  BrokenData: nothing was removed."""
+
+    @abstractmethod
     def remove_records(self, after, placement, rows, amount):
         """Remove about `amount` of the records of these rows, the first ones after `after`, a
         (tid, oid), of locked transactions as well.  Returns after what to go on, or None if nothing

@@ -416,6 +416,23 @@ class MemoryEngine(MemoryReads, MemoryPacks):
         for tid, ttid, *fields in wanted.values():
             self._write_metadata(ttid, tid, Metadata(None, *fields))
 
+    # -- sweeping -------------------------------------------------------------------------
+    def revisions(self, after, last_oid, limit):
+        first = bisect_left(self._oids, after[0])
+        return [(oid, tid) for oid in self._oids[first:first + limit + 1] if oid <= last_oid
+                for tid in self._revisions[oid] if (oid, tid) > tuple(after)][:limit]
+
+    def missing(self, keys):
+        return [place for place, (oid, tid) in enumerate(keys)
+                if self._hidden.around(tid) or (oid, tid) not in self._data]
+
+    def discard(self, keys):
+        for oid, tid in keys:
+            if (oid, tid) in self._data:
+                self.broken.discard((tid, oid))
+                self._drop_record(oid, tid)
+
+    # -- removing -------------------------------------------------------------------------
     def remove_records(self, after, placement, rows, amount):
         first = bisect_right(self._order, tuple(after))
         found = self._order[first:first + amount]

@@ -287,8 +287,8 @@ def _changing(name):
     return changing
 
 
-for _name in ('clean', 'drop', 'pack', 'prepare_lock', 'remove_records', 'replace_records',
-              'truncate'):
+for _name in ('clean', 'discard', 'drop', 'pack', 'prepare_lock', 'remove_records',
+              'replace_records', 'truncate'):
     setattr(MysqlEngine, _name, _changing(_name))
 guard(MysqlEngine)
 

@@ -16,7 +16,7 @@ SPECIAL = 'CASE WHEN %s THEN 2 WHEN %s THEN 1 END' % (COLLECTED, POINTING)
 # The index of `obj` by which a statement is to go.  Servers would choose by what they believe to be
 # in the table, which is nothing where it is new, or the statistics are old.
 INDEXES = {
-    'PRIMARY': ('blobs', 'newest', 'older', 'history', 'objects', 'pack', 'special'),
+    'PRIMARY': ('blobs', 'newest', 'older', 'history', 'objects', 'pack', 'special', 'revisions'),
     'obj_tid_oid': ('records', 'some_records', 'records_end', 'keys', 'some_keys',
                     'records_between', 'first_record', 'written')}
 

@@ -187,6 +187,9 @@ STATEMENTS = dict(
     transaction='SELECT tid, ttid, status, user, description, extension, oids, checksum FROM trans'
                 ' WHERE tid = ?',
     collected=f'SELECT COUNT(DISTINCT oid) FROM obj WHERE {COLLECTED} AND oid < {CHUNKS}',
+    revisions='SELECT oid, tid FROM obj WHERE (oid, tid) > (?, ?) AND oid <= ?'
+              ' ORDER BY oid, tid LIMIT ?',
+    large_of='SELECT large FROM obj WHERE oid = ? AND tid = ?',
     first_oid='SELECT MIN(oid) FROM obj WHERE oid >= ?',
     # An encoding that is corrupt may have been that of a blob.
     blobs='SELECT DISTINCT oid FROM obj WHERE oid >= ? AND oid < ?'

@@ -1,5 +1,7 @@
 """How an engine on an SQL database makes a part of the history what it is elsewhere, and removes
 rows that are not needed here any more."""
+from operator import itemgetter
+
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import MAX_ID
 from . import rows as packing
@@ -9,6 +11,7 @@ from .sql_reads import map_of, oids_in
 from .sql_writes import EVERYTHING
 
 NO_SUM = b'\xff' * 16           # is that of nothing
+_oid = itemgetter(0)
 
 
 class SqlCopies(Engine):
@@ -23,20 +26,16 @@ class SqlCopies(Engine):
         found = self._execute(self._sql.keys, span).fetchall()
         if found:
             records = self._missing_of(records, found)
-        self._count({record[0] for record in records})
+        self._count(set(map(_oid, records)))
         # Nearly all have their data with them, and nothing else in the row.
-        inline, others, pointers = [], [], []
-        for record in records:
-            oid, tid, encoding, sum, data, data_tid = record
-            if data_tid is not None:
-                pointers.append(record)
-            elif data is not None and len(data) <= INLINE:
-                inline.append((oid, tid, encoding, sum, data))
-            else:
-                others.append(self._row(record))
+        inline = [it[:5] for it in records if it[5] is None and it[4] and len(it[4]) <= INLINE]
         self._write_many(self._sql.add_inline, inline)
-        self._write_many(self._sql.add_record, others)
-        for record in pointers:
+        if len(inline) == len(records):
+            return
+        others = [it for it in records if not (it[5] is None and it[4] and len(it[4]) <= INLINE)]
+        self._write_many(self._sql.add_record, [
+            self._row(it) for it in others if it.data_tid is None])
+        for record in [it for it in others if it.data_tid is not None]:
             self._write(self._sql.add_record, self._row(self._pointer(record)))
 
     def _missing_of(self, records, found):
@@ -98,6 +97,25 @@ class SqlCopies(Engine):
     def _is_whole(self, tid):
         return packing.read_metadata(
             self._execute(self._sql.transaction, (tid,)).fetchone()) is not None
+
+    # -- sweeping -------------------------------------------------------------------------
+    def revisions(self, after, last_oid, limit):
+        return list(self._execute(self._sql.revisions, (*after, last_oid, limit)).fetchall())
+
+    def missing(self, keys):
+        return [place for place, (oid, tid) in enumerate(keys) if self._below(oid, tid) != tid]
+
+    def discard(self, keys):
+        self._carefully(self._discard, keys)
+
+    def _discard(self, keys):
+        sql = self._sql
+        found = {(oid, tid): row for oid, tid in keys
+                 if (row := self._execute(sql.large_of, (oid, tid)).fetchone())}
+        self._write_many(sql.drop_large, [row for row in found.values() if row[0] is not None])
+        self._drop_records(list(found))
+        self._uncount({oid for oid, _ in found})
+        self._space.removed(len(found))
 
     # -- removing -------------------------------------------------------------------------
     def remove_records(self, after, placement, rows, amount):

@@ -54,8 +54,9 @@ DEFAULTS = dict(synchronous='EXTRA', journal_mode='WAL', cache_size=str(CACHE_SI
 
 
 def _together(statement):
-    """The same INSERT for so many rows."""
-    head, row = statement.split(' VALUES ')
+    """Return the same INSERT for so many rows.  OR FAIL saves a third of its time: SQLite keeps no
+    journal to undo only this statement, and any error ends the whole transaction anyway."""
+    head, row = statement.replace('INSERT ', 'INSERT OR FAIL ').split(' VALUES ')
     return '%s VALUES %s' % (head, ', '.join([row] * TOGETHER))
 
 

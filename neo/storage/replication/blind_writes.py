@@ -40,7 +40,7 @@ class Blind:
     def timer(self) -> None:
         self._is_set = False
         self._left = [txn for txn in self._transactions.by_ttid.values()
-                      if not txn.blind.isdisjoint(self._cells.copied)]
+                      if not txn.blind.isdisjoint(self._cells.current())]
         self._conflicts = {txn: since for txn, since in self._conflicts.items()
                            if txn.blind and txn.state is not ENDED}
         if self._left:
@@ -50,7 +50,7 @@ class Blind:
         """Check some locks of the next transaction; return whether its check is finished."""
         node, transactions, txn = self._node, self._transactions, self._left[-1]
         if self._oids is None:
-            self._partitions = txn.blind.intersection(self._cells.copied)
+            self._partitions = txn.blind.intersection(self._cells.current())
             self._oids = list(txn.oids())
             transactions.doubted = frozenset()
         oids = node.placement.within(self._oids[-amount:], self._partitions)

@@ -1,8 +1,12 @@
 """What another storage sends of its rows is looked at before it is put in: who sends something else
 than was asked for, or something broken, must not spoil what is here."""
-from ...protocol.checksum import checksum
-from ...protocol.packets import ListRecords, ListTransactions
+from operator import itemgetter, lt
+
+from ...protocol.checksum import checksum, checksums
+from ...protocol.packets import FindMissing, ListRecords, ListTombstones, ListTransactions
 from ...protocol.types import MAX_ID
+
+_key, _oid, _checksum, _data = itemgetter(1, 0), itemgetter(0), itemgetter(3), itemgetter(4)
 
 
 def before(tid, after_oid):
@@ -17,7 +21,13 @@ def wrong_with(answer, packet, placement):
         return _wrong_with_transactions(answer, packet, rows, placement)
     if type(packet) is ListRecords:
         return _wrong_with_records(answer, packet, rows, placement)
-    if not rows.issuperset([it.row for it in answer.told]):
+    if type(packet) is ListTombstones:
+        if any(first > last for it in answer.segments for first, last in it.ranges):
+            return 'it sent invalid tombstones'
+    elif type(packet) is FindMissing:
+        if not _grow(-1, answer.missing, len(packet.keys)):
+            return 'it answered for records that were not requested'
+    elif not rows.issuperset([it.row for it in answer.told]):
         return 'it answered for partitions that were not requested'
     return None
 
@@ -40,18 +50,24 @@ def _wrong_with_transactions(answer, packet, rows, placement):
 
 def _wrong_with_records(answer, packet, rows, placement):
     first, last = before(packet.start, packet.after_oid), (packet.stop, -1)
-    keys, next = [(it.tid, it.oid) for it in answer.records], answer.next
+    records, next = answer.records, answer.next
+    # These run for every replicated record: `map` loops without Python code.
+    keys = list(map(_key, records))
     if not _grow(first, keys, last) or (
             next is not None and not _goes_on(before(*next), first, keys, last)) or (
-            not rows.issuperset(placement.of_oids([oid for _, oid in keys]))):
+            not rows.issuperset(placement.of_any(map(_oid, records)))):
         return 'it sent records that were not requested'
     if answer.broken and (keys or not packet.around or next is None or next.after_oid is None
                           or placement.of_oid(next.after_oid) not in rows):
         return 'it reported corrupt data that was not requested'
-    for record in answer.records:
-        if checksum(record.data) != record.checksum:
-            return 'object %#x at %#x does not match its checksum' % (record.oid, record.tid)
+    if checksums(map(_data, records)) != list(map(_checksum, records)):
+        return _mismatch(records)
     return None
+
+
+def _mismatch(records):
+    record = next(it for it in records if checksum(it.data) != it.checksum)
+    return 'object %#x at %#x does not match its checksum' % (record.oid, record.tid)
 
 
 def _goes_on(next, first, keys, last):
@@ -60,4 +76,4 @@ def _goes_on(next, first, keys, last):
 
 def _grow(first, between, last):
     values = [first, *between, last]
-    return all([a < b for a, b in zip(values, values[1:])])
+    return all(map(lt, values, values[1:]))

@@ -1,5 +1,6 @@
 """Up to which tid each out-of-date partition is complete here, and what is left to replicate."""
 from collections.abc import Callable, Collection, Iterable
+from typing import NamedTuple
 
 from ...cluster.partition_table import PartitionTable
 from ...protocol.types import MAX_TID, NO_PACK, CellState, Copies, Pack, RowTid, Table
@@ -8,16 +9,38 @@ from ..base import StorageBase
 IsPacked = Callable[[int, Pack], bool]          # is this partition packed by this pack?
 
 
+class Behind(NamedTuple):
+    """A partition that has missed a pack, and is not swept yet."""
+    since: int                  # it may have objects that were deleted above this tid
+    position: int               # it lacks nothing up to this tid
+
+
 class Cells:
     """`complete` is {partition: tid}, and durable.  A readable partition is in it only if the table
-    is mistaken, which the primary corrects before it serves."""
+    is mistaken, which the primary corrects before it serves.
+
+    A partition in `behind` is complete up to 0, so that neither a forced start nor an older release
+    takes it for a copy.  Only replication uses its position."""
 
     def __init__(self, node: StorageBase) -> None:
         self._node, self._state = node, node.state
         self.complete = {it: tid for tid, partitions in node.state.cells for it in partitions}
+        # An older release may have changed them if `complete` or the table is different.
+        key, groups = node.state.behind
+        self.behind = {it: Behind(since, position) for since, position, partitions in groups
+                       for it in partitions
+                       if self.complete.get(it) == 0 and key == node.state.in_force[:2]}
         # By partition, in this term: the ranges of tids to replicate, both ends inclusive …
         self.orders: dict[int, list[tuple[int, int]]] = {}
         self.copied: dict[int, int] = {}        # … and the last tid, once all have arrived
+
+    def positions(self) -> dict[int, int]:
+        """Return the tid above which replication resumes, for each out-of-date partition."""
+        return self.complete | {it: behind.position for it, behind in self.behind.items()}
+
+    def current(self) -> set[int]:
+        """Return the out-of-date partitions that have the current revision of each object."""
+        return self.copied.keys() - self.behind.keys()
 
     def table_written(self, table: Table) -> None:
         """Record, with the table, which partitions must be replicated from scratch: this storage
@@ -44,6 +67,9 @@ class Cells:
                 for it, storages in enumerate(table.readable)
                 if id in storages and it not in complete])
         corrupted = set(self._state.corrupted)
+        was_behind = bool(self.behind)
+        self.behind = {it: self.behind[it] for it in table.out_of_date.get(id, ())
+                       if it in self.behind and it not in corrupted}
         for partition in table.out_of_date.get(id, ()):
             if partition in corrupted:
                 complete[partition] = 0
@@ -60,6 +86,8 @@ class Cells:
             self.complete = complete
             self._save()
             self.unclaim(set(self._state.claimed).difference(complete))
+        elif was_behind:
+            self._save()
         if table.key == self._state.table_key:
             corrupted.intersection_update(table.corrupted.get(id, ()))
         if len(corrupted) < len(self._state.corrupted):
@@ -86,18 +114,22 @@ class Cells:
 
     def _as_packed(self, before: PartitionTable | None, table: PartitionTable,
                    complete: dict[int, int], is_packed: IsPacked) -> dict[int, int]:
-        """Reset watermarks below the pack: such a partition may have revisions that other copies
-        have removed, and would never learn of it.  Also reset unpacked partitions if the records
+        """Reset watermarks below the pack: until it is swept, such a partition may have objects
+        that other copies have removed.  Replicate unpacked partitions from scratch if the records
         that mark objects as collected may have been truncated."""
         pack = table.last_pack
         # Locked transactions will be dropped, and replicated from a source that has packed them.
         if pack != self._state.cells_packed or any(
                 it.first <= pack.tid for it in self._node.engine.locked()):
+            self.behind |= {it: Behind(complete[it], complete[it])
+                            for it in table.out_of_date.get(self._node.id, ())
+                            if 0 < complete[it] < pack.tid}
             complete = {it: tid if tid >= pack.tid else 0 for it, tid in complete.items()}
             self._state.put(cells_packed=pack)
         if pack != NO_PACK and any(cut.tid < cut.last and (
                 before is None or cut not in before.cuts) for cut in table.cuts):
             complete = {it: tid if is_packed(it, pack) else 0 for it, tid in complete.items()}
+            self.behind = {}
         return complete
 
     def _incomplete(self, before: PartitionTable | None, table: PartitionTable,
@@ -155,12 +187,29 @@ class Cells:
     def lower_to(self, tid: int) -> None:
         """Note that everything above `tid` is truncated."""
         self._state.put(doubted=tuple([(it, min(had, tid)) for it, had in self._state.doubted]))
-        if any(complete > tid for complete in self.complete.values()):
+        if any(position > tid for position in self.positions().values()):
+            self.behind = {it: Behind(min(since, tid), min(position, tid))
+                           for it, (since, position) in self.behind.items()}
             self.complete = {it: min(complete, tid) for it, complete in self.complete.items()}
             self._save()
 
     def raise_to(self, partitions: Iterable[int], tid: int) -> None:
-        self.complete.update(dict.fromkeys(partitions, tid))
+        for it in partitions:
+            if it in self.behind:
+                self.behind[it] = Behind(self.behind[it].since, tid)
+            else:
+                self.complete[it] = tid
+        self._save()
+
+    def swept(self, partitions: Iterable[int]) -> None:
+        self.complete |= {it: self.behind.pop(it).position for it in partitions
+                          if it in self.behind}
+        self._save()
+
+    def start_over(self, partitions: Iterable[int]) -> None:
+        """Have these partitions, which are behind, replicated from scratch."""
+        for it in partitions:
+            del self.behind[it]
         self._save()
 
     def _save(self) -> None:
@@ -168,3 +217,9 @@ class Cells:
         for partition, tid in self.complete.items():
             groups.setdefault(tid, []).append(partition)
         self._state.put(cells=tuple((tid, tuple(group)) for tid, group in groups.items()))
+        behind: dict[Behind, list[int]] = {}
+        for partition, it in self.behind.items():
+            behind.setdefault(it, []).append(partition)
+        if behind or self._state.behind[1]:
+            self._state.put(behind=(self._state.in_force[:2], tuple(
+                (*it, tuple(group)) for it, group in behind.items())))

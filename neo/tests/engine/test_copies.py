@@ -227,3 +227,20 @@ def test_metadata_that_are_broken_everywhere_are_not_missed(databases):
         assert caught.value.position == (15, None)
     engine.replace_transactions(*wanted, [it for it in before if it.tid == 15])
     assert all_transactions(engine)[0] == before
+
+
+def test_revisions_are_listed_found_missing_and_discarded(engine):
+    add(engine, 1001, 1, [metadata(1, 2, 3)],
+        [record(1, b'small'), record(2, bytes(5000)), record(3, b'stays')])
+    add(engine, 1002, 2, [metadata(2)], [record(2, b'later')])
+    lock(engine, 1003, 3, [metadata(3)], [record(3, b'dropped')])
+    engine.drop(1003)
+    assert engine.revisions((1, -1), 2, 9) == [(1, 1), (2, 1), (2, 2)]
+    assert engine.revisions((2, 1), MAX_ID, 2) == [(2, 2), (3, 1)]
+    keys = [(1, 1), (1, 2), (2, 1), (3, 3), (4, 1)]
+    assert engine.missing(keys) == [1, 3, 4]
+    assert engine.load(1, MAX_ID)
+    engine.discard([(1, 1), (2, 1), (4, 1)])
+    engine.commit()
+    assert engine.missing(keys) == [0, 1, 2, 3, 4] and engine.load(1, MAX_ID) is None
+    assert engine.load(2, MAX_ID)[4] == b'later' and engine.measure()[0] == 2

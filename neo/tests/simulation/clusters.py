@@ -110,7 +110,7 @@ def copying(sim: Any, name: str) -> None:
     """Until it has copied what S1 lacks, from S1."""
     node = sim.world.node(name)
     assert sim.run_for(60, lambda: (node.cells.complete or {}).get(0, 0) >= sim.tids[3])
-    assert node.filling.copy.source.id == 'S1'
+    assert [job.source.id for job in node.filling.jobs] == ['S1']
 
 
 def whole(sim: Any, *names: str) -> None:

@@ -3,11 +3,12 @@ from typing import Any
 
 from neo.cluster import events
 from neo.cluster.placement import Placement
-from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, Identify, ListRecords,
-                                  ListTransactions, NodesChanged, RequestTerm, RowsTold, Settle,
-                                  TableInForce, WriteTable)
+from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, FindMissing, Identify,
+                                  ListRecords, ListTombstones, ListTransactions, NodesChanged,
+                                  RequestTerm, RowsTold, Settle, TableInForce, WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, ErrorCode, Member, NodeInfo,
-                                NodeKind, NodeState, RecordPosition, RowTid, Table, TableKey)
+                                NodeKind, NodeState, OidRange, RecordPosition, RowTid, Table,
+                                TableKey, TombstoneSegment)
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.memory import MemoryEngine
 from neo.storage.replication.replicator import FILL
@@ -37,6 +38,7 @@ class Source:
         self.party: Any = None
         self.asked = []             # what it has answered
         self.origins = ()           # from whom it has copied that
+        self.tombstones = []
 
     def add(self, ttid, tid, *records, rows=None):
         """Locked and told there."""
@@ -44,6 +46,11 @@ class Source:
         rows = {oid % PARTITIONS for oid in oids} | {tid % PARTITIONS} if rows is None else rows
         samples.lock(self.engine, ttid, tid, [metadata(*oids)], records, sorted(rows))
         self.engine.unlock(ttid)
+
+    def pack(self, pack, *deleted):
+        """Pack, which removes the deletions of these objects; return how many revisions go."""
+        self.tombstones += [TombstoneSegment(pack.tid, (OidRange(oid, oid),)) for oid in deleted]
+        return samples.pack_all(self.engine, pack, Placement(PARTITIONS), range(PARTITIONS))
 
     def announced(self):
         self.script.announcer.say(NodesChanged((NodeInfo(
@@ -64,7 +71,7 @@ class Source:
         engine = self.engine
         while limit:
             limit -= 1
-            for _ in range(2):              # a chunk is durable, and after a pause
+            for _ in range(6):              # for two pages: each is written, and after a pause
                 if not self.party.heard and FILL in self.script.timers:
                     self.script.fire(FILL)
             if not self.party.heard:
@@ -77,6 +84,10 @@ class Source:
                 answer: object = ListTransactions.Answer(found, next, None, self.origins)
             elif type(packet) is ListRecords:
                 answer = self._records(packet, rows)
+            elif type(packet) is ListTombstones:
+                answer = ListTombstones.Answer(tuple(self.tombstones))
+            elif type(packet) is FindMissing:
+                answer = FindMissing.Answer(tuple(engine.missing(packet.keys)))
             else:
                 answer = RowsTold.Answer(tuple(RowTid(*it) for it in engine.told()
                                                if it.row in packet.rows))

@@ -282,7 +282,7 @@ def test_what_was_copied_before_a_crash_is_not_copied_again(script):
     script.s2.announced()
     script.wait(1)
     script.s2.connected()
-    while not any(type(packet) is ListRecords and packet.start > 14 for packet in script.s2.asked):
+    while not any(type(packet) is ListRecords and packet.start > 16 for packet in script.s2.asked):
         script.s2.serve(1)
     script.make_durable()
     script.crash()
@@ -409,17 +409,14 @@ def test_a_source_that_was_started_elsewhere_is_called_there(script):
 
 
 # -- how fast ---------------------------------------------------------------------------------
-def time_to_copy(script, latency, client=None):
-    """Seconds until row 2, of 40000 bytes, is filled, if each answer takes `latency`, and a client
-    reads meanwhile."""
+def time_to_copy(script, latency):
+    """Seconds until row 2, of 40000 bytes, is filled, if each answer takes `latency`."""
     for tid in range(10, 20):
         script.s2.add(900 + tid, tid, record(2, data=bytes(4000)))
     copied(script, 9, 2)
     fill(script, 19, 2)
     began = script.now
     while not script.m.hears(Filled) or script.m.take(Filled).upto < 19:
-        if client is not None:
-            client.ask(Load(0, FAR))
         if script.s2.party.heard:
             script.wait(latency)
             script.s2.serve(1)
@@ -433,29 +430,39 @@ def test_it_copies_at_the_rate_that_the_operator_has_set():
     assert 4 < time_to_copy(beginning(fill_rate=1e4), 0) < 5
 
 
-def test_clients_have_their_share():
-    alone, shared = beginning(), beginning()
-    client = shared.client('C1')
-    shared.commit(client, shared.m, TTID, 5, record(0))
-    seconds = time_to_copy(alone, .1)
-    assert 1.7 * seconds < time_to_copy(shared, .1, client) < 2.5 * seconds
+def pause_after_page(seconds, active, **options):
+    """Return the script and its pause after a page that takes `seconds` to write."""
+    script = beginning(**options)
+    client = script.client('C1')
+    for tid in range(10, 20):
+        script.s2.add(900 + tid, tid, record(2))
+    copied(script, 9, 2)
+    script.m.take(Filled)
+    script.wait(1)
+    fill(script, 19, 2)
+    script.s2.serve(3)                  # one page has just been written, and two wait
+    script.now += seconds
+    if active:
+        client.ask(Load(0, FAR))
+    else:
+        client.leave()
+    script.fire(FILL)
+    return script, script.timers[FILL] - script.now
+
+
+@pytest.mark.parametrize('active, share, pause', [
+    (False, 1 / 3, 0), (True, 1 / 3, .2), (True, .1, .9), (True, 1, 0)])
+def test_clients_have_their_share(active, share, pause):
+    script, found = pause_after_page(.1, active, background_share=share)
+    assert found == pytest.approx(pause, abs=.03)
+    assert sum(len(job.pages) for job in script.node.filling.jobs) == (2 if pause else 1)
 
 
 def test_who_was_stopped_does_not_pause_for_as_long():
-    script = beginning()
-    client = script.client('C1')
-    script.s2.add(910, 10, record(2))
-    copied(script, 9, 2)
-    script.m.take(Filled)
-    fill(script, 10, 2)
-    script.wait(.1)
-    script.now += 3600
-    client.load(0)
-    script.s2.serve(1)
-    script.wait(.01)                    # the chunk is durable
-    assert script.timers[FILL] <= script.now + limits.FILL_BUSY
+    script, pause = pause_after_page(3600, True)
+    assert 1 < pause <= limits.FILL_BUSY
     script.s2.serve()
-    assert script.m.take(Filled) == from_s2((2,), 10)
+    assert script.m.take(Filled) == from_s2((2,), 19)
 
 
 def progress(script):

@@ -271,7 +271,7 @@ def test_what_was_copied_before_another_pack_of_the_same_time_does_not_stay():
     source.connected()
     while complete(script)[2] < 10:
         source.serve(1)
-    assert samples.pack_all(source.engine, second, Placement(PARTITIONS), ROWS) == 3
+    assert source.pack(second, 2) == 3
     put_in_force(script, cells(1, 3, 'UUOO')._replace(packed=30, last_pack=second))
     fill(script, 40, 2)
     source.serve()

@@ -284,7 +284,7 @@ def test_partitions_with_other_partners_are_copied_from_other_sources():
     for source in sources:
         source.announced()
     fill(script, 13, 0, 1)
-    for source in reversed(sources):
+    for source in sources[2], *sources[:2]:
         source.connected()
     for _ in range(20):
         script.wait(.1)
