@@ -55,8 +55,9 @@ class Lags:
 
     def check(self, now: float, description: DescribeCluster.Answer) -> dict[Key, str]:
         progress_at, missed, found = {}, {}, {}
+        silenced = health.in_maintenance(description)
         for it in summary.filling(description):
-            if it['state'] != 'RUNNING':
+            if it['state'] != 'RUNNING' or it['id'] in silenced:
                 continue
             id, progress = it['id'], (it['rows'], it['bytes'])
             before, since = self._progress_at.get(id, (progress, now))
@@ -93,8 +94,12 @@ class Alerts:
                 event.delay = CONFIRMED
             if not event.active:
                 event.active, event.changed = True, now
+        # Maintenance resolves nothing that was reported, and cancels the alerts that are to come.
+        silenced = health.in_maintenance(description)
+        unsilenced = problems(description, silences=False) if silenced else found
         for key, event in list(self._events.items()):
-            if event.active and key not in found and not _is_hidden(key[0], event, found, disks):
+            known = unsilenced if event.reported else found
+            if event.active and key not in known and not _is_hidden(key[0], event, known, disks):
                 event.active, event.changed = False, now
             if not event.active and not event.reported and now - event.changed >= MOST_OVER:
                 del self._events[key]
@@ -112,11 +117,11 @@ class Alerts:
 SERVES = health.SERVES, ''
 
 
-def problems(description: DescribeCluster.Answer) -> dict[Key, str]:
+def problems(description: DescribeCluster.Answer, silences: bool = True) -> dict[Key, str]:
     """Return the problems to report, by keys that do not depend on the numbers in their text."""
     found: dict[Key, str] = {}
     cut_off = health.unreachable(description)
-    for about, text in health.problems(description):
+    for about, text in health.problems(description, silences):
         if about.isupper():             # a node id: the node may have several problems
             for part in text.removeprefix(about + ': ').split('; '):
                 what = UNREACHABLE if part == cut_off.get(about) else FIGURES.sub('', part)

@@ -8,6 +8,12 @@ Samples = list[tuple[dict[str, str], object]]       # (labels, value)
 # The figures in each PolicyStatus; the metric of a figure has the prefix `neo_`.
 FIGURES: dict[str, str] = {
     # rebuild-after
+    'storage_away_seconds': 'Time for which the storage has been away',
+    'rebuild_due_seconds': 'Time until the copies of the absent storage are rebuilt',
+    'replacement_due_seconds': 'Time until the empty storage takes the place of an absent one',
+    'rebuild_copies': 'Copies that a rebuild is making',
+    'rebuild_blocked_partitions': 'Partitions whose missing copies cannot be rebuilt',
+    'maintenance_seconds': 'Time until the maintenance of the node expires',
 
     # check-every
 

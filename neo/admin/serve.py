@@ -3,9 +3,9 @@ from ..cluster.context import Context
 from ..cluster.node import IN_DOUBT, Refused, handles
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DescribeConflicts, DescribeIds,
                                 DropStorage, Error, ForceStart, KillNode, PlanFollowing,
-                                PlanHistory, PlanForcedStart, Retire, SetClusterState, SetPackGc,
-                                SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Shrink,
-                                Truncate, Tweak)
+                                PlanHistory, PlanForcedStart, Retire, SetClusterState,
+                                SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
+                                SetReplicas, Shrink, Truncate, Tweak)
 from ..protocol.types import ErrorCode, NodeKind
 
 CTL = NodeKind.CTL
@@ -75,7 +75,7 @@ def describe(admin, peer, packet, request_id):
 
 @handles(SetClusterState, ForceStart, AddStorages, Tweak, DropStorage, SetReplicas, KillNode, Check,
          Retire, Truncate, Shrink, SetPackGc, SetPrimary, PlanForcedStart, DescribeConflicts,
-         PlanFollowing, SetPolicy, SetPackMetadata, PlanHistory, sender=CTL)
+         PlanFollowing, SetPolicy, SetPackMetadata, PlanHistory, SetMaintenance, sender=CTL)
 def pass_on(admin, peer, packet, request_id):
     if admin.primary is None:
         raise Refused(ErrorCode.NOT_READY, admin.why())

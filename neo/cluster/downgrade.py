@@ -4,11 +4,11 @@
 Releases are named by their protocol versions.  *Obstacles* map the description of each feature in
 use to the first release that knows it.
 """
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-from ..protocol.types import Table
-from ..protocol.versions import OLDER, OLDEST, PRESENT
+from ..protocol.types import Member, Table
+from ..protocol.versions import NEO_2_1, OLDER, OLDEST, PRESENT
 from .partition_table import newer_features
 
 
@@ -30,6 +30,17 @@ def of_stored(value: Any) -> Table | None:
         except ValueError:
             continue
     return Table.of(value)
+
+
+def stored_members(members: Iterable[Member], table: Table | None) -> tuple[Any, ...]:
+    """Return the members with the fields that the oldest reader of their table knows."""
+    version = oldest_reader(obstacles_in(table))
+    return tuple([Member.as_version(version, member) for member in members])
+
+
+def of_stored_members(values: Iterable[Any]) -> tuple[Member, ...]:
+    return tuple([Member.of_version(PRESENT if len(value) == len(Member._fields) else NEO_2_1,
+                                    value) for value in values])
 
 
 def obstacles_in(*tables: Table | None) -> dict[str, int]:

@@ -1,10 +1,13 @@
 """Health checks for monitoring, and whether a node can safely be stopped for maintenance."""
+from collections.abc import Collection
+
 from ..protocol.limits import FOLLOWER_LAG
 from ..protocol.packets import DescribeCluster
-from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach
+from ..protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach, Rebuild
 from .formatting import rows_text
 from .ids import node_order
 from .partition_table import PartitionTable
+from .policies import REBUILD_AFTER, REPLACES
 from .quorum import agree, half, majority
 from .summary import Data, Security, drained, has_room, may_lose, security, summary
 
@@ -20,7 +23,9 @@ def check(description: DescribeCluster.Answer) -> tuple[int, str]:
     commit."""
     wrong = problems(description)
     if not wrong:
-        return OK, 'storages running: %d' % summary(description)['storages_running']
+        ids = ', '.join(in_maintenance(description))
+        return OK, 'storages running: %d%s' % (summary(description)['storages_running'],
+                                               ids and '; in maintenance: ' + ids)
     stalled = wrong[0][0] == SERVES or any(
         node.reach == Reach.BLOCKING for node in description.nodes)
     return (CRITICAL if stalled else WARNING), '; '.join([text for _, text in wrong])
@@ -31,19 +36,32 @@ def unreachable(description: DescribeCluster.Answer) -> dict[str, str]:
     return {node.id: node.condition.partition('; ')[0] for node in description.nodes if node.reach}
 
 
-def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
+def in_maintenance(description: DescribeCluster.Answer) -> list[str]:
+    """Return the nodes whose problems are not reported: those in maintenance, unless they have
+    corrupt records or block commits."""
+    ids = {it.node for it in description.table.maintenance} if description.table else ()
+    return [node.id for node in description.nodes
+            if node.id in ids and not node.broken and node.reach != Reach.BLOCKING]
+
+
+def problems(description: DescribeCluster.Answer, silences: bool = True) -> list[tuple[str, str]]:
     """Return `(subject, text)` of each problem; the subject is a node id or a keyword.  While the
-    cluster is not serving, nothing else is known for certain."""
+    cluster is not serving, nothing else is known for certain.  Unless it `silences` them, this
+    includes the problems of nodes in maintenance."""
     if not _serves(description):
         return [(SERVES, _why_not(description))]
     found = summary(description)
     wrong = [(node.id, DOWN % node.id) for node in _down(description)]
     wrong += [(id, '%s: %s' % (id, text)) for id, text in found['trouble'].items()]
+    silenced = in_maintenance(description) if silences else []
+    wrong = [(id, text) for id, text in wrong if id not in silenced]
     wrong += [('filling', '%s is catching up' % it['id']) for it in found['filling']
-              if it['state'] == 'RUNNING' and it['id'] not in unreachable(description)]
+              if it['state'] == 'RUNNING' and it['id'] not in unreachable(description)
+              and it['id'] not in silenced]
     if found['lacking']:
         wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
-    if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0:
+    if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
+            not _has_reserve_with(description, silenced)):
         wrong.append(('reserve', 'no storage can be lost'))
     wrong += [(name, '%s: %s' % (name, it['problem'])) for name, it in found['policies'].items()
               if it['problem']]
@@ -60,6 +78,17 @@ def problems(description: DescribeCluster.Answer) -> list[tuple[str, str]]:
     elif protection is Security.CHANGING:
         wrong.append(('security', 'peers without a certificate can still connect'))
     return wrong
+
+
+def _has_reserve_with(description: DescribeCluster.Answer, ids: Collection[str]) -> bool:
+    """Return whether a storage could be lost if these nodes were running and up to date."""
+    if not ids:
+        return False
+    table = PartitionTable.unpack(description.table)
+    running = {node.id: node for node in description.nodes if node.state == NodeState.RUNNING}
+    return all(sum(id in ids or id in table.readable[partition] and id in running
+                   and partition not in running[id].broken for id in cells) > 1
+               for partition, cells in enumerate(table.rows))
 
 
 def _is_restoring(description: DescribeCluster.Answer) -> bool:
@@ -90,17 +119,23 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
         return ['Start the missing nodes. Only if they are permanently lost, run `neoctl start'
                 ' --force`.']
     found = summary(description)
-    down = _down(description)
+    assert description.table is not None
+    expected = {*in_maintenance(description),
+                *[it.old for it in Rebuild(*description.table.rebuild).replacements]}
+    down = [node for node in _down(description) if node.id not in expected]
     result = ['Start %s%s again.' % (node.name or node.id, node.name and ' (%s)' % node.id)
               for node in down]
     if any(node.kind == STORAGE for node in down):
-        result.append('If a storage is permanently lost, remove it with `neoctl drop`, then add'
-                      ' another one.')
+        result.append('If a storage is permanently lost, ' + (
+            'remove it with `neoctl drop`, then add another one.'
+            if found['policies'][REBUILD_AFTER]['seconds'] is None else
+            'start an empty one with the same name on that machine: it takes its place. Or add'
+            ' another one, and remove the lost one with `neoctl drop`.'))
     cut_off = unreachable(description)
     result += ['Make %s reachable at its address%s.' % (
         id, ', or move the primary with `neoctl set primary`' * (id == description.primary))
         for id in cut_off]
-    if found['storages_pending']:
+    if found['storages_pending'] > _replacements(found):
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:
         result.append('%s to create the missing copies.' % (
@@ -119,6 +154,11 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if not down and found['filling']:
         result.append('Wait until all partitions are up to date before you stop another node.')
     return result
+
+
+def _replacements(found: Data) -> int:
+    """Return how many pending storages will take the place of absent ones without a command."""
+    return len(found['policies'][REBUILD_AFTER]['figures'].get(REPLACES, ()))
 
 
 def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:

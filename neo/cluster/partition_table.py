@@ -3,7 +3,8 @@
 A table is a value: every change makes another one, with the next ptid.
 """
 from ..protocol.limits import MAX_CUTS
-from ..protocol.types import NO_PACK, NO_POLICIES, Cell, CellState, Pack, Policies, Table, TableKey
+from ..protocol.types import (NO_PACK, NO_POLICIES, NO_REBUILD, Cell, CellState, Pack, Policies,
+                              Rebuild, Table, TableKey)
 from ..protocol.versions import NEO_2_1, NEO_2_2
 from .ids import node_order
 from .placement import Placement
@@ -32,6 +33,8 @@ PRUNES = ('packs of this cluster remove transaction metadata, on which clients o
 PRUNED = ('packs of this cluster have removed transaction metadata, on which clients older than NEO'
           ' 2.2 rely: upgrade this client. `neoctl set pack-metadata false` no longer helps')
 DISPUTED = 'copies differ, or are being compared with a designated reference copy'
+MAINTAINED = 'a node is in maintenance'
+TRANSIENT = DISPUTED, MAINTAINED
 
 
 def newer_features(table):
@@ -48,20 +51,21 @@ def newer_features(table):
         (NEO_2_2, 'a restore has not finished', table.restoring),
         (NEO_2_2, 'the cluster was created with --placement runs', table.run > 1),
         (NEO_2_2, 'packs have removed transaction metadata', table.pruned),
+        (NEO_2_2, MAINTAINED, table.maintenance),
         *[(NEO_2_2, text, True) for text in in_use(Policies(*table.policies))],
     ) if is_used}
 
 
 def would_forget(peer, table):
     """Is `peer` a node of an older release, which does not know all of what this Table, or
-    PartitionTable, says?  None says nothing.  It may forget disputes: they end by themselves, and
-    do not keep an upgrade waiting."""
+    PartitionTable, says?  None says nothing.  It may forget disputes and maintenance: they end by
+    themselves, and do not keep an upgrade waiting."""
     return table is not None and bool(_unknown_to(peer, table))
 
 
 def _unknown_to(peer, table):
     return [feature for feature, since in newer_features(table).items()
-            if since > peer.version and feature != DISPUTED]
+            if since > peer.version and feature not in TRANSIENT]
 
 
 def would_misplace(peer, table):
@@ -94,12 +98,13 @@ class PartitionTable:
     __slots__ = ('term', 'ptid', 'key', 'replicas', 'rows', 'partitions', 'masters', 'cuts',
                  'packed', 'last_pack', 'leaving', 'collects', 'disputes', 'drained', 'readable',
                  'writable', 'upstream', 'follows', 'restoring', 'run', 'placement',
-                 'policies', 'pruned',
+                 'policies', 'pruned', 'rebuild', 'maintenance',
                  '_storages', '_readers', '_packed', '_out_of_date', '_corrupted')
 
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
                  last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=(),
-                 upstream=None, restoring=False, run=1, policies=NO_POLICIES, pruned=0):
+                 upstream=None, restoring=False, run=1, policies=NO_POLICIES, pruned=0,
+                 rebuild=NO_REBUILD, maintenance=()):
         self.term, self.ptid, self.replicas = term, ptid, replicas
         self.masters = tuple(sorted(masters, key=node_order))
         self.cuts = tuple(cuts)
@@ -122,6 +127,16 @@ class PartitionTable:
         # Found when they are asked for first: nothing that happens often walks over all rows.
         self._storages = self._readers = self._packed = None
         self._out_of_date = self._corrupted = None
+        self.rebuild, self.maintenance = self._in_effect(*rebuild), tuple(maintenance)
+
+    def _in_effect(self, stand_ins, replacements):
+        """Return the Rebuild without the stand-ins that are gone; none if the policy is off."""
+        if self.policies.rebuild_after is None:
+            return NO_REBUILD
+        return Rebuild(
+            tuple([it for it in stand_ins
+                   if it.row < self.partitions and it.storage in self.rows[it.row]]),
+            tuple(replacements))
 
     @classmethod
     def unpack(cls, packed):
@@ -131,7 +146,7 @@ class PartitionTable:
                     for row in packed.rows], packed.masters, packed.cuts, packed.packed,
                    packed.last_pack, packed.leaving, packed.collects, packed.disputes,
                    packed.drained, packed.upstream, packed.restoring, packed.run, packed.policies,
-                   packed.pruned)
+                   packed.pruned, packed.rebuild, packed.maintenance)
 
     def pack(self):
         if self._packed is None:
@@ -139,7 +154,8 @@ class PartitionTable:
                 tuple(Cell(storage, int(state)) for storage, state in row.items())
                 for row in self.rows), self.masters, self.cuts, self.packed, self.last_pack,
                 self.leaving, self.collects, self.disputes, self.drained, self.upstream,
-                self.restoring, self.run, self.policies, self.pruned)
+                self.restoring, self.run, self.policies, self.pruned, self.rebuild,
+                self.maintenance)
         return self._packed
 
     def storages(self):
@@ -198,7 +214,8 @@ class PartitionTable:
             masters=self.masters, cuts=self.cuts, packed=self.packed, last_pack=self.last_pack,
             leaving=self.leaving, collects=self.collects, disputes=self.disputes,
             drained=self.drained, upstream=self.upstream, restoring=self.restoring,
-            run=self.run, policies=self.policies, pruned=self.pruned) | changes)
+            run=self.run, policies=self.policies, pruned=self.pruned, rebuild=self.rebuild,
+            maintenance=self.maintenance) | changes)
 
     def outdated(self, cells):
         """The next one of the same primary, with these cells, (row, storage), out of date."""
@@ -254,6 +271,14 @@ class PartitionTable:
     def with_pruned(self, tid):
         """Return the next table, in which emptied transactions up to `tid` may lack metadata."""
         return self._changed(pruned=max(tid, self.pruned))
+
+    def with_rebuild(self, rebuild, rows=None):
+        """Return the next table, with this Rebuild, and with other rows if they are given."""
+        return self._changed(rebuild=rebuild, rows=rows or self.rows)
+
+    def with_maintenance(self, maintenance):
+        """Return the next table, with these Maintenance entries."""
+        return self._changed(maintenance=maintenance)
 
     def with_upstream(self, upstream):
         """The next one of the same primary, with this Upstream."""

@@ -8,6 +8,7 @@ UNITS = {'s': 1, 'm': 60, 'h': 3600, 'd': 86400, 'w': 7 * 86400}
 LONGEST = 10000 * UNITS['d']
 REBUILD_AFTER, CHECK_EVERY = 'rebuild-after', 'check-every'
 KEEP_HISTORY, COLLECT_EVERY = 'keep-history', 'collect-every'
+MAINTENANCE_LEFT, REPLACES = 'maintenance_seconds', 'replacement_due_seconds'   # figures
 NEW_CLUSTER = NO_POLICIES._replace(rebuild_after=15 * UNITS['m'], check_every=7 * UNITS['d'],
                                    prunes=True)
 

@@ -14,7 +14,7 @@ from .formatting import duration
 from .ids import moment, node_order, utc
 from .partition_table import PartitionTable
 from .placement import Placement
-from .policies import POLICIES
+from .policies import MAINTENANCE_LEFT, POLICIES
 
 Data = dict[str, Any]
 ID = '[MSAC][0-9]{1,11}'        # of a node
@@ -262,6 +262,14 @@ def policies(description: DescribeCluster.Answer) -> dict[str, Data]:
     return found
 
 
+def maintenance(description: DescribeCluster.Answer) -> list[Data]:
+    """Return the nodes in maintenance, and the seconds that remain (None: unknown)."""
+    left = {it.node: it.value for report in description.policies for it in report.figures
+            if it.name == MAINTENANCE_LEFT}
+    return [{'id': it.node, 'seconds': left.get(it.node)}
+            for it in (description.table.maintenance if description.table else ())]
+
+
 def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]:
     """Return the protection, and the next step while it is CHANGING.  The protection is None if no
     outsider can reach the nodes, or if they do not report it."""
@@ -322,6 +330,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'pack_metadata': Policies(*description.table.policies).prunes
             if description.table else None,
             'policies': policies(description),
+            'maintenance': maintenance(description),
             'last_tid': last(description, description.last_tid),
             'last_time': moment(description.last_tid),
             'backup': backup(description),

@@ -6,11 +6,13 @@ from configparser import ConfigParser
 
 from ..cluster import health, summary
 from ..cluster.ids import LETTERS
+from ..cluster.policies import period_text
 from ..cluster.roles import NODES
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
-                                KillNode, Retire, SetClusterState, SetPackGc, SetPackMetadata,
-                                SetPolicy, SetPrimary, SetReplicas, Shrink, Truncate, Tweak)
-from ..protocol.limits import MAX_NAME, TOP_ROWS
+                                KillNode, Retire, SetClusterState, SetMaintenance, SetPackGc,
+                                SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Shrink,
+                                Truncate, Tweak)
+from ..protocol.limits import MAINTENANCE, MAX_NAME, TOP_ROWS
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
 from . import awaited, policies, show
 from .tids import tid, tid_to_keep
@@ -248,6 +250,10 @@ def _drain(options):
     return message(SetPrimary(id, False), awaited.FreeToStop(id))
 
 
+def _maintenance(options):
+    return message(SetMaintenance(options.target, 0 if options.end else options.seconds))
+
+
 def _kill(options):
     return message(KillNode(options.node))
 
@@ -411,6 +417,15 @@ def _add_changes(commands, add):
     sub.add_argument('node', type=node, metavar='NODE')
     sub.add_argument('--cancel', action='store_true', help='allow this storage to hold partitions'
                      ' again')
+    sub = add(commands, 'maintenance', _maintenance, 'announce work on a storage, master, machine'
+              ' or zone: meanwhile its copies are not rebuilt, and it raises no alerts')
+    sub.add_argument('target', type=node, metavar='NODE|MACHINE',
+                     help='id or name of a node, a `topology` label or its zone, or a host')
+    either = sub.add_mutually_exclusive_group()
+    either.add_argument('--for', type=policies.maintenance_period, dest='seconds',
+                        metavar='DURATION', default=MAINTENANCE, help='when the maintenance'
+                        ' expires, such as 30m (default: %s)' % period_text(MAINTENANCE))
+    either.add_argument('--end', action='store_true', help='end the maintenance now')
     sub = add(commands, 'drop', _drop, 'remove a storage from the cluster: drain it, then stop it.'
               ' The command waits; after Ctrl-C the drop continues in the background')
     sub.add_argument('node', type=node, metavar='NODE')

@@ -1,8 +1,10 @@
 """The policies in neoctl: their values as typed, and their lines in the summary."""
 import argparse
 
-from ..cluster.policies import CHECK_EVERY, COLLECT_EVERY, KEEP_HISTORY, POLICIES, REBUILD_AFTER
+from ..cluster.policies import (CHECK_EVERY, COLLECT_EVERY, KEEP_HISTORY, POLICIES, REBUILD_AFTER,
+                                period_text, seconds_in)
 from ..cluster.summary import Data
+from ..protocol.limits import LONGEST_MAINTENANCE
 
 HELP = {
     REBUILD_AFTER: 'how long a storage may stay away before its copies are rebuilt on others',
@@ -24,6 +26,14 @@ def add_value(parser: argparse.ArgumentParser, name: str) -> None:
             raise argparse.ArgumentTypeError(str(error)) from None
     parser.add_argument('seconds', type=value, metavar=policy.syntax,
                         help='such as ' + policy.example)
+
+
+def maintenance_period(text: str) -> int:
+    seconds = seconds_in(text)
+    if not seconds or seconds > LONGEST_MAINTENANCE:
+        raise argparse.ArgumentTypeError('%r is not a duration from 1s to %s, such as 30m' % (
+            text, period_text(LONGEST_MAINTENANCE)))
+    return seconds
 
 
 def summary_lines(policies: dict[str, Data], prunes: bool | None) -> list[tuple[str, str]]:

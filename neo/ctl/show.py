@@ -105,6 +105,11 @@ def drained_text(found):
     return '%s: it gets no partitions until `neoctl drain --cancel %s`' % (found['id'], found['id'])
 
 
+def maintenance_text(found):
+    return '%s: no rebuild and no alerts%s' % (found['id'], '' if found['seconds'] is None else
+                                               ' for another ' + duration(found['seconds']))
+
+
 def kept_text(found):
     return ('%s: it keeps %s until corrupt records on %s are repaired. If this persists, see the'
             ' `trouble` lines' % (found['id'], rows_text(found['rows']),
@@ -158,7 +163,7 @@ def summary_lines(description):
         rows_text(rows), '' if enough else 'add a storage, then '))] * bool(rows)
     extra += [(name, text(one)) for name, text in (
         ('leaving', leaving_text), ('drained', drained_text), ('kept', kept_text),
-        ('filling', filling_text)) for one in found.pop(name)]
+        ('filling', filling_text), ('maintenance', maintenance_text)) for one in found.pop(name)]
     if found.pop('pack_gc') is False:
         extra.append(('pack-gc', 'false'))
     packing = found.pop('pack')

@@ -6,7 +6,7 @@ from ..cluster.addresses import readable
 from ..cluster.ids import LETTERS, node_id, node_order, number_of
 from ..cluster.node import Refused
 from ..protocol.limits import MAX_ANNOUNCED, MAX_TTIDS_OPEN
-from ..protocol.types import UNKNOWN_DISK, ErrorCode, Member, NodeKind
+from ..protocol.types import UNKNOWN_DISK, Departure, ErrorCode, Member, NodeKind
 
 MASTER, STORAGE, ADMIN, CLIENT = (
     NodeKind.MASTER, NodeKind.STORAGE, NodeKind.ADMIN, NodeKind.CLIENT)
@@ -202,6 +202,9 @@ class Members:
     def adopt(self, members):
         """A table has come with these: they know better than what was given meanwhile."""
         for member in members:
+            before = self.known.get(member.id)
+            if before is not None and before.identity == member.identity and not member.topology:
+                member = member._replace(topology=before.topology)      # see stored_members
             self.known[member.id] = member
             self._owned[KINDS[member.id[0]]][member.identity] = member.id
         for peer in self.storages.values():
@@ -229,7 +232,8 @@ class Members:
         return True
 
     def _remember(self, id, data):
-        self.known[id] = Member(id, data.identity, data.name, data.address, self.is_added(id))
+        self.known[id] = Member(id, data.identity, data.name, data.address, self.is_added(id),
+                                data.topology, self.known[id].left if id in self.known else 0)
 
     # -- who belongs to the cluster -----------------------------------------------------------
     def is_added(self, id):
@@ -240,10 +244,17 @@ class Members:
         return [member.id for member in self.written()
                 if member.added and KINDS[member.id[0]] == STORAGE]
 
-    def set_added(self, ids, added):
+    def machine_of(self, id):
+        """Return a storage's last topology label, or else the default: the host of its address."""
+        member = self.known.get(id)
+        if member is None:
+            return ''
+        return member.topology or (member.address.host if member.address else '')
+
+    def set_added(self, ids, added, left=Departure.DROPPED):
         """It is written with the next table."""
         for id in ids:
-            self.known[id] = self.known[id]._replace(added=added)
+            self.known[id] = self.known[id]._replace(added=added, left=0 if added else int(left))
 
     # -- masters ------------------------------------------------------------------------------
     def masters(self):

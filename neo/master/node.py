@@ -46,8 +46,9 @@ from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
 from .notes import Notes
-from .serving import (automatic_packs, commands, commits, facts, holds, outcomes, packing, policies,
-                      reachability, replication, reports, retiring, standby, truncation)
+from .serving import (automatic_packs, commands, commits, facts, holds, maintenance, outcomes,
+                      packing, policies, reachability, replication, reports, retiring, standby,
+                      truncation)
 from .serving.parts import Serving
 from .silent_storages import Suspicion
 from .starting import forcing
@@ -318,6 +319,7 @@ class Master(Node):
             serving.checking.table_changed()
             self.handle_late(commands.add, serving.commands.take_parked())
             serving.retiring.advance()
+            serving.rebuilding.review_soon()
 
     # -- tables ---------------------------------------------------------------------------------
     def table_is_in_force(self):
@@ -467,5 +469,5 @@ class Master(Node):
         acknowledged,
         activity, backups, candidate, commits, confirmation, facts, replication, standby,
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,
-        automatic_packs, holds,
+        automatic_packs, holds, maintenance,
         notes, policies, reports, retiring, truncation, vitals, voter)

@@ -65,9 +65,9 @@ class Pending(Context):
             self.lost(node, peer)
 
 
-def _fullest(table: PartitionTable) -> tuple[TableKey, int]:
-    """A node of the former release has the same table without its disputes."""
-    return table.key, len(table.disputes)
+def _fullest(table: PartitionTable) -> tuple[TableKey, int, int]:
+    """A node of the former release has the same table without its disputes or maintenance."""
+    return table.key, len(table.disputes), len(table.maintenance)
 
 
 class Tables:

@@ -421,3 +421,6 @@ MAX_DEFLATED = 4 * MiB      # of one answer: to compress more would keep a stora
 MAX_POLICIES = 16               # and figures in the status of each, per storage
 MAX_NOTES = 64                  # that a primary leaves for its successors …
 NOTE_NUMBERS = 4 * MAX_NODES    # … and numbers in each
+MAX_STAND_INS = MAX_PARTITIONS * MAX_REPLICAS       # rebuilt copies: all but one of each partition
+MAINTENANCE = 2 * 3600          # seconds, by default: enough for an upgrade or a repair
+LONGEST_MAINTENANCE = 30 * 86400        # a node that stays away longer is to be drained

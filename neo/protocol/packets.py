@@ -1226,6 +1226,15 @@ class KeepNotes:
 
 
 # -- rebuilds and maintenance ---------------------------------------------------------------
+@request(code=260, route='ctl -> admin, admin -> master', since=3)
+class SetMaintenance:
+    """Suspend rebuilds and alerts for a storage or master, or for all those of a machine or zone.
+    With 0 `seconds`, end the maintenance."""
+    target: Name
+    seconds: Count
+
+    class Answer:
+        message: Text
 
 
 # -- continuous checks ----------------------------------------------------------------------

@@ -705,6 +705,12 @@ class SetPackMetadata(_Packet):
 class KeepNotes(_Packet):
     notes: tuple[Note, ...]
 
+class SetMaintenance(_Packet):
+    target: str
+    seconds: int
+    class Answer(_Packet):
+        message: str
+
 class HoldHistory(_Packet):
     kind: int
     tid: int | None

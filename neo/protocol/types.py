@@ -310,6 +310,12 @@ class Reach(IntEnum):
     OK, PARTIAL, BLOCKING = range(3)
 
 
+class Departure(IntEnum):
+    """How a storage left the cluster: DROPPED by the operator, or REPLACED automatically.  A
+    replaced storage keeps its data if it returns."""
+    NONE, DROPPED, REPLACED = range(3)
+
+
 class CellState(IntEnum):
     UP_TO_DATE, OUT_OF_DATE, FEEDING, CORRUPTED = range(4)
 
@@ -356,6 +362,7 @@ NodeKindType = Enum(NodeKind)
 NodeStateType = Enum(NodeState)
 ProtectionType = Enum(Protection)
 ReachType = Enum(Reach)
+DepartureType = Enum(Departure)
 CellStateType = Enum(CellState)
 ClusterStateType = Enum(ClusterState)
 HoldKindType = Enum(HoldKind)
@@ -395,6 +402,16 @@ left.  The policies named in `suspended` have no effect until they are set again
                   keep_history=Optional(Count), collect_every=Optional(Count), prunes=Bool,
                   suspended=List(Name, limits.MAX_POLICIES))
 NO_POLICIES = Policies(None, None, None, None, False, ())
+RowCopy = Struct('RowCopy', """One storage's copy of a partition.""", row=Count, storage=StorageId)
+Replacement = Struct('Replacement', """The storage `new` takes the place of `old`, which keeps its
+cells until the other copies are verified.""", old=StorageId, new=StorageId)
+Rebuild = Struct('Rebuild', """What `rebuild-after` has changed.  The cells in `stand_ins` were
+added for absent storages, and are removed once their partitions have enough other copies.""",
+                 stand_ins=List(RowCopy, limits.MAX_STAND_INS),
+                 replacements=List(Replacement, limits.MAX_NODES))
+NO_REBUILD = Rebuild((), ())
+Maintenance = Struct('Maintenance', """A `node` is in maintenance until the cluster has served for
+so many `seconds` since the table `ptid`.""", node=VoterId, ptid=Count, seconds=Count)
 Table = Struct('Table', """The partition table.  `masters` lists those with a state file: they vote,
 as do storages with a readable cell.  `cuts` lists the branch points, oldest first.  Nothing up to
 `packed` can be undone; `last_pack` is the pack that storages carry out.  Storages in `leaving` hand
@@ -411,12 +428,15 @@ lack their metadata too.""",
                drained=New(List(StorageId, limits.MAX_NODES), ()),
                upstream=New(Optional(Upstream), None), restoring=New(Bool, False, since=3),
                run=New(Run, 1, since=3),
-               policies=New(Policies, tuple(NO_POLICIES), since=3), pruned=New(Tid, 0, since=3))
+               policies=New(Policies, tuple(NO_POLICIES), since=3), pruned=New(Tid, 0, since=3),
+               rebuild=New(Rebuild, tuple(NO_REBUILD), since=3),
+               maintenance=New(List(Maintenance, limits.MAX_NODES), (), since=3))
 Rows = List(Count, limits.MAX_PARTITIONS)       # of a partition table
 Member = Struct('Member', """Maps an id to a storage or master, which is recognized by its identity
-before it learns its id.  Its last name and address identify it to operators while it is down.  A
-storage that was not `added` is not part of the cluster yet.""",
-                id=VoterId, identity=Uuid, name=Label, address=Optional(Address), added=Bool)
+before it learns its id.  Its last name, address and topology identify it while it is down.  A
+storage that was not `added` is not part of the cluster yet, or has `left` it.""",
+                id=VoterId, identity=Uuid, name=Label, address=Optional(Address), added=Bool,
+                topology=New(Machine, '', since=3), left=New(DepartureType, 0, since=3))
 DiskShortage = Struct('DiskShortage', """A storage's disk is `full`, or nearly so.  `text` is the
 part of its condition that reports this.""", full=Bool, text=Text)
 DiskUse = Struct('DiskUse', """The `size` of a storage's disk, the bytes that are `free` for more
@@ -528,7 +548,6 @@ RecordPosition.place = property(
 OidRange = Struct('OidRange', """Consecutive oids; both ends are included.""", first=Oid, last=Oid)
 TombstoneSegment = Struct('TombstoneSegment', """Packs may have removed deletions of these objects,
 none of them above `tid`.""", tid=Tid, ranges=List(OidRange, limits.TOMBSTONE_RANGES))
-RowCopy = Struct('RowCopy', """One storage's copy of a partition.""", row=Count, storage=StorageId)
 CheckedRow = Struct('CheckedRow', """A partition to check (None: all), and the storage whose copy is
 authoritative (None: the majority decides).""", row=Optional(Count), reference=Optional(NodeId))
 

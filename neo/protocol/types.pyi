@@ -103,6 +103,11 @@ class Reach(IntEnum):
     PARTIAL = 1
     BLOCKING = 2
 
+class Departure(IntEnum):
+    NONE = 0
+    DROPPED = 1
+    REPLACED = 2
+
 class CellState(IntEnum):
     UP_TO_DATE = 0
     OUT_OF_DATE = 1
@@ -163,6 +168,7 @@ NodeKindType: Type
 NodeStateType: Type
 ProtectionType: Type
 ReachType: Type
+DepartureType: Type
 CellStateType: Type
 ClusterStateType: Type
 HoldKindType: Type
@@ -258,6 +264,49 @@ class Policies(NamedTuple):
 
 NO_POLICIES: Policies
 
+class RowCopy(NamedTuple):
+    row: int
+    storage: str
+    @staticmethod
+    def of(value: Any) -> RowCopy: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> RowCopy: ...
+    @staticmethod
+    def as_version(version: int, value: RowCopy) -> Any: ...
+
+class Replacement(NamedTuple):
+    old: str
+    new: str
+    @staticmethod
+    def of(value: Any) -> Replacement: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Replacement: ...
+    @staticmethod
+    def as_version(version: int, value: Replacement) -> Any: ...
+
+class Rebuild(NamedTuple):
+    stand_ins: tuple[RowCopy, ...]
+    replacements: tuple[Replacement, ...]
+    @staticmethod
+    def of(value: Any) -> Rebuild: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Rebuild: ...
+    @staticmethod
+    def as_version(version: int, value: Rebuild) -> Any: ...
+
+NO_REBUILD: Rebuild
+
+class Maintenance(NamedTuple):
+    node: str
+    ptid: int
+    seconds: int
+    @staticmethod
+    def of(value: Any) -> Maintenance: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Maintenance: ...
+    @staticmethod
+    def as_version(version: int, value: Maintenance) -> Any: ...
+
 class Table(NamedTuple):
     term: int
     ptid: int
@@ -276,6 +325,8 @@ class Table(NamedTuple):
     run: int = ...
     policies: Policies = ...
     pruned: int = ...
+    rebuild: Rebuild = ...
+    maintenance: tuple[Maintenance, ...] = ...
     @staticmethod
     def of(value: Any) -> Table: ...
     @staticmethod
@@ -291,6 +342,8 @@ class Member(NamedTuple):
     name: str
     address: Address | None
     added: bool
+    topology: str = ...
+    left: int = ...
     @staticmethod
     def of(value: Any) -> Member: ...
     @staticmethod
@@ -694,16 +747,6 @@ class TombstoneSegment(NamedTuple):
     def of_version(version: int, value: Any) -> TombstoneSegment: ...
     @staticmethod
     def as_version(version: int, value: TombstoneSegment) -> Any: ...
-
-class RowCopy(NamedTuple):
-    row: int
-    storage: str
-    @staticmethod
-    def of(value: Any) -> RowCopy: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> RowCopy: ...
-    @staticmethod
-    def as_version(version: int, value: RowCopy) -> Any: ...
 
 class CheckedRow(NamedTuple):
     row: int | None

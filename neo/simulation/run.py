@@ -43,6 +43,7 @@ from .old_disk import LONG_ENOUGH, OldDisk
 from .operator import Operator
 from .packs import Packer, put_back
 from .retention import choose_retention
+from .rebuilds import Rebuilds
 from .saved_caches import SavedCaches
 from .simulation import Simulation
 from .workers import Workers
@@ -70,6 +71,7 @@ CACHES = .6                     # of those in which clients save their caches
 COLLECTING = .5                 # of those in which it can be
 CHUNK_ROWS = 100                # for that
 REFERENCES = .5                 # of those in which copies are compared
+REBUILDING = .4                 # of those with replicas, and no older release
 MOVING = .5                     # of those in which disks are damaged, if nothing else is in the way
 OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, and afterwards
 AIMED = .25                     # of all seeds
@@ -167,6 +169,8 @@ class Run:
         self.collecting = self._choose_collecting(Random('collecting %s' % seed), aimed)
         self.disturbed = True
         self.damage = self._choose_damage(Random('damage %s' % seed), aimed)
+        self.rebuilds = None if aimed or options.get('nodes') else self._choose_rebuilds(
+            Random('rebuilds %s' % seed))
         books = Random('books %s' % seed)
         if not aimed and books.random() < PAGES:
             self.workers.add(Pages(books))
@@ -190,6 +194,18 @@ class Run:
         if self.packer is not None:
             self.packer.collects = False        # it has not looked what is missed
         return collecting
+
+    def _choose_rebuilds(self, rnd):
+        """Disks are swapped only if nothing else knows them by their machines."""
+        if not self.sim.replicas or self.upgraded or not self.faults or rnd.random() > REBUILDING:
+            return None
+        is_alone = self.operator is None or not self.operator.changes
+        swaps = is_alone and not (self.real_disks or self.damage) and rnd.random() < .6
+        if swaps:
+            self.old = self.backup = self.faults.old = None
+        if self.damage:
+            self.damage[0].moves = True
+        return Rebuilds(self.sim, rnd, is_alone=is_alone, swaps=swaps)
 
     def _choose_damage(self, rnd, aimed):
         """What harms disks.  Nothing does where the former release copies whole rows for a record,
@@ -337,8 +353,12 @@ class Run:
             self.faults.begin()
         for damage in self.damage:
             damage.begin()
+        if self.rebuilds is not None:
+            self.rebuilds.begin()
         self._pass(self.seconds, EVENTS)
         self.disturbed = False
+        if self.rebuilds is not None:
+            self.rebuilds.end()
         if self.faults is not None:
             self.faults.end()
         for damage in self.damage:
@@ -394,6 +414,8 @@ class Run:
         if master is None:
             return 'no primary'
         table = master.tables.newest
+        if self.rebuilds is not None and self.rebuilds.unfinished(master):
+            return table, self.rebuilds.unfinished(master)
         return table if master.tables.pending or table.out_of_date or settled(table) is not table \
             or master.serving.retiring.is_due() else None
 

@@ -27,6 +27,7 @@ from .application import load
 from .choices import choose_readers, choose_run
 from .run import Result
 from .retention import SHARE, keep_history
+from .rebuilds import Rebuilds
 from .simulation import CLUSTER, Simulation
 from .turns import Wait, in_turns
 from .world import Machine
@@ -205,6 +206,8 @@ class TwoSites:
                 keep_history(sim, Random('retention %s' % sim.seed))
             if readers:
                 sim.use_readers(*choose_readers(Random('readers ' + sim.seed), sim.storage_names))
+            if not shape and Random('rebuilds ' + sim.seed).random() < .5:
+                Rebuilds(sim, rnd, period=1)
             sites.append(Site(sim.start(), name, rnd))
         self.a, self.b = self.serving, self.following = sites
         self.run_for = self.a.sim.run_for

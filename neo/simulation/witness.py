@@ -1,5 +1,6 @@
 """What must be true at the moment when something is said: sees all machines at once, as nobody in
 the world can."""
+from itertools import chain
 from operator import attrgetter
 
 from ..cluster.ids import term_of
@@ -93,7 +94,9 @@ def puts_in_force(process, packet):
         world.violation('%s puts %s in force, and did not know of %s' % (
             process.label, packet.key, before.key))
     elif before is not None and before.key < packet.key:
-        for complaint in _gives_up(before, node.tables.in_force, world.dropped):
+        after = node.tables.in_force
+        for complaint in chain(_gives_up(before, after, world.dropped),
+                               *[oracle(before, after) for oracle in world.table_oracles]):
             world.violation('%s gives up %s' % (process.label, complaint))
 
 

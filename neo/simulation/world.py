@@ -17,6 +17,7 @@ class Machine:
         self.address = address      # None: nothing listens here
         self.make_node = make_node  # function(machine, random.Random) -> node
         self.disk = disk
+        self.topology = None        # of a storage; None: its host
         self.store = None           # StateStore of a master that has one
         self.permanent = permanent  # is a node that has ended started again?
         self.clock_offset = 0.0     # of processes started from now on
@@ -69,6 +70,7 @@ class World:
         self.on_death = None        # function(process)
         self.on_send = None         # function(process, packet), just before that is on its way
         self.on_table = None        # function(master), which has just put one in force
+        self.table_oracles = []     # functions(table, next table): yield what was wrongly given up
         self.restart_after_exit = None      # seconds, or None: exited nodes stay away
 
     @property

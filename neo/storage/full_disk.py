@@ -8,6 +8,7 @@ the primary marks its cells out of date, and clients continue without it (docs/d
 import logging
 from collections.abc import Callable, Sequence
 
+from ..cluster.disks import low_space
 from ..cluster.formatting import size_text
 from ..cluster.node import Refused
 from ..protocol import limits
@@ -30,11 +31,6 @@ def _advice(space: DiskSpace, wanted: int) -> str:
     return ('%s has %s free, besides %s kept in reserve and %s promised to open transactions. Free'
             ' %s there, enlarge the disk, add a storage, or run neoctl pack --days 7' % (
                 space.path, *map(size_text, (*space[1:4], missing))))
-
-
-def low(size: int) -> int:
-    """Return the free space below which the operator is warned, on a disk of `size` bytes."""
-    return min(limits.SPACE_LOW_MOST, max(limits.SPACE_LOW, size * limits.SPACE_LOW_PERCENT // 100))
 
 
 def _is_of_a_pack(records: Sequence[Record], transactions: Sequence[Metadata]) -> bool:
@@ -141,7 +137,7 @@ class Space:
                 self._on_room()
             elif node.now - self._full_at >= limits.SPACE_INTERVAL:     # else a table is on its way
                 self.full = False
-        if space is not None and space.free < low(space.size):
+        if space is not None and space.free < low_space(space.size):
             self._refuses &= space.free < limits.SPACE_BACK
             what = self._describe()
             if self._reported is None or self._reported[1] != what or (     # skip small changes
@@ -149,7 +145,7 @@ class Space:
                 self._reported = space.free, what
                 full = self.full or self._refuses
                 self._conditions.change_disk('%s: %s' % (what, _advice(
-                    space, limits.SPACE_BACK if full else low(space.size))), full)
+                    space, limits.SPACE_BACK if full else low_space(space.size))), full)
         elif self._reported is not None:
             self._reported, self._refuses = None, False
             self._conditions.change_disk('')

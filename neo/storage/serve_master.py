@@ -14,8 +14,8 @@ from ..protocol.packets import (BackupKept, Canvass, ClusterStateChanged, Confir
                                 KeepBackup, Leave, Lock, NodesChanged, RemoveAbove, RequestTerm,
                                 ReserveOids, Settle, TableChanged, TableInForce, Unlock,
                                 WhatBecameOf, WriteTable)
-from ..protocol.types import (MAX_OID, MAX_TID, Backup, ClusterState, ErrorCode, NodeKind,
-                              NodeState, RowTid, TableKey)
+from ..protocol.types import (MAX_OID, MAX_TID, Backup, ClusterState, Departure, ErrorCode,
+                              NodeKind, NodeState, RowTid, TableKey)
 from . import serve_clients, truncation
 from .base import StorageBase
 from .notes import report_notes
@@ -173,7 +173,8 @@ def put_in_force(node, written):
         tell_changes(node, before, node.table)
     node.filling.table_in_force(node, before, node.table)
     node.packing.table_committed(node.table)
-    node.cleanup.table_committed(before, node.table)
+    node.cleanup.table_committed(before, node.table, any(
+        member.id == node.id and member.left == Departure.REPLACED for member in written.members))
 
 
 def tell_changes(node, before, after):

@@ -2,10 +2,11 @@
 recovery")."""
 from typing import Any
 
-from ..cluster.downgrade import downgrade_text, obstacles_in, of_stored, oldest_reader, stored
+from ..cluster.downgrade import (downgrade_text, obstacles_in, of_stored, of_stored_members,
+                                 oldest_reader, stored, stored_members)
 from ..cluster.partition_table import of_first_version
 from ..cluster.placement import Placement
-from ..protocol.types import NO_PACK, Member, TableKey
+from ..protocol.types import NO_PACK, TableKey
 from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
 from .engine.interface import EngineError
 
@@ -108,7 +109,7 @@ class State:
         read = of_first_version if self.format == 1 else of_stored
         self.table = self.table and read(self.table)
         self.in_force = self.in_force and read(self.in_force)
-        self.members = tuple([Member.of(member) for member in self.members])
+        self.members = of_stored_members(self.members)
         self.obstacles = self._obstacles()
         if self.is_new:
             self.cluster, self.identity = cluster, identity
@@ -138,7 +139,8 @@ class State:
     def _write(self, **values):
         for name, value in values.items():
             assert name in self.NAMES
-            self._engine.put(name, stored(value) if name in TABLES else value)
+            self._engine.put(name, stored(value) if name in TABLES else stored_members(
+                value, values.get('table', self.table)) if name == 'members' else value)
             setattr(self, name, value)
 
     def _obstacles(self):

@@ -3,7 +3,8 @@
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from ...cluster.downgrade import downgrade_text, obstacles_in, of_stored, oldest_reader, stored
+from ...cluster.downgrade import (downgrade_text, obstacles_in, of_stored, of_stored_members,
+                                  oldest_reader, stored, stored_members)
 from ...cluster.partition_table import of_first_version
 from ...protocol.packets import WriteTable
 from ...protocol.types import Member, TableKey
@@ -71,7 +72,7 @@ class State:
         read = of_first_version if format == 2 else of_stored
         self.table = self.table and read(self.table)
         self.in_force = self.in_force and read(self.in_force)
-        self.members = tuple(Member.of(member) for member in self.members)
+        self.members = of_stored_members(self.members)
         self.obstacles = obstacles_in(self.table, self.in_force)
         # Then it is to be committed in the format that it needs now.
         self.is_converted = self._changed = found is not None and format != self.format
@@ -116,7 +117,8 @@ class State:
 
     def as_stored(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in self.NAMES} | {
-            'table': stored(self.table), 'in_force': stored(self.in_force)}
+            'table': stored(self.table), 'in_force': stored(self.in_force),
+            'members': stored_members(self.members, self.table)}
 
     @property
     def format(self) -> int:

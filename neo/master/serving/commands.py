@@ -188,6 +188,8 @@ def tweak(master: 'Master', peer: Peer, packet: Tweak, request_id: int) -> None:
         words.append(kept)
     if table.rows == before.rows:
         table = before
+    elif table.rebuild.stand_ins:       # the operator's placement stays when storages return
+        table = table.with_rebuild(table.rebuild._replace(stand_ins=()))
     answer = Tweak.Answer('. '.join(words), table.pack())
     if not packet.dry_run:
         serving.departures.tweaked(taken)

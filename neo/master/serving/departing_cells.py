@@ -32,6 +32,7 @@ class Departures:
         self._taken: set[Cell] = set()      # unreadable, and no longer wanted
         # {partition that is losing a cell: the storages whose copies were verified}
         self._read: dict[int, set[str]] = {}
+        self.replaced: set[str] = set()     # storages that lose all their cells at once, later
 
     def tweaked(self, taken: set[Cell]) -> None:
         """Mark exactly these cells for removal."""
@@ -55,7 +56,7 @@ class Departures:
     def is_left(self, table: PartitionTable, row: int) -> bool:
         """Return whether a cell of this partition is to be removed."""
         return any(state == CellState.FEEDING or id in table.leaving or (row, id) in self._taken
-                   for id, state in table.rows[row].items())
+                   or id in self.replaced for id, state in table.rows[row].items())
 
     def filled(self, cells: Iterable[Cell]) -> None:
         """Count new cells as verified: each has all that others have, or lists what is corrupt."""

@@ -76,4 +76,4 @@ class KeptCells:
             if row in kept:
                 cells = kept[row] | cells
             rows[row] = cells
-        return table if rows == table.rows else table.next(rows)
+        return table if rows == table.rows else table.with_rebuild(before.rebuild, rows)

@@ -17,6 +17,7 @@ from .holds import Holds
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
 from .limited_holds import LimitedHolds
+from .maintenance import MaintenanceWindows
 from .oids import Oids
 from .outcomes import Outcomes
 from .packing import PACK, Packing
@@ -24,7 +25,9 @@ from .pending_commands import PendingCommands
 from .policies import PolicyPart
 from .pruning import Pruning
 from .reachability import REACH, Reachability
+from .rebuilding import Rebuilding
 from .replication import FILL, Replication
+from .replacing import Replacing
 from .retiring import DroppedStorages, Retiring
 from .standby import Standby
 from .tids import Clock, Finishing, Transactions
@@ -95,6 +98,13 @@ class Serving:
                 node, members, tables, self.clock, self.holds, master.notes, master.amounts.holds,
                 last_told), self._obstacle_to_packs, master.amounts.packs)
         self.policies.append(self.automatic_packs)
+        self.rebuilding = Rebuilding(
+            node, members, tables, storages, master.notes, self.kept_cells, self.departures,
+            MaintenanceWindows(node, tables, master.notes),
+            Replacing(node, members, tables, storages, announcements, self.departures,
+                      self.last_copies, self.checking.read),
+            self.reachability.bars, self.replication.settle)
+        self.policies.append(self.rebuilding)
 
         self.timers = {
             IDLE: self._poll_clients, FILL: self.replication.taken, PACK: self.packing.advance,
@@ -104,6 +114,7 @@ class Serving:
         self.replication.resume()
         self._master.handle_late(commands.add, self.commands.take_parked())
         self.retiring.advance()
+        self.rebuilding.review_soon()
 
     def _obstacle_to_packs(self) -> str:
         """Return what an automatic pack would disturb, in words, or ''."""
@@ -153,6 +164,7 @@ class Serving:
         if peer.kind == NodeKind.STORAGE:
             self.replication.left(peer)
             self.packing.left(peer)
+            self.rebuilding.review_soon()
         elif peer.kind == NodeKind.CLIENT:
             self.holds.lost(peer)
             self.replication.taken()

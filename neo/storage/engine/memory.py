@@ -194,6 +194,9 @@ class MemoryEngine(MemoryReads, MemoryPacks):
         if self.capacity is not None:
             return max(0, self.capacity - self._used - kept - sum(self._promised.values()))
 
+    def used(self):
+        return None if self.capacity is None else self._used
+
     def space(self):
         free = self.free_space()
         if free is not None:

@@ -27,12 +27,15 @@ class Cleanup:
         self._next_tid = 0                      # where the next pass begins
         self._open: set[int] | None = None      # ttids that may still write there; None: any
         self._last = False                      # is this the last pass?
+        self._is_replaced = False               # no operator has given up this data, so it stays
 
-    def table_committed(self, before: PartitionTable | None, table: PartitionTable) -> None:
+    def table_committed(self, before: PartitionTable | None, table: PartitionTable,
+                        is_replaced: bool) -> None:
         id, state = self._node.id, self._state
         had = [] if before is None else [it for it, cells in enumerate(before.rows) if id in cells]
         moved = tuple(sorted(it for it in {*state.leftovers, *had} if id not in table.rows[it]))
-        if moved != state.leftovers:
+        if moved != state.leftovers or is_replaced != self._is_replaced:
+            self._is_replaced = is_replaced
             state.put(leftovers=moved)
             self._node.lazily()
             self.begin()
@@ -40,10 +43,14 @@ class Cleanup:
     def begin(self) -> None:
         self._next_tid, self._open = 0, None
         self.stop()
-        if self._state.leftovers and self._node.phase == ClusterState.RUNNING:
+        if self._is_due():
             self._node.log('removing %s, which moved to other storages',
                            rows_text(self._state.leftovers))
             self.next_pass()
+
+    def _is_due(self) -> bool:
+        return bool(self._state.leftovers and self._node.phase == ClusterState.RUNNING
+                    and not self._is_replaced)
 
     def stop(self) -> None:
         self._node.no_slices(LEFTOVERS)
@@ -51,8 +58,7 @@ class Cleanup:
     def next_pass(self) -> None:
         """Remove what arrived since the last pass, unless a new table has started one meanwhile."""
         node, transactions = self._node, self._transactions
-        if (self._state.leftovers and node.phase == ClusterState.RUNNING
-                and LEFTOVERS not in node.background):
+        if self._is_due() and LEFTOVERS not in node.background:
             self._last = not self._may_be_written()
             self._after, self._start = (self._next_tid, -1), self._next_tid
             self._next_tid = min([transactions.last_tid + 1, *transactions.locked.values()])

@@ -3,7 +3,7 @@ from typing import Any
 
 from neo.admin.alerts import LAGS, LASTS, MOST_OVER, OVER, Alerts
 from neo.cluster.formatting import size_text
-from neo.protocol.types import Backup, BackupAge, ClusterState, DiskShortage, Filling
+from neo.protocol.types import Backup, BackupAge, ClusterState, DiskShortage, Filling, Maintenance
 
 from ..cluster.test_health import described
 
@@ -132,3 +132,28 @@ def test_a_backup_that_is_too_old() -> None:
         told += [text.partition('\n')[0]] if text else []
     assert told == ['test: WARNING: the last backup is 1 h 0 min old, more than 1 h 0 min',
                     'test: OK: over: the last backup is 1 h 59 min old, more than 1 h 0 min']
+
+
+def maintained(*ids: str, **options: Any) -> dict[str, Any]:
+    """Return the options for a cluster in which these nodes are in maintenance."""
+    return options | {'table': described(**options).table._replace(
+        maintenance=tuple([Maintenance(id, 1, 3600) for id in ids]))}
+
+
+def test_maintenance_silences_its_nodes_only() -> None:
+    clock = Clock()
+    assert not clock.told(LASTS - STEP, down='S2', behind='S2')
+    assert not clock.told(3600, **maintained('S2', 'M2', down='S2 M2', behind='S2'))
+    assert not clock.told(3600, **maintained('S2', behind='S2', wrong={'S2': 'disk nearly full'}))
+    assert clock.told(60, **maintained('S1', down='S2', behind='S2')) == [
+        'test: WARNING: S2 is down; no storage can be lost']
+    alert, = clock.told(60, **maintained('S2', down='S2 S1'))
+    assert alert.startswith('test: CRITICAL')
+
+
+def test_maintenance_resolves_no_alert() -> None:
+    clock = Clock()
+    assert clock.told(60, down='S2')
+    assert not clock.told(3600, **maintained('S2', down='S2'))
+    assert clock.told(600, **maintained('S2')) == [
+        'test: OK: over: S2 is down; over: no storage can be lost']

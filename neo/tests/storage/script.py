@@ -179,7 +179,7 @@ class Script(driven.Driven):
     def write_table(self, master, cells, added=True):
         """It is in force then."""
         written = master.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, cells,
-                                        [('S1', self.node.identity, '', None, added)]))
+                                        [('S1', self.node.identity, '', None, added, '', 0)]))
         assert written.key == cells[:2]
         master.say(TableInForce(cells[:2]))
 

@@ -156,7 +156,7 @@ def test_of_a_row_that_is_not_here(make):
 def write(script, ptid, state, term=1):
     cells = table(term, ptid, state=state)
     script.m.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, cells,
-                            [('S1', script.node.identity, '', None, True)]))
+                            [('S1', script.node.identity, '', None, True, '', 0)]))
     return cells[:2]
 
 

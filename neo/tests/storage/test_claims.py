@@ -256,7 +256,7 @@ def test_nothing_a_client_sends_harms_others(seed):
 def test_rows_that_were_here_may_be_written_by_who_has_not_heard(script):
     """What is written there is compared with nothing, and read by nobody."""
     script.m.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, half()._replace(ptid=2),
-                            [('S1', script.node.identity, '', None, True)]))
+                            [('S1', script.node.identity, '', None, True, '', 0)]))
     script.m.say(TableInForce((1, 2)))
     request = script.a.vote(TTID + 4, record(1, 5, b'blind'), record(2))
     assert type(script.a.answer_to(request)) is Vote.Answer

@@ -35,7 +35,7 @@ def test_a_candidate_that_does_not_get_on_is_in_nobody_s_way(script):
 def test_a_primary_is_as_long_as_it_is_there(script):
     assert script.first.ask(WriteTable(
         CLUSTER_ID, HISTORY, PARTITIONS, table(),
-        [('S1', script.node.identity, '', None, True)])).key == (1, 1)
+        [('S1', script.node.identity, '', None, True, '', 0)])).key == (1, 1)
     script.wait(10 * CANDIDATE_TIME)
     assert led(script.second)
     script.first.leave()
@@ -64,7 +64,7 @@ def test_a_stranger_in_the_place_of_one_of_them(script, led):
     if led:
         assert script.first.ask(WriteTable(
             CLUSTER_ID, HISTORY, PARTITIONS, table(),
-            [('S1', script.node.identity, '', None, True)])).key == (1, 1)
+            [('S1', script.node.identity, '', None, True, '', 0)])).key == (1, 1)
     script.second.leave()
     script.first.leave()
     stranger = script.master(OTHER)
@@ -78,7 +78,7 @@ def test_a_stranger_in_the_place_of_one_of_them(script, led):
 def test_a_master_that_would_forget_what_the_table_says(script):
     """It is of the former release."""
     script.step(events.Speaks(script.second.connection, NEO_2_0))
-    members = [('S1', script.node.identity, '', None, True)]
+    members = [('S1', script.node.identity, '', None, True, '', 0)]
     for ptid, collects in (1, True), (2, False):
         assert script.second.open
         script.first.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, table(

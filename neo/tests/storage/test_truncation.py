@@ -45,7 +45,7 @@ def settled(script, term=2, cuts=(CUT,), history=NEW):
 def write(script, master, term, cuts, history):
     answer = master.ask(WriteTable(
         CLUSTER_ID, history, PARTITIONS, table(term, 9)._replace(cuts=cuts),
-        [('S1', script.node.identity, '', None, True)]))
+        [('S1', script.node.identity, '', None, True, '', 0)]))
     assert answer.key == (term, 9), answer
 
 

@@ -1,6 +1,7 @@
 """What happens to machines: restarts, wrong clocks, lost disks and lost records."""
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 
 from ....cluster.partition_table import PartitionTable
 from ....local.process import poll
@@ -119,4 +120,28 @@ def lose_record(life: Life) -> None:
     cluster.wait_log(primary, 'has finished', ended + 1)
     wait_for(lambda: all(len(copies) == 2 for copies in PartitionTable.unpack(
         cluster.describe().table).readable), 'the copy is repaired', DEADLINE, .02)
+    site.wait()
+
+
+@operation(1, then='finish_request back_up catch_up pack')
+def replace_disk(life: Life) -> None:
+    """Give a storage an empty disk during maintenance: it then takes the old one's place."""
+    site, cluster = life.live, life.live.cluster
+    site.wait()
+    place = life.rnd.randrange(2)
+    storage, database = cluster.storages[place], Path(cluster.databases[place])
+    old = site.node_id(storage)
+    site.must('set', 'rebuild-after', '1s')
+    site.must('maintenance', storage.name)
+    storage.kill()
+    for path in database.parent.glob(database.name + '*'):
+        path.unlink()
+    life.one_of(['commit', 'blob', 'delete'])
+    cluster.start([storage])
+    site.must('maintenance', old, '--end')
+    life.one_of(['commit', 'begin_request', 'back_up'])
+    wait_for(lambda: old not in [node.id for node in cluster.describe().nodes],
+             old + ' is replaced', DEADLINE, .05)
+    life.say('%s has replaced %s' % (site.node_id(storage), old))
+    site.must('set', 'rebuild-after', '15m')
     site.wait()
