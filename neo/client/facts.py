@@ -74,7 +74,7 @@ class ClusterFacts:
             return []
         if not self._run(Adopt, Facts(packed, facts.collected)):
             return ['the pack up to %s: %s' % (tid_text(packed), TOO_OLD)]
-        self._access.run(Client.order_pack, packed)     # this only waits for the storages
+        self._access.run(Client.order_pack, 0)          # this only waits for the storages
         if facts.pruned:
             # A cluster that keeps metadata stays open to older clients.  The copy has all the
             # deletions that matter, and its status `p` marks the incomplete states.

@@ -47,8 +47,8 @@ from .leading.voter import Voter
 from .members import Members
 from .notes import Notes
 from .serving import (automatic_packs, commands, commits, facts, holds, maintenance, outcomes,
-                      packing, policies, reachability, replication, reports, retiring, standby,
-                      truncation)
+                      packing, policies, pruning, reachability, replication, reports, retiring,
+                      standby, truncation)
 from .serving.parts import Serving
 from .silent_storages import Suspicion
 from .starting import forcing
@@ -469,5 +469,5 @@ class Master(Node):
         acknowledged,
         activity, backups, candidate, commits, confirmation, facts, replication, standby,
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,
-        automatic_packs, holds, maintenance,
+        automatic_packs, holds, maintenance, pruning,
         notes, policies, reports, retiring, truncation, vitals, voter)

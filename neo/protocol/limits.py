@@ -419,6 +419,7 @@ MAX_DEFLATED = 4 * MiB      # of one answer: to compress more would keep a stora
 
 # -- policies (docs/design/policies.md) ---------------------------------------------------------
 MAX_POLICIES = 16               # and figures in the status of each, per storage
+PRUNED_AT_ONCE = 1000           # transactions in one step of pruning: about one slice of work
 MAX_NOTES = 64                  # that a primary leaves for its successors …
 NOTE_NUMBERS = 4 * MAX_NODES    # … and numbers in each
 MAX_STAND_INS = MAX_PARTITIONS * MAX_REPLICAS       # rebuilt copies: all but one of each partition

@@ -6,9 +6,9 @@ depend on this.
 """
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES,
-                     MAX_NOTES, MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, RECORDS_AT_ONCE,
-                     SLOW_OF_ALL, SLOW_OF_CLIENT, SWEEP_KEYS, TOMBSTONE_SEGMENTS, UNDO_OBJECTS,
-                     VOTE_TIMEOUT)
+                     MAX_NOTES, MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, PRUNED_AT_ONCE,
+                     RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT, SWEEP_KEYS, TOMBSTONE_SEGMENTS,
+                     UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
                     DiskUse, Durations, EncodingType, ErrorCodeType, Filling, Found, HoldKindType,
@@ -1327,6 +1327,62 @@ class SumRecords:
 
 
 # -- pruning transaction metadata -----------------------------------------------------------
+@request(code=310, route='master -> storage', since=3)
+class SurveyPruning:
+    """Begin a round that removes the metadata of emptied transactions up to this tid."""
+    upto: Tid
+
+    class Answer:
+        last: Tid                   # the last transaction here up to that tid
+        first: Tid                  # the lowest candidate
+        sweep: Tid                  # from this tid on, every transaction is a candidate
+        applied: Count              # the last step of Prune that was applied here …
+        confirmed: Count            # … and the last one that all storages have applied
+
+
+@request(code=311, route='master -> storage', since=3)
+class ListEmptied:
+    """Return the first candidates with `start` <= tid < `stop` that have no record here.  From
+    `sweep` on, every transaction whose metadata is here is a candidate."""
+    start: Tid
+    stop: Tid
+    sweep: Tid
+
+    class Answer:
+        tids: List(Tid, PRUNED_AT_ONCE)
+        next: Tid                   # there are no others below this tid
+
+
+@request(code=312, route='master -> storage', since=3)
+class FindRecorded:
+    """Return those of the transactions that have a record in these partitions, or may have one."""
+    rows: Rows
+    tids: List(Tid, PRUNED_AT_ONCE)
+
+    class Answer:
+        tids: List(Tid, PRUNED_AT_ONCE)
+
+
+@request(code=313, route='master -> storage', since=3)
+class Prune:
+    """Remove the metadata of these transactions.  Durable before the answer."""
+    step: Count                     # increases, also from term to term
+    tids: List(Tid, PRUNED_AT_ONCE)
+
+    class Answer:
+        pass
+
+
+@packet(code=314, route='master -> storage', since=3)
+class PrunedUpTo:
+    """All storages have applied this step, and the surveyed candidates below `stop` are done."""
+    step: Count
+    stop: Tid
+
+
+@packet(code=315, route='storage -> master', since=3)
+class PruningWanted:
+    """The sender has new candidates since the last survey."""
 
 
 # -- copies of a pruned history -------------------------------------------------------------

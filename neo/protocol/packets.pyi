@@ -758,6 +758,40 @@ class SumRecords(_Packet):
         records: tuple[StoredRecord, ...]
         next: RecordPosition | None
 
+class SurveyPruning(_Packet):
+    upto: int
+    class Answer(_Packet):
+        last: int
+        first: int
+        sweep: int
+        applied: int
+        confirmed: int
+
+class ListEmptied(_Packet):
+    start: int
+    stop: int
+    sweep: int
+    class Answer(_Packet):
+        tids: tuple[int, ...]
+        next: int
+
+class FindRecorded(_Packet):
+    rows: tuple[int, ...]
+    tids: tuple[int, ...]
+    class Answer(_Packet):
+        tids: tuple[int, ...]
+
+class Prune(_Packet):
+    step: int
+    tids: tuple[int, ...]
+    class Answer(_Packet): ...
+
+class PrunedUpTo(_Packet):
+    step: int
+    stop: int
+
+class PruningWanted(_Packet): ...
+
 class AdoptPolicies(_Packet):
     policies: Policies
     class Answer(_Packet): ...

@@ -1,11 +1,11 @@
 """A disk: what of an engine outlives the process that used it."""
 import os
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from copy import deepcopy
 from functools import wraps
 
 from ..cluster.placement import UNPARTITIONED
-from ..storage.engine.interface import COPIED, METHODS, EngineError, Space
+from ..storage.engine.interface import COPIED, METHODS, BrokenData, EngineError, Space
 from ..storage.engine.memory import MemoryEngine
 from ..storage.engine.sqlite import SqliteEngine
 
@@ -38,6 +38,15 @@ class Failing:
             self._planted = 'planted failure'
         if self._planted:
             raise DiskFailure(self._planted)
+
+    def prune(self, tids):
+        """Keep the metadata for the oracles."""
+        with self.disk.unobserved():
+            for tid in tids:
+                with suppress(BrokenData):
+                    for it in self.transactions(tid, tid + 1, UNPARTITIONED, (0,), 1, 1)[0]:
+                        self.disk.pruned.add((it.tid, it.ttid, it.oids))
+        super().prune(tids)
 
     def commit(self):
         if self.calls + 1 == self._fail_at and self.disk.rnd.random() < .5:
@@ -119,6 +128,7 @@ class Disk:
         self.copy_knows = None      # what `knows()` was then
         self.fills_at = None        # the call of the engine at which it becomes full
         self.on_commit = None       # function(is_done), called just before and after each commit
+        self.pruned = set()         # (tid, ttid, oids) of all metadata that was ever pruned
         self.engine = None
         self._begin()
 

@@ -4,7 +4,7 @@ from bisect import bisect_right
 
 from ..cluster.ids import term_of
 from ..cluster.timelines import is_removed, was_removed
-from . import packs
+from . import packs, pruning
 from .application import attempt_of, unpack
 from .history import ABORTED, COMMITTED, OPEN
 
@@ -131,7 +131,8 @@ def _was_deleted(past, oid):
 def listed(history, past):
     """An iteration has given all that there is, and the history of an object too."""
     for client, start, stop, transactions, records in history.chunks:
-        expected = {tid: it for tid, it in past.transactions.items() if start <= tid < stop}
+        expected = {tid: it for tid, it in past.transactions.items() if start <= tid < stop
+                    and (tid not in past.pruned or tid in transactions)}
         if transactions != expected:
             yield 'from %d to %d %s has listed %s, where there are %s' % (
                 start, stop, client, *_differences(transactions, expected))
@@ -288,7 +289,7 @@ def sound(history, past, workloads):
 
 ORACLES = (durable, atomic, whole_blobs, no_zombies, snapshot, current, listed, ordered,
            in_real_time, no_lost_update, conflicts_are_true, syncs_are_true, truncated,
-           equal_replicas, nothing_left_over, packs.packed)
+           equal_replicas, nothing_left_over, packs.packed, pruning.pruned)
 
 
 def judge(history, past, workloads):

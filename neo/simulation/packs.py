@@ -1,7 +1,7 @@
 """Packs: who orders them, and what may be gone because of them.
 
-Metadata of transactions stay, and so it is known what there was: for all that clients were told
-before, that is put back; and what is gone has to be just what the last pack is about.
+The metadata of transactions, pruned or not (pruning.py), shows what there was.  That is put back
+for the oracles, and what is gone has to be exactly what the last pack removes.
 """
 from ..client.exception import NEOStorageError, RequestRefused
 from ..protocol.types import NO_PACK

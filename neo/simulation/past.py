@@ -26,6 +26,8 @@ class Past:
         self.cuts = ()              # of the table
         self.pack = NO_PACK         # likewise
         self.packed = set()         # (oid, tid) of what that has removed, once it is put back
+        self.prunable = 0           # `pruned` of the table
+        self.pruned = set()         # tids whose metadata is gone, and was put back here
         self.different = []         # complaints: cells of one row that do not hold the same
         self.left_over = []         # complaints: what is of rows that are not there
         self.strange = set()        # tids of Strangers: nothing else is told of these
@@ -41,7 +43,7 @@ class Past:
 def read_past(table, engines, strangers=None):
     """Collect a Past from `{storage id: engine}`, and compare the cells of each row."""
     past = Past()
-    past.cuts, past.pack = table.cuts, table.last_pack
+    past.cuts, past.pack, past.prunable = table.cuts, table.last_pack, table.pruned
     placement = table.placement
     for row in range(table.partitions):
         contents = {storage: _row(engines[storage], placement, row)

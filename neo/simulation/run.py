@@ -66,6 +66,7 @@ SLICE = 300                     # rows
 # Connections to who died silently are found to be broken, and attempts to connect time out.
 NOTICE = PING_INTERVAL + CONNECT_TIMEOUT + RECONNECT_DELAY_MAX
 PAGES = .4                      # of those that are not aimed have them
+PRUNES = .6                     # of those with packs remove transaction metadata
 COPIES = .4                     # … where no operator is
 CACHES = .6                     # of those in which clients save their caches
 COLLECTING = .5                 # of those in which it can be
@@ -103,10 +104,11 @@ class Failed(Exception):
 class Run:
     """`overrides` of `Simulation` replace what the seed chooses; `seconds` is how long it is
     disturbed.  Where the faults are `aimed` (None: the seed decides), they are those of Ambush, and
-    the cluster is one in which they matter.  If the operator `truncates`, it does so often."""
+    the cluster is one in which they matter.  If the operator `truncates`, it does so often.
+    If the cluster `prunes` (None: the seed decides), packs remove transaction metadata."""
 
     def __init__(self, seed, show=None, seconds=None, faults=True, aimed=None, truncates=False,
-                 **overrides):
+                 prunes=None, **overrides):
         self.seed = seed
         rnd = self.rnd = Random('run %s' % seed)
         options = choose_cluster(rnd)
@@ -160,6 +162,10 @@ class Run:
         if self.operator is not None:
             self.operator.changes = rnd.random() < .6
         self.packer = Packer(sim, self.calm, rnd) if maybe(.4) else None
+        if prunes is None:              # planted bugs lie elsewhere
+            prunes = self.packer is not None and not (self.upgraded or options.get('nodes')) and (
+                Random('prunes %s' % seed).random() < PRUNES)
+        sim.policies = sim.policies._replace(prunes=prunes)
         references = Random('right %s' % seed)
         self.checks = Checks(sim, rnd, references if references.random() < REFERENCES
                              else None) if maybe(.3) else None
@@ -516,7 +522,7 @@ class Run:
             elif name[0] == 'M':
                 serving = node.serving
                 there = ((serving.transactions.finishing, serving.outcomes,
-                          not serving.packing.is_over() and 'a pack')
+                          not serving.pruning.is_over() and 'a pack')
                          if serving is not None
                          else (node.voter.primary is None and (node.phase, node.reason),))
             else:

@@ -11,7 +11,7 @@ from ..protocol.limits import AMOUNTS, CHANGES, LOCK_PATIENCE
 from ..protocol.types import NO_POLICIES, ClusterState
 from ..storage.node import Storage
 from ..storage.readers.reader import Reader
-from . import oracles
+from . import oracles, pruning
 from .again import Work
 from .application import Application
 from .disk import Disk
@@ -298,7 +298,9 @@ class Simulation:
 
     def past(self):
         """All that is committed, when nothing goes on."""
-        return read_past(self.primary().tables.in_force, self.engines(), self.strangers)
+        past = read_past(self.primary().tables.in_force, self.engines(), self.strangers)
+        pruning.put_back(past, [self.world.machines[name].disk for name in self.storage_names])
+        return past
 
     def judge(self, workloads=()):
         """Everything that is not as it should be, when nothing goes on."""

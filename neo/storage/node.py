@@ -5,8 +5,8 @@ from ..cluster.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
-from . import (activity, growth, masters, notes, reads, serve_clients, serve_master, shrinking,
-               undo, usage)
+from . import (activity, growth, masters, notes, reads, serve_clients, serve_master, serve_pruning,
+               shrinking, undo, usage)
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT, StorageBase
 from .commit.preparing import PREPARE, Preparing
@@ -18,6 +18,7 @@ from .engine.interface import LARGE_COMMIT, BrokenData
 from .full_disk import SPACE, Space
 from .masters import Masters
 from .pack_slices import PACK, PackSlices
+from .pruning import PRUNE, Pruner
 from .readers.publisher import Publisher
 from .replication import digests, links
 from .replication.blind_writes import BLIND, Blind
@@ -77,8 +78,10 @@ class Storage(StorageBase):
         self.links = links.Links(on_connected=lambda: self.filling.go_on(self))
         self.space = Space(self, transactions, conditions, cells, on_room=self._has_room)
         self.tombstones = Tombstones(self)
+        self.pruner = Pruner(self, transactions, damage, conditions, cells)
         self.packing = PackSlices(self, transactions, damage, conditions, cells, self.space,
-                                  self.tombstones, on_packed=lambda: self.filling.packed(self))
+                                  self.tombstones, on_packed=lambda: self.filling.packed(self),
+                                  on_emptied=self.pruner.add)
         self.repair = Repair(self, transactions, damage, conditions, cells, origins, self.links,
                              self.packing, on_change=lambda: self.filling.tell(self))
         self.blind = Blind(self, transactions, cells, self.silence)
@@ -94,7 +97,7 @@ class Storage(StorageBase):
             BLIND: self.blind.timer, UNCLAIMED: self.reservations.expire,
             SILENCE: self.silence.check, digests.COMPARED: self.compared.timer}
         self._slices = {PREPARE: self.preparing.slice, LEFTOVERS: self.cleanup.slice,
-                        PACK: self.packing.slice}
+                        PACK: self.packing.slice, PRUNE: self.pruner.slice}
 
     def _release(self, client, ttids):
         serve_clients.end_transactions(self, client, ttids)
@@ -217,6 +220,7 @@ class Storage(StorageBase):
         self.repair.stop()
         self.cleanup.stop()
         self.packing.stop()
+        self.pruner.stop()
         self.preparing.stop()
         self.draining, self.drain_request = False, None
         self.reservations.term_ends()
@@ -305,5 +309,6 @@ class Storage(StorageBase):
             self._timers[name]()
 
     handlers = handler_table(
+        serve_pruning,
         activity, digests, links, masters, notes, reads, serve_clients, serve_master, shrinking,
         growth, undo, usage, vitals)

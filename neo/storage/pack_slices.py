@@ -32,14 +32,16 @@ START = 0, 0                    # (oid, tid): before all revisions
 
 
 class PackSlices:
-    """`on_packed()` is called when more partitions have been packed."""
+    """`on_packed()` is called when more partitions have been packed.  `on_emptied(tids)` is
+    called when these transactions may have lost their last record; None stands for any."""
 
     def __init__(self, node: StorageBase, transactions: Transactions, damage: Damage,
                  conditions: Conditions, cells: Cells, space: Space, tombstones: Tombstones,
-                 on_packed: Callable[[], None]) -> None:
+                 on_packed: Callable[[], None],
+                 on_emptied: Callable[[Collection[int] | None], None]) -> None:
         self._node, self._transactions, self._damage = node, transactions, damage
         self._conditions, self._cells, self._space = conditions, cells, space
-        self._tombstones, self._on_packed = tombstones, on_packed
+        self._tombstones, self._on_packed, self._on_emptied = tombstones, on_packed, on_emptied
         self._reported: Pack | None = None      # to the primary, as finished
         self._reported_at = 0.0                 # the progress
         self._careful: int | None = None        # size of the next slice, after corrupt data
@@ -138,6 +140,7 @@ class PackSlices:
     # -- doing it -------------------------------------------------------------------------------
     def repaired(self, place: Place | None = None) -> None:
         """Pack again where corrupt data was in the way.  Without a `place`, it was anywhere."""
+        self._on_emptied(None if place is None else place[:1])
         if place is None:
             self._bases.forget_all()
         elif place[1] is not None:
@@ -208,6 +211,7 @@ class PackSlices:
         self._transactions.current.changed(packed.oids, None)
         self._tombstones.packed(self.pack.tid, packed.oids)
         self._removed += packed.removed
+        self._on_emptied(packed.tids)
         next: tuple[int, ...] | None = packed.next
         return next
 

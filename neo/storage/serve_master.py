@@ -173,6 +173,7 @@ def put_in_force(node, written):
         tell_changes(node, before, node.table)
     node.filling.table_in_force(node, before, node.table)
     node.packing.table_committed(node.table)
+    node.pruner.table_committed(before, node.table)
     node.cleanup.table_committed(before, node.table, any(
         member.id == node.id and member.left == Departure.REPLACED for member in written.members))
 

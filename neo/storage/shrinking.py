@@ -17,6 +17,7 @@ def shrink(node, peer, packet, request_id):
         node.want_slices(SHRINK)
     else:
         node.log('the database has no space to release')
+        node.engine.shrink(0)           # its log may still hold what was removed
     node.answer(peer, request_id, Shrink.Answer(
         'releasing %s' % size_text(unused) if unused else 'there is nothing to release'))
 

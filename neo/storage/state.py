@@ -61,6 +61,7 @@ class State:
         'packing': ((), (0, 0), 0),
         'pack_bases': (None, ()),       # see pack_bases.py: timeline, ((Pack, partitions)…)
         'pack_stage': (0, (), NO_PACK),     # likewise: stage, position and base of `packing`
+        'pruning': (None, 0, 0, 0, False),      # see pruning.py
         'passed': (),           # rows in which it had to leave something, as that was broken
         'marked': (),           # key of the last table in force under which undos were marked
         'unmarked': NO_PACK,    # the last types.Pack under an older release, which marks none
@@ -88,6 +89,7 @@ class State:
     packing: Any
     pack_bases: Any
     pack_stage: Any
+    pruning: Any
     marked: Any
     unmarked: Any
     cells_packed: Any

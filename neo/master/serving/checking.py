@@ -29,7 +29,7 @@ from ..members import Members
 from ..tables import Tables
 from .condemned_cells import Untouched, condemned
 from .departing_cells import Departures
-from .packing import Packing
+from .pruning import Pruning
 from .tids import Transactions
 
 CHECK = 'check'                 # timer
@@ -204,11 +204,11 @@ class Checking:
     have to stay for a comparison."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, announcements: Announcements,
-                 transactions: Transactions, packing: Packing, departures: Departures,
+                 transactions: Transactions, pruning: Pruning, departures: Departures,
                  on_change: Callable[[], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._announcements, self._transactions = announcements, transactions
-        self._packing, self._departures, self._on_change = packing, departures, on_change
+        self._pruning, self._departures, self._on_change = pruning, departures, on_change
         table = tables.in_force
         self._pack = table.last_pack    # as of which partitions are compared
         self._tasks = deque([Task(row, right, first, last, ordered=False)
@@ -276,7 +276,7 @@ class Checking:
 
     def read(self, rows: list[int]) -> None:
         """Scan these partitions: their corrupt records must be known before a copy is removed."""
-        if self._node.now >= self._rests_until and self._packing.is_over():
+        if self._node.now >= self._rests_until and self._pruning.is_over():
             queued = {task.row for task in self._all_tasks() if task.is_whole}
             readable, storages = self._tables.in_force.readable, self._members.storages
             self._tasks.extend([Task(row, ordered=False) for row in rows if row not in queued
@@ -318,7 +318,7 @@ class Checking:
             table, storages = self._tables.in_force, self._members.storages
             peers = {id: storages[id] for id in table.readable[task.row] if id in storages}
             # Below, copies differ until all are packed.
-            start = 0 if self._packing.is_over() else table.last_pack.last + 1
+            start = 0 if self._pruning.is_over() else table.last_pack.last + 1
             self._in_part |= task.ordered and start > task.start
             start = max(task.start, start)
             last = min(task.last, self._transactions.last_told)

@@ -29,6 +29,7 @@ from .tids import Transactions
 
 if TYPE_CHECKING:
     from ..node import Master
+    from .pruning import Pruning
 
 DONE = 1000                     # thousandths
 COLLECTS = 'packs remove unreferenced objects'
@@ -41,16 +42,18 @@ class Packing:
     """Runs the packs of one term.  `is_replicating()` returns whether replication advances."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 blocking: BlockingClients, is_replicating: Callable[[], bool]) -> None:
+                 blocking: BlockingClients, is_replicating: Callable[[], bool],
+                 pruning: Callable[[], 'Pruning']) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking = transactions, blocking
-        self._is_replicating = is_replicating
+        self._is_replicating, self._pruning = is_replicating, pruning
         table = tables.in_force
         self._due = table.packed > packed_so_far(table.last_pack)   # the next table with a pack
         self._packed = table.packed     # according to the committed table
         self._since = table.key         # the first table of this term with that value
         self._upto: int | None = None   # the last tid given when all clients knew of the pack
         self._collected = 0             # up to where nothing refers to what was collected
+        self._prunes = False            # an order waits for `pruned` to be raised
         self._undos: dict[Peer, TableKey] = {}      # by client: see TableTaken
         self._progress: dict[Peer, PackProgress] = {}
         self._first: dict[Peer, tuple[float, int]] = {}     # the first report: when, and `done`
@@ -73,6 +76,7 @@ class Packing:
         self._claimed_until = self._node.now + CLAIM    # its next step may follow
         self._collected = max(self._collected, packet.collected)
         self._orders[peer, request_id] = None
+        self._prunes |= packet.tid > 0  # an order up to 0 only waits
         self.advance()
 
     def start_automatic(self, tid: int) -> None:
@@ -121,6 +125,8 @@ class Packing:
         """Advance the pack after clients took a table, commits ended, or storages progressed."""
         if self._collected > self._tables.newest.last_pack.collected and self.is_over():
             self._due = True            # once more, for what was collected since
+        if self._prunes and self.is_over():
+            self._prunes, self._due = False, self._pruning().is_behind(self._tables.newest)
         if not self._due:
             self._answer()
         elif self._tables.pending or not self._is_known():
@@ -129,8 +135,9 @@ class Packing:
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
         else:
             self._due, self._upto = False, None
-            self._tables.write(self._tables.newest.with_pack(
-                self._transactions.last_told, self._collected))
+            self._prunes = False
+            self._tables.write(self._pruning().raised(self._tables.newest.with_pack(
+                self._transactions.last_told, self._collected)))
 
     def _is_known(self) -> bool:
         """Return whether no client that is unaware of the pack can still undo anything."""
@@ -158,6 +165,10 @@ class Packing:
         table = self._tables.in_force
         if self._due or self._tables.newest.last_pack != table.last_pack:
             return False
+        return self._tables.newest.pruned == table.pruned and self.has_run()
+
+    def has_run(self) -> bool:
+        """Return whether all connected storages have finished the committed pack."""
         return all(it.done == DONE for it in self.progress())
 
     def progress(self) -> tuple[Progress, ...]:
@@ -180,7 +191,7 @@ class Packing:
         return int((self._node.now - since) * (DONE - done) / (done - then))
 
     def _answer(self) -> None:
-        if self._orders and self.is_over():
+        if self._orders and self._pruning().is_over():
             orders, self._orders = self._orders, {}
             removed = _removed(self.progress())
             node = self._node
@@ -265,5 +276,6 @@ def set_pack_gc(master: 'Master', peer: Peer, packet: SetPackGc, request_id: int
 def pack_advanced(master: 'Master', peer: Peer, packet: PackProgress, request_id: int) -> None:
     if master.serving is not None:      # otherwise the cluster does not serve any more
         master.serving.packing.advanced(peer, packet)
+        master.serving.pruning.advance()
         if master.serving.packing.is_over():
             master.serving.checking.resume()

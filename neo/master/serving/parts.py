@@ -23,7 +23,7 @@ from .outcomes import Outcomes
 from .packing import PACK, Packing
 from .pending_commands import PendingCommands
 from .policies import PolicyPart
-from .pruning import Pruning
+from .pruning import PRUNE, Pruning
 from .reachability import REACH, Reachability
 from .rebuilding import Rebuilding
 from .replication import FILL, Replication
@@ -41,6 +41,7 @@ class Serving:
     """The parts of one term, connected to those of the master that creates it.  `last_told` is the
     highest acknowledged tid, and `last_given` the highest one that was chosen."""
 
+    pruning: Pruning
     replication: Replication                # needed by parts that are created earlier
 
     def __init__(self, master: 'Master', last_told: int, last_given: int, next_oid: int) -> None:
@@ -72,9 +73,11 @@ class Serving:
             on_change=self._reachability_changed)
         self.departures = Departures(tables)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
-                               is_replicating=lambda: self.replication.is_advancing())
-        self.pruning = Pruning(self.packing)
-        self.checking = Checking(node, members, tables, announcements, transactions, self.packing,
+                               is_replicating=lambda: self.replication.is_advancing(),
+                               pruning=lambda: self.pruning)
+        self.pruning = Pruning(node, members, tables, transactions, self.holds, self.packing,
+                               on_over=self._pruned)
+        self.checking = Checking(node, members, tables, announcements, transactions, self.pruning,
                                  self.departures, on_change=lambda: self.replication.settle())
         self.last_copies = LastCopies(members, tables, storages, self.checking, self.departures)
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
@@ -107,6 +110,7 @@ class Serving:
         self.policies.append(self.rebuilding)
 
         self.timers = {
+            PRUNE: self.pruning.timer,
             IDLE: self._poll_clients, FILL: self.replication.taken, PACK: self.packing.advance,
             CHECK: self.checking.timer, MEND: self.checking.repair, REACH: self.reachability.timer}
 
@@ -124,6 +128,10 @@ class Serving:
         if master.truncations or self.standby.is_starting:
             return 'a command'
         return 'replication' if self.replication.is_advancing() else ''
+
+    def _pruned(self) -> None:
+        self.packing.advance()
+        self.checking.resume()
 
     def _poll_clients(self) -> None:
         self.blocking.poll(self.kept_cells.waits_for(), self.packing.waits_for(),
@@ -147,6 +155,7 @@ class Serving:
         self.confirmation.renew()
         self.replication.table_changed()
         self.packing.table_changed()
+        self.pruning.advance()
         self.checking.table_changed()
         self.retiring.advance()
         self.settle_masters()
@@ -164,6 +173,7 @@ class Serving:
         if peer.kind == NodeKind.STORAGE:
             self.replication.left(peer)
             self.packing.left(peer)
+            self.pruning.advance()
             self.rebuilding.review_soon()
         elif peer.kind == NodeKind.CLIENT:
             self.holds.lost(peer)
@@ -190,6 +200,7 @@ class Serving:
         self.confirmation.give_up()
         self.reachability.give_up()
         self.checking.give_up()
+        self.pruning.give_up()
         self.commands.give_up()
         self.standby.give_up()
         for part in self.policies:

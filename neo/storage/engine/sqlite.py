@@ -326,7 +326,7 @@ class SqliteEngine(SqlEngine):
         if not self._unused():
             if not self._changed:
                 # The file ends there only when the log has been copied to it.
-                self._empty_log()
+                self._cut_log()
             return self._changed
         if not self._space.is_covered():
             return False
@@ -362,6 +362,14 @@ class SqliteEngine(SqlEngine):
             self._write_files('PRAGMA wal_checkpoint(PASSIVE)')
         else:
             self._write_shared(self._log.checkpoint)
+        self._large_log = 0
+
+    def _cut_log(self):
+        """Also discard the old pages in the log, which may hold pruned metadata."""
+        if self._log is None:
+            self._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
+        else:
+            self._write_shared(self._log.empty)
         self._large_log = 0
 
     def _write_shared(self, write):
@@ -420,8 +428,8 @@ def _connect(path, settings, wait, shared=False):
         execute('PRAGMA synchronous = %s' % settings['synchronous'])
         execute('PRAGMA cache_size = %d' % int(settings['cache_size']))
         execute('PRAGMA temp_store = MEMORY')
-        # Else what is removed would be written over first, at the cost of its bytes.
-        execute('PRAGMA secure_delete = OFF')
+        # Erase deleted rows only in pages that are written anyway.  `shrink` drops the free pages.
+        execute('PRAGMA secure_delete = FAST')
         execute('PRAGMA journal_size_limit = %d' % LOG_KEPT)
         page_size, = execute('PRAGMA page_size').fetchone()
         execute('PRAGMA wal_autocheckpoint = %d' % (CHECKPOINT_AFTER // page_size))

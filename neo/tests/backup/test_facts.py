@@ -144,9 +144,9 @@ def test_through_a_filestorage_and_back(site: Site) -> None:
     restored = site.directory / 'Restored.fs'
     assert 'pack-gc false' in succeeds('--restore', site.folder, '--to-filestorage', restored,
                                        '-b', site.directory / 'restored')
-    for file in path, restored:
+    for file, start in (path, 'p '), (restored, 'pp '):     # the backup precedes the pruning
         with closing(FileStorage(str(file), read_only=True)) as storage:
-            assert [it.status for it in storage.iterator()][:3] == ['p', 'p', ' ']
+            assert ''.join([it.status for it in storage.iterator()]).startswith(start)
     with Cluster() as other:
         for more in (), ('--verify',):
             status, _, said = neomigrate('-s', restored, '-b', site.directory / 'restored', '-d',

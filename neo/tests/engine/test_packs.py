@@ -232,3 +232,22 @@ def test_transactions_without_records_can_be_found_and_pruned(engine):
     engine.prune([20, 25, 30])
     assert [it.tid for it in all_transactions(engine)[0]] == [10]
     assert engine.tid_of(20) is None
+
+
+@pytest.mark.parametrize('shared', [False, True])
+def test_pruned_metadata_leaves_the_files_with_a_shrink(tmp_path, shared):
+    engine, rnd = SqliteEngine(str(tmp_path / 'data.sqlite'), shared=shared), random.Random(1)
+    gone = sorted(rnd.sample(range(1, 2001), 1600))
+    for tid in range(1, 2001):
+        user = b'<gone>' if tid in gone else b'<kept>'
+        add(engine, tid, tid, [metadata(user=user, description=user * rnd.choice([0, 9, 9, 2000]))])
+    engine.commit()
+    for part in gone[::2], gone[1::2]:
+        engine.prune(part)
+        engine.commit()
+    while engine.shrink(100):
+        engine.commit()
+    content = b''.join([it.read_bytes() for it in tmp_path.iterdir() if 'reserve' not in it.name])
+    engine.close()
+    # SQLite can leave a fragment behind when it moves a row to another page.
+    assert content.count(b'<gone>') < 100 and content.count(b'<kept>') >= 400

@@ -360,6 +360,7 @@ def backup(cluster, folder):
 def test_backups_and_a_pack(cluster, tmp_path):
     """After it, one in a new folder is needed, and who makes them is told."""
     first, second = tmp_path / 'first', tmp_path / 'second'
+    assert cluster.ctl('set', 'pack-metadata', 'false')[1] == 0     # else --quick sees no change
     db = ZODB.DB(open_storage(cluster))
 
     def change():

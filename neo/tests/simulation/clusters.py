@@ -122,7 +122,7 @@ def whole(sim: Any, *names: str) -> None:
     assert all(content(sim, name) == sim.expected for name in names) and not sim.judge()
 
 
-def broken(sim: Any, name: str, tid: int, oid: int) -> None:
+def broken(sim: Any, name: str, tid: int, oid: int | None) -> None:
     sim.world.machines[name].disk.engine.broken.add((tid, oid))
 
 

@@ -14,8 +14,8 @@ from neo.master.serving.tids import Finishing, Transactions
 from neo.master.starting.in_doubt import Locked
 from neo.master.starting.verification import Verification
 from neo.master.tables import Tables
-from neo.protocol.packets import (Digest, Finish, GiveWay, Lock, NodesChanged, RequestTerm,
-                                  PrepareUndo, ReserveOids, Settle, TableChanged, Vote,
+from neo.protocol.packets import (Digest, FindRecorded, Finish, GiveWay, Lock, NodesChanged,
+                                  RequestTerm, PrepareUndo, ReserveOids, Settle, TableChanged, Vote,
                                   WhatBecameOf)
 from neo.protocol.types import MAX_ID, ClusterState, NodeKind, Unfinished
 from neo.storage import serve_master, undo
@@ -557,6 +557,11 @@ class PackedOnlyOnce(Storage):
         self.packing.__class__ = PackingOnlyOnce
 
 
+@handles(FindRecorded, sender=MASTER)
+def vouch_for_nothing(node, peer, packet, request_id):
+    node.answer(peer, request_id, FindRecorded.Answer(()))
+
+
 # -- the operator knows which copy is right, and nobody listens ----------------------------------
 class Disbelieving(Checking):
 
@@ -672,6 +677,7 @@ PLANTS = {
         'reader': with_word(shared.HIDDEN_FROM, lambda reader: MAX_ID)},
     'what is current as of a pack goes': {'storage': PackedTooFar},
     'what is filled after a pack is not packed': {'storage': PackedOnlyOnce},
+    'a transaction with a record is pruned': {'storage': with_handler(Storage, vouch_for_nothing)},
     'an undo deletes': {'storage': WithoutPointers},
     'an undo loses later changes': {'storage': with_undone(same=True)},
     'a digest is of more than the content': {'storage': with_handler(
@@ -731,6 +737,9 @@ AIMED = {
 
 # Those that show only after a truncation.
 TRUNCATED = {'read-ahead is kept across a truncation', 'a reader ignores hidden ranges'}
+
+# Those that show only where packs remove transaction metadata.
+PRUNED = {'a transaction with a record is pruned'}
 
 # Seeds that have found those for which it takes many: they are tried first.  When the code changes,
 # it may take longer again.

@@ -7,13 +7,13 @@ import pytest
 from neo.simulation.run import Run
 
 from . import plants
-from .plants import AIMED, LIKELY, PLANTS, TRUNCATED
+from .plants import AIMED, LIKELY, PLANTS, PRUNED, TRUNCATED
 
 
 @pytest.mark.parametrize('bug', PLANTS)
 def test_a_planted_bug_is_found(bug):
     for seed in (LIKELY.get(bug, 1), *range(1, 201)):
-        violations = Run(seed, nodes=PLANTS[bug], aimed=bug in AIMED,
+        violations = Run(seed, nodes=PLANTS[bug], aimed=bug in AIMED, prunes=bug in PRUNED,
                          truncates=bug in TRUNCATED)().violations
         if violations:
             # An oracle has found it, and not the interpreter.

@@ -44,7 +44,7 @@ def test_all_that_is_new_is_thought_of() -> None:
             'restoring', 'run', 'policies', 'pruned', 'rebuild', 'maintenance'}
     assert Cut._fields[5:] == ('term', 'packed')
     assert State.NAMES.keys() - OBSTACLES.keys() == {'origins', 'passed', 'marked', 'unmarked'} | {
-        'behind', 'pack_bases', 'pack_stage',
+        'behind', 'pack_bases', 'pack_stage', 'pruning',
         'format', 'cluster', 'cluster_id', 'history', 'identity', 'id', 'partitions', 'term',
         'candidate', 'table', 'members', 'in_force', 'oid_mark', 'leftovers', 'corrupted',
         'claimed', 'packed', 'packing', 'cells_packed', 'cells'}
