@@ -16,6 +16,12 @@ FIGURES: dict[str, str] = {
     'maintenance_seconds': 'Time until the maintenance of the node expires',
 
     # check-every
+    'check_progress_percent': 'Estimated progress of the running pass of check-every',
+    'check_command_progress_percent': 'Estimated progress of the running neoctl check',
+    'check_last_pass_timestamp_seconds': 'When the last pass of check-every finished',
+    'check_repaired_partitions': 'Partitions in which the last pass repaired records',
+    'check_unrepaired_partitions': 'Partitions with damage that the last pass could not repair',
+    'check_incomplete_partitions': 'Partitions of which the last pass could not read all copies',
 
     # keep-history
     'automatic_packs': 'Automatic packs that this primary has started',

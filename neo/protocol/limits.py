@@ -171,8 +171,12 @@ FILL_BUSY = 5.0
 # Records of one transaction that an iterator puts in the order in which they were stored; those of
 # a larger one come by oid, as storages have them.
 ITERATION_MEMORY = 32 * MiB
-# Rows are compared for so much of the time.
+# A single partition is compared for so much of the time; several follow `background-share`.
 CHECK_SHARE = 0.3
+# Transactions whose records a storage looks for at once (about 10 ms).
+FOUND_AT_ONCE = 200
+# Records that a storage is told to fetch at once: well below the number that it can list.
+OUTVOTED_AT_ONCE = 50
 # Objects of a transaction to be undone that a storage looks up at once (about 5 ms), and such
 # requests of one client that are on their way.
 UNDO_OBJECTS = 500

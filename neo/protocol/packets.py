@@ -5,20 +5,21 @@ On one connection, packets arrive in the order in which they were sent; several 
 depend on this.
 """
 from .declare import packet, request
-from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES,
-                     MAX_NOTES, MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, PRUNED_AT_ONCE,
-                     RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT, SWEEP_KEYS, TOMBSTONE_SEGMENTS,
-                     UNDO_OBJECTS, VOTE_TIMEOUT)
+from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, LOADS_AT_ONCE,
+                     MAX_MASTERS, MAX_NODES, MAX_NOTES, MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES,
+                     OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT,
+                     SWEEP_KEYS, TOMBSTONE_SEGMENTS, UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
-                    DiskUse, Durations, EncodingType, ErrorCodeType, Filling, Found, HoldKindType,
-                    Imported, Label, Lag, LastRevision, List, Loaded, Machine, MasterId, Member,
-                    Metadata, Name, New, NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid,
-                    Optional, Origin, Pack, Packing, Part, Policies, PolicyStatus, ProtectionType,
-                    Record, RecordPosition, Revision, RowCopy, RowTid, Rows, Session, SlowOperation,
-                    Span, Spent, StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal,
-                    Table, TableKey, Term, Text, Tid, Time, TombstoneSegment, Trail, Ttid, Undone,
-                    Unfinished, Unreached, Upstream, Uuid, Vitals)
+                    DiskUse, Durations, EncodingType, Entry, ErrorCodeType, Filling, Found,
+                    HoldKindType, Imported, Label, Lag, LastRevision, List, Loaded, Machine,
+                    MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType, Note,
+                    ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, Policies,
+                    PolicyStatus, ProtectionType, Record, RecordPosition, Revision, RowCopy,
+                    RowDigest, RowTid, Rows, Session, SlowOperation, Span, Spent, StorageActivity,
+                    StorageId, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Term, Text,
+                    Tid, Time, TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached,
+                    Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -1238,6 +1239,52 @@ class SetMaintenance:
 
 
 # -- continuous checks ----------------------------------------------------------------------
+@request(code=270, route='master -> storage', since=3)
+class DigestRows:
+    """Like `Digest`, for several partitions in one pass.  The digests of consecutive ranges add up,
+    modulo 2^128, to that of the whole range.  With `measures`, also return the database's size."""
+    rows: Rows
+    metadata: Bool
+    start: RecordPosition
+    stop: RecordPosition
+    measures: Bool
+
+    class Answer:
+        digests: List(RowDigest, MAX_PARTITIONS)    # of the partitions with anything in the range
+        corrupt: Rows               # partitions with something unreadable in the range
+        next: RecordPosition
+        read: Count                 # bytes
+        size: Count                 # bytes; 0 unless it was requested
+        share: Part                 # of its time that the storage gives to background work
+
+
+@request(code=271, route='master -> storage', since=3)
+class ListEntries:
+    """Return a digest of each record, or of each transaction's `metadata`, in a range that one
+    answer to `Digest` has covered."""
+    row: Count
+    metadata: Bool
+    start: RecordPosition
+    stop: RecordPosition
+
+    class Answer:
+        entries: List(Entry)
+
+
+@request(code=272, route='master -> storage', since=3)
+class FindRecords:
+    """Return those of these transactions that have a record in a readable partition."""
+    tids: List(Tid, FOUND_AT_ONCE)
+
+    class Answer:
+        tids: List(Tid, FOUND_AT_ONCE)
+
+
+@packet(code=273, route='master -> storage', since=3)
+class Outvoted:
+    """Fetch these records (without an oid: metadata) from the other copies.  Most of them agree on
+    each, and this storage lacks it or has something else."""
+    places: List(RecordPosition, OUTVOTED_AT_ONCE)
 
 
 # -- automatic packs ------------------------------------------------------------------------

@@ -2,12 +2,12 @@
 from typing import Any, ClassVar, dataclass_transform
 
 from .types import (Address, Backup, BackupAge, Ballot, CheckedRow, Conflicts, Copies, DiskShortage,
-                    DiskUse, Durations, Filling, Found, Imported, Lag, LastRevision, Loaded, Member,
-                    Metadata, NodeInfo, Note, ObjectSerial, Origin, Pack, Packing, Policies,
-                    PolicyStatus, Record, RecordPosition, Revision, RowCopy, RowTid, SlowOperation,
-                    Span, Spent, StorageActivity, StoredMetadata, StoredRecord, Subtotal, Table,
-                    TableKey, TombstoneSegment, Type, Undone, Unfinished, Unreached, Upstream,
-                    Vitals)
+                    DiskUse, Durations, Entry, Filling, Found, Imported, Lag, LastRevision, Loaded,
+                    Member, Metadata, NodeInfo, Note, ObjectSerial, Origin, Pack, Packing, Policies,
+                    PolicyStatus, Record, RecordPosition, Revision, RowCopy, RowDigest, RowTid,
+                    SlowOperation, Span, Spent, StorageActivity, StoredMetadata, StoredRecord,
+                    Subtotal, Table, TableKey, TombstoneSegment, Type, Undone, Unfinished,
+                    Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -710,6 +710,36 @@ class SetMaintenance(_Packet):
     seconds: int
     class Answer(_Packet):
         message: str
+
+class DigestRows(_Packet):
+    rows: tuple[int, ...]
+    metadata: bool
+    start: RecordPosition
+    stop: RecordPosition
+    measures: bool
+    class Answer(_Packet):
+        digests: tuple[RowDigest, ...]
+        corrupt: tuple[int, ...]
+        next: RecordPosition
+        read: int
+        size: int
+        share: int
+
+class ListEntries(_Packet):
+    row: int
+    metadata: bool
+    start: RecordPosition
+    stop: RecordPosition
+    class Answer(_Packet):
+        entries: tuple[Entry, ...]
+
+class FindRecords(_Packet):
+    tids: tuple[int, ...]
+    class Answer(_Packet):
+        tids: tuple[int, ...]
+
+class Outvoted(_Packet):
+    places: tuple[RecordPosition, ...]
 
 class HoldHistory(_Packet):
     kind: int

@@ -548,6 +548,10 @@ RecordPosition.place = property(
 OidRange = Struct('OidRange', """Consecutive oids; both ends are included.""", first=Oid, last=Oid)
 TombstoneSegment = Struct('TombstoneSegment', """Packs may have removed deletions of these objects,
 none of them above `tid`.""", tid=Tid, ranges=List(OidRange, limits.TOMBSTONE_RANGES))
+RowDigest = Struct('RowDigest', """The digest of a range of one partition.""",
+                   row=Count, digest=Checksum)
+Entry = Struct('Entry', """The digest of a record or, without `oid`, of a transaction's
+metadata.""", tid=Tid, oid=Optional(Oid), digest=Checksum)
 CheckedRow = Struct('CheckedRow', """A partition to check (None: all), and the storage whose copy is
 authoritative (None: the majority decides).""", row=Optional(Count), reference=Optional(NodeId))
 

@@ -748,6 +748,27 @@ class TombstoneSegment(NamedTuple):
     @staticmethod
     def as_version(version: int, value: TombstoneSegment) -> Any: ...
 
+class RowDigest(NamedTuple):
+    row: int
+    digest: bytes
+    @staticmethod
+    def of(value: Any) -> RowDigest: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> RowDigest: ...
+    @staticmethod
+    def as_version(version: int, value: RowDigest) -> Any: ...
+
+class Entry(NamedTuple):
+    tid: int
+    oid: int | None
+    digest: bytes
+    @staticmethod
+    def of(value: Any) -> Entry: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Entry: ...
+    @staticmethod
+    def as_version(version: int, value: Entry) -> Any: ...
+
 class CheckedRow(NamedTuple):
     row: int | None
     reference: str | None

@@ -11,6 +11,13 @@ NAMING = .7                     # of the orders name copies as right, if any do 
 NAMED = .7                      # … in so many rows
 
 
+def check_continuously(sim, rnd):
+    """Create the cluster with `check-every`, and with pages that a pass gets through in time."""
+    sim.policies = sim.policies._replace(check_every=rnd.choice([2, 5, 15]))
+    sim.amounts = sim.amounts._replace(fill_rows=max(sim.amounts.fill_rows, 20),
+                                       fill_chunk=max(sim.amounts.fill_chunk, 10_000))
+
+
 class Checks:
     """Its machine is added to a Simulation.  `references` chooses copies that are named as right;
     None: it names none."""

@@ -66,9 +66,8 @@ class Damage:
         """Return whether another copy may be dropped because these were verified; they cannot know
         about later corruption."""
         serving = primary.serving
-        current = serving.checking.current
         return (serving.departures.were_read(row, primary.tables.newest.rows[row])
-                or current is not None and current.task.row == row)
+                or serving.checking.is_comparing(row))
 
     def _runs(self, name: str, ids: Collection[str]) -> bool:
         node = self.sim.world.node(name)

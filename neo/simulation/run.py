@@ -31,7 +31,7 @@ from . import oracles
 from .ambush import Ambush
 from .application import load
 from .calm import Calm
-from .checks import Checks
+from .checks import Checks, check_continuously
 from .choices import choose_cluster, choose_contested, choose_readers, choose_run
 from .collecting import Collecting
 from .copying import Copies
@@ -177,6 +177,8 @@ class Run:
         self.damage = self._choose_damage(Random('damage %s' % seed), aimed)
         self.rebuilds = None if aimed or options.get('nodes') else self._choose_rebuilds(
             Random('rebuilds %s' % seed))
+        if not (aimed or self.upgraded or options.get('nodes')):
+            self._choose_continuous_check(Random('check-every %s' % seed))
         books = Random('books %s' % seed)
         if not aimed and books.random() < PAGES:
             self.workers.add(Pages(books))
@@ -231,6 +233,15 @@ class Run:
             self.checks = Checks(sim, rnd)
         damage = Damage(sim, rnd, moves)
         return (damage, self._lose_while_rows_move(moving)) if moves else (damage,)
+
+    def _choose_continuous_check(self, rnd):
+        """Set `check-every` in some runs.  Unless records are lost, it often replaces the
+        operator's checks, so that corrupt records are repaired without a command."""
+        if rnd.random() < (.7 if self.damage else .2):
+            check_continuously(self.sim, rnd)
+            self.sim.world.intact = len(self.damage) < 2
+            if len(self.damage) == 1 and rnd.random() < .7:
+                self.checks = None
 
     def _lose_while_rows_move(self, rnd):
         """Meanwhile uploads last, applications hang, and the operator knows which copies are right.

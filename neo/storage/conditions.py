@@ -8,6 +8,7 @@ from ..protocol.types import DiskShortage, ErrorCode, Protection
 
 PLACES = 1000                   # so many broken places are told apart
 BROKEN = 'corrupt data'         # condition
+INDEX = 'damaged index'         # condition
 
 
 class Conditions:
@@ -61,6 +62,12 @@ class Conditions:
         elif not is_named:
             self.tell()
         return Refused(ErrorCode.BROKEN_DATA, message)
+
+    def damaged_index(self, tid, oid):
+        """Report a record that one of the indexes lacks.  No repair in place is possible."""
+        if INDEX not in self._texts:
+            self.change(INDEX, 'an index of the database is damaged (object %#x at %#x), so reads'
+                        ' may be wrong: replace this storage with an empty one' % (oid, tid))
 
     def _tell_broken(self):
         count = len(self._broken)       # a damaged page has many, which need no line each

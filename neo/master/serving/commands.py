@@ -19,7 +19,7 @@ from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, K
 from ...protocol.types import CellState, CheckedRow, ClusterState, ErrorCode, NodeKind
 from ..announcements import ordered
 from . import departing_cells
-from .checking import Task
+from .checks.comparison import Task
 from .retiring import dismiss
 
 if TYPE_CHECKING:

@@ -276,6 +276,7 @@ def set_pack_gc(master: 'Master', peer: Peer, packet: SetPackGc, request_id: int
 def pack_advanced(master: 'Master', peer: Peer, packet: PackProgress, request_id: int) -> None:
     if master.serving is not None:      # otherwise the cluster does not serve any more
         master.serving.packing.advanced(peer, packet)
+        master.serving.turns.pack_advanced()
         master.serving.pruning.advance()
         if master.serving.packing.is_over():
             master.serving.checking.resume()

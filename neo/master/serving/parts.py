@@ -10,7 +10,10 @@ from ..past_cells import BEFORE_ALL
 from . import commands
 from .automatic_packs import AutomaticPacks
 from .blocking_clients import IDLE, BlockingClients
-from .checking import CHECK, MEND, Checking
+from .checking import CHECK, Checking
+from .checks.continuous import ContinuousCheck
+from .checks.findings import MEND, Findings
+from .checks.turns import Turns
 from .commits import Commits
 from .departing_cells import Departures
 from .holds import Holds
@@ -73,11 +76,14 @@ class Serving:
             on_change=self._reachability_changed)
         self.departures = Departures(tables)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
-                               is_replicating=lambda: self.replication.is_advancing(),
+                               is_replicating=lambda: self.replication.is_advancing()
+                               or self.turns.holds_pack(),
                                pruning=lambda: self.pruning)
         self.pruning = Pruning(node, members, tables, transactions, self.holds, self.packing,
                                on_over=self._pruned)
-        self.checking = Checking(node, members, tables, announcements, transactions, self.pruning,
+        self.turns: Turns = Turns(tables, self.packing)
+        self.findings = Findings(node, members, tables, announcements)
+        self.checking = Checking(node, members, tables, transactions, self.turns, self.findings,
                                  self.departures, on_change=lambda: self.replication.settle())
         self.last_copies = LastCopies(members, tables, storages, self.checking, self.departures)
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
@@ -108,11 +114,14 @@ class Serving:
                       self.last_copies, self.checking.read),
             self.reachability.bars, self.replication.settle)
         self.policies.append(self.rebuilding)
+        self.policies.append(ContinuousCheck(node, members, tables, transactions, master.notes,
+                                             self.turns, self.findings, self.checking,
+                                             master.amounts.fill_chunk))
 
         self.timers = {
             PRUNE: self.pruning.timer,
             IDLE: self._poll_clients, FILL: self.replication.taken, PACK: self.packing.advance,
-            CHECK: self.checking.timer, MEND: self.checking.repair, REACH: self.reachability.timer}
+            CHECK: self.checking.timer, MEND: self.findings.repair, REACH: self.reachability.timer}
 
     def _reachability_changed(self) -> None:
         self.replication.resume()

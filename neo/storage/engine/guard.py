@@ -3,10 +3,10 @@ from functools import wraps
 
 from .interface import METHODS
 
-READS = {'metadata_tids', 'missing', 'recorded', 'revisions',
-         'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history', 'last_oid',
-         'last_tid', 'load', 'locked', 'measure', 'outlines', 'records', 'small', 'space', 'tid_of',
-         'told', 'transactions', 'unused', 'possible_blobs'}
+READS = {'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history', 'last_oid',
+         'last_tid', 'load', 'locked', 'measure', 'metadata_tids', 'missing', 'outlines',
+         'possible_blobs', 'recorded', 'records', 'revisions', 'small', 'space', 'tid_of', 'told',
+         'transactions', 'unindexed', 'unused'}
 
 
 def guard(engine):

@@ -357,6 +357,11 @@ class Engine(ABC):
         given."""
 
     @abstractmethod
+    def unindexed(self, after, last, placement, rows):
+        """Return the `(tid, oid)` of a record of these partitions, after < (tid, oid) <= last, that
+        `records` finds but `load` would not, or None.  The caller bounds the range."""
+
+    @abstractmethod
     def earlier(self, before, count):
         """The tid that is `count` places before `before` among those of all metadata, hidden ones
         included, or the first one; None if there is none.  `count` is above 0."""

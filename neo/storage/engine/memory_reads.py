@@ -134,6 +134,9 @@ class MemoryReads(Engine):
         return found, (RecordPosition(*at) if at is not None and at != self._order[end - 1]
                        else after)
 
+    def unindexed(self, after, last, placement, rows):
+        return None                     # no disk can damage these indexes
+
     def objects(self, start, before, placement, rows, max_rows, max_bytes):
         rows, found, size = set(rows), [], 0
         for oid in self._oids[bisect_left(self._oids, start):]:

@@ -201,6 +201,8 @@ STATEMENTS = dict(
     # Of the first one of these, what stands in an index, so that the row is not read.
     first_record='SELECT tid, oid FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'
                  f" AND {OID_WANTED} ORDER BY tid, oid LIMIT 1",
+    # Not needed where the rows are stored in their primary key: every scan goes through it.
+    unindexed=None,
 )
 
 
@@ -226,7 +228,7 @@ class Dialect:
 
     def statements(self):
         return SimpleNamespace(**{
-            name: self.adapt(text) for name, text in (STATEMENTS | self.others).items()})
+            name: text and self.adapt(text) for name, text in (STATEMENTS | self.others).items()})
 
     def create(self):
         """The statements that make all tables."""

@@ -277,6 +277,11 @@ class SqlReads(Engine):
             return found, RecordPosition(found[-1].tid, found[-1].oid)
         return found, end and RecordPosition(*end)
 
+    def unindexed(self, after, last, placement, rows):
+        if self._sql.unindexed:
+            return self._execute(self._sql.unindexed,
+                                 (*after, *last, *oids_in(placement, rows))).fetchone()
+
     # -- all objects ----------------------------------------------------------------------
     def objects(self, start, before, placement, rows, max_rows, max_bytes):
         found, size, count, oid = [], 0, 0, None

@@ -31,7 +31,11 @@ class SqliteDialect(schema.Dialect):
         indexed_blobs=' UNION '.join([
             'SELECT oid FROM obj INDEXED BY obj_%s WHERE %s AND oid >= ?1 AND oid < ?2' % index
             for index in (('blobs', schema.BLOB), ('pointing', schema.POINTING))
-        ]) + ' ORDER BY oid LIMIT ?3')
+        ]) + ' ORDER BY oid LIMIT ?3',
+        unindexed='SELECT tid, oid FROM obj AS found INDEXED BY obj_tid_oid'
+                  f' WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?) AND {schema.OID_WANTED}'
+                  ' AND NOT EXISTS (SELECT 1 FROM obj INDEXED BY sqlite_autoindex_obj_1'
+                  ' WHERE oid = found.oid AND tid = found.tid AND +rowid = found.rowid) LIMIT 1')
 
     def create(self) -> Iterator[str]:
         yield from super().create()

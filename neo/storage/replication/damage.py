@@ -20,6 +20,7 @@ class Damage:
         self.asked: Place | None = None         # requested from other copies right now
         self.missing: dict[Place, set[str]] = {}        # storages that lack the record too
         self.hopeless: set[int] = set()         # partitions that cannot be repaired in place
+        self.outvoted: set[Place] = set()       # listed because most other copies differ there
         self.unnamed = set(node.state.unnamed)  # partitions with more damage than is listed
 
     def found(self, place: Place | None) -> bool:

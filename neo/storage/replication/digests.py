@@ -1,103 +1,201 @@
-"""What a storage says of its rows to the primary, which compares it with what others say."""
+"""The digests by which the primary compares this storage's copies with others
+(docs/design/copies.md)."""
+from collections import defaultdict
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Any, NamedTuple
+
 import msgpack
 
 from ...cluster.formatting import rows_text
-from ...cluster.node import Refused, handles
+from ...cluster.node import Node, Peer, Refused, handles
 from ...protocol.checksum import checksum
-from ...protocol.packets import Digest, FoundEqual
-from ...protocol.types import ClusterState, ErrorCode, NodeKind, RecordPosition
+from ...protocol.packets import Digest, DigestRows, FindRecords, FoundEqual, ListEntries, Outvoted
+from ...protocol.types import ClusterState, Entry, ErrorCode, NodeKind, RecordPosition, RowDigest
 from ..engine.interface import BrokenData
 from ..reads import not_readable
 from ..serve_master import obeyed
 
+if TYPE_CHECKING:
+    from ..node import Storage
+
+MASTER, RUNNING = NodeKind.MASTER, ClusterState.RUNNING
 NOTHING = checksum(b'')
 COMPARED = 'compared'           # timer
-QUIET = 10.0                    # seconds without a question, after which a check has ended
+QUIET = 10.0                    # seconds without a request, after which a check has ended
+OVERHEAD = 60                   # bytes that a row takes in the database besides its data, at least
+Range = Digest | DigestRows | ListEntries
 
 
 class Compared:
-    """For the log: which rows the primary compares with other copies."""
+    """Logs which partitions the primary compares one by one."""
 
-    def __init__(self, node):
+    def __init__(self, node: Node) -> None:
         self._node = node
-        self._rows = set()
+        self._rows: set[int] = set()
 
-    def asked(self, row):
+    def asked(self, row: int) -> None:
         if not self._rows:
             self._node.log('the primary is comparing partitions with other copies')
         self._rows.add(row)
         self._node.set_timer(COMPARED, self._node.now + QUIET)
 
-    def timer(self):
+    def timer(self) -> None:
         self._node.log('compared with other copies: %s', rows_text(sorted(self._rows)))
         self._rows = set()
 
 
-@handles(Digest, sender=NodeKind.MASTER, phase=ClusterState.RUNNING)
-def digest(node, peer, packet, request_id):
-    obeyed(node, peer)
-    if packet.row not in node.readable:
-        raise not_readable(node, packet.row)
-    # The primary asks for what was told, and has said before that it is.
-    if node.transactions.locked_below(_end(packet.stop)) is not None:
-        raise Refused(ErrorCode.NOT_READY, 'an earlier transaction is still locked')
-    if packet.start.tid <= node.table.last_pack.last and node.packing.lacks([packet.row]):
-        # What was in the way of a pack is mended, and others have removed more.
-        raise Refused(ErrorCode.NOT_READY, 'partition %d is still being packed' % packet.row)
+class Page(NamedTuple):
+    """The start of a range, as much as is read at once."""
+    content: list[Any]              # what is compared of each record, or each StoredMetadata
+    next: RecordPosition
+    size: int = 0                   # bytes
+    broken: BrokenData | None = None        # instead of any content
+
+
+@handles(Digest, sender=MASTER, phase=RUNNING)
+def digest(node: 'Storage', peer: Peer, packet: Digest, request_id: int) -> None:
+    page = _read(node, peer, packet, (packet.row,))
     node.compared.asked(packet.row)
-    answer = _metadata if packet.metadata else _records
-    try:
-        answer = answer(node, packet)
-    except BrokenData as error:
-        answer = _broken(packet, error.position)
-        if answer.broken:
-            node.conditions.broken(error)
-            answer.mends = node.damage.found(error.position)
+    if page.broken is None:
+        answer = Digest.Answer(
+            checksum(msgpack.packb(page.content)), len(page.content), False, page.next)
+    else:
+        place = page.broken.position
+        answer = Digest.Answer(NOTHING, int(place is not None), True, page.next,
+                               node.damage.found(place))
     node.answer(peer, request_id, answer)
 
 
-@handles(FoundEqual, sender=NodeKind.MASTER)
-def found_equal(node, peer, packet, request_id):
+@handles(DigestRows, sender=MASTER, phase=RUNNING)
+def digest_rows(node: 'Storage', peer: Peer, packet: DigestRows, request_id: int) -> None:
+    page, placement = _read(node, peer, packet, packet.rows), node.placement
+    ids = [it[0] for it in page.content]
+    rows = map(placement.of_tid, ids) if packet.metadata else placement.of_oids(ids)
+    sums: dict[int, int] = defaultdict(int)
+    for row, value in zip(rows, map(int.from_bytes, _digests(page))):
+        sums[row] += value
+    corrupt = (() if page.broken is None else packet.rows if page.broken.position is None
+               else (placement.of_place(*page.broken.position),))
+    node.answer(peer, request_id, DigestRows.Answer(
+        tuple([RowDigest(row, (value % (1 << 128)).to_bytes(16)) for row, value in sums.items()]),
+        corrupt, page.next, page.size, _size(node) if packet.measures else 0,
+        round(1000 * node.background_share)))
+
+
+@handles(ListEntries, sender=MASTER, phase=RUNNING)
+def list_entries(node: 'Storage', peer: Peer, packet: ListEntries, request_id: int) -> None:
+    page = _read(node, peer, packet, (packet.row,))
+    # A page that is full may end with the last entry of the range.
+    rest = page if page.next == packet.stop else _read(
+        node, peer, ListEntries(packet.row, packet.metadata, page.next, packet.stop), (packet.row,))
+    if page.broken or rest.broken or rest is not page and rest.content:
+        raise Refused(ErrorCode.NOT_READY, 'partition %d has changed in this range' % packet.row)
+    node.answer(peer, request_id, ListEntries.Answer(tuple([
+        Entry(it[0], None, value) if packet.metadata else Entry(it[1], it[0], value)
+        for it, value in zip(page.content, _digests(page))])))
+
+
+@handles(FindRecords, sender=MASTER, phase=RUNNING)
+def find_records(node: 'Storage', peer: Peer, packet: FindRecords, request_id: int) -> None:
+    obeyed(node, peer)
+    rows = node.readable.difference(node.state.passed)      # a pack has left records in those
+
+    def has_records(tid: int) -> bool:
+        try:
+            return bool(node.engine.records(tid, None, tid + 1, node.placement, rows, 1, 1)[0])
+        except BrokenData:
+            return False                # it may be one that a pack could not remove
+    node.answer(peer, request_id, FindRecords.Answer(tuple(filter(has_records, packet.tids))))
+
+
+@handles(Outvoted, sender=MASTER, phase=RUNNING)
+def outvoted(node: 'Storage', peer: Peer, packet: Outvoted, request_id: int) -> None:
+    obeyed(node, peer)
+    for tid, oid in packet.places:
+        if tid and node.placement.of_place(tid, oid) in node.readable:
+            node.repair.outvoted((tid, oid))
+
+
+@handles(FoundEqual, sender=MASTER)
+def found_equal(node: 'Storage', peer: Peer, packet: FoundEqual, request_id: int) -> None:
     node.origins.forget(packet.rows)
     node.repair.compared(set(packet.rows))
 
 
-def _metadata(node, packet):
+def _read(node: 'Storage', peer: Peer, packet: Range, rows: Collection[int]) -> Page:
+    """Read the start of the range, and list what is corrupt there.  Raises Refused."""
+    obeyed(node, peer)
+    if not node.readable.issuperset(rows):
+        raise not_readable(node, min(set(rows) - node.readable))
+    # The primary asks only for acknowledged transactions, and has unlocked them before.
+    if node.transactions.locked_below(_end(packet.stop)) is not None:
+        raise Refused(ErrorCode.NOT_READY, 'an earlier transaction is still locked')
+    if packet.start.tid <= node.table.last_pack.last and node.packing.lacks(rows):
+        # A record that was in the way of a pack is repaired, and other copies have removed more.
+        raise Refused(ErrorCode.NOT_READY, 'the pack of %s has not finished'
+                      % rows_text(sorted(rows)))
+    try:
+        return (_metadata if packet.metadata else _records)(node, packet, rows)
+    except BrokenData as error:
+        next = packet.stop
+        if error.position is not None:
+            tid, oid = error.position
+            next = RecordPosition(tid + 1, None) if oid is None else RecordPosition(tid, oid)
+            if next.place > packet.stop.place:
+                return Page([], packet.stop)
+        node.conditions.broken(error)
+        return Page([], next, broken=error)
+
+
+def _metadata(node: 'Storage', packet: Range, rows: Collection[int]) -> Page:
     found, next = node.engine.transactions(
-        packet.start.tid, packet.stop.tid, node.placement, (packet.row,), *_chunk(node))
-    return Digest.Answer(checksum(msgpack.packb(found)), len(found), False,
-                         packet.stop if next is None else RecordPosition(next, None))
+        packet.start.tid, packet.stop.tid, node.placement, rows, *_chunk(node))
+    size = sum([OVERHEAD + len(it.user) + len(it.description) + len(it.extension) + 8 * len(it.oids)
+                for it in found])
+    return Page(found, packet.stop if next is None else RecordPosition(next, None), size)
 
 
-def _records(node, packet):
+def _records(node: 'Storage', packet: Range, rows: Collection[int]) -> Page:
     start, stop = packet.start, packet.stop
-    found, next = node.engine.records(
-        *start, _end(stop), node.placement, (packet.row,), *_chunk(node))
+    found, next = node.engine.records(*start, _end(stop), node.placement, rows, *_chunk(node))
     last = stop.place
-    # Their data match their checksums: the engine has looked.
+    # The engine has verified their data against their checksums.
     content = [(oid, tid, encoding, sum, data is None, data_tid)
                for oid, tid, encoding, sum, data, data_tid in found if (tid, oid) <= last]
-    reached = next is None or len(content) < len(found) or next.place > last
-    return Digest.Answer(checksum(msgpack.packb(content)), len(content), False,
-                         stop if reached else next)
+    if next is None or len(content) < len(found) or next.place > last:
+        next = stop
+    if content:
+        _check_index(node, start.place, next.place, rows)
+    return Page(content, next, sum([OVERHEAD + len(it[4] or b'') for it in found[:len(content)]]))
 
 
-def _end(stop):
-    """The lowest tid that is wholly behind it."""
+def _check_index(node: 'Storage', after: tuple[int, int], last: tuple[int, int],
+                 rows: Collection[int]) -> None:
+    """Verify that loads, which use another index, find the records of this range."""
+    try:
+        place = node.engine.unindexed(after, last, node.placement, rows)
+    except BrokenData as error:
+        node.conditions.broken(error)
+    else:
+        if place is not None:
+            node.conditions.damaged_index(*place)
+
+
+def _digests(page: Page) -> list[bytes]:
+    return list(map(checksum, map(msgpack.Packer().pack, page.content)))
+
+
+def _size(node: 'Storage') -> int:
+    try:
+        return int(node.engine.measure()[1])
+    except BrokenData:
+        return 0
+
+
+def _end(stop: RecordPosition) -> int:
+    """Return the lowest tid that is entirely after this position."""
     return stop.tid if stop.after_oid is None else stop.tid + 1
 
 
-def _chunk(node):
+def _chunk(node: 'Storage') -> tuple[int, int]:
     return node.amounts.fill_rows, node.amounts.fill_chunk
-
-
-def _broken(packet, position):
-    """The answer for the one that is broken, if that can be known and is in the range."""
-    stop = packet.stop
-    if position is None:
-        return Digest.Answer(NOTHING, 0, True, stop)
-    tid, oid = position
-    next = RecordPosition(tid + 1, None) if oid is None else RecordPosition(tid, oid)
-    if next.place > stop.place:
-        return Digest.Answer(checksum(msgpack.packb([])), 0, False, stop)
-    return Digest.Answer(NOTHING, 1, True, next)

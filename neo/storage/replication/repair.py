@@ -5,7 +5,8 @@
     ask       all other reachable copies of the partition for their record at that place
     replace   the record, if theirs matches its checksum and is the same on all of them
 
-Until then, a reader of that record gets an error, and asks another copy.
+Until then, a reader of that record gets an error, and asks another copy.  A record that the
+continuous check finds missing or outvoted is fetched in the same way, with one attempt.
 """
 from collections.abc import Callable
 from typing import Any
@@ -100,6 +101,25 @@ class Repair:
             place not in damage.missing or not damage.missing[place].issuperset(going))
             for place in damage.places)
 
+    def outvoted(self, place: Place) -> None:
+        """Fetch a record, or metadata, that differs from that of most other copies."""
+        if self._is_unlisted(place):    # it could not be written again
+            self._conditions.damaged_index(*place)
+        elif place not in self._damage.places and self._damage.found(place):
+            self._damage.outvoted.add(place)
+
+    def _is_unlisted(self, place: Place) -> bool:
+        """Return whether a load finds this record, although a scan in tid order does not."""
+        tid, oid = place
+        if oid is None:
+            return False
+        try:
+            loaded, = self._node.engine.outlines([(oid, tid + 1)])
+            return loaded is not None and loaded.tid == tid and not any(
+                it.oid == oid for it in self._read(place))
+        except BrokenData:
+            return False
+
     # -- one place after the other --------------------------------------------------------------
     def timer(self) -> None:
         node, damage = self._node, self._damage
@@ -112,7 +132,7 @@ class Repair:
                 self._forget(place)
             elif not self._is_here(partition):
                 damage.places[place] = node.now + LATER     # it is being replicated
-            elif not self._is_corrupt(place):
+            elif place not in damage.outvoted and not self._is_corrupt(place):
                 self._forget(place)
             elif self._was_packed(place, partition):
                 damage.places[place] = node.now + LATER     # in case it cannot be removed now
@@ -155,6 +175,7 @@ class Repair:
 
     def _forget(self, place: Place) -> None:
         del self._damage.places[place]
+        self._damage.outvoted.discard(place)
         self._since.pop(place, None)
         self._damage.missing.pop(place, None)
         self._damage.save()
@@ -193,6 +214,8 @@ class Repair:
             type(answer) is packet.Answer and wrong_with(answer, packet, node.placement) is None)}
         found = set(there.values()) - {None}
         partition = damage.partition(place)
+        if place in damage.outvoted and not self._is_confirmed(place, packet, there):
+            found = set()
         if len(found) == 1 and self._is_here(partition) and (
                 self._transactions.locked_below(place[0] + 1) is None):
             self._note_origin(place, partition, there)
@@ -200,6 +223,11 @@ class Repair:
         if place in damage.places:
             self._postpone(place, answers)
         damage.schedule()
+
+    def _is_confirmed(self, place: Place, packet: Any, there: dict[str, Any]) -> bool:
+        """Return whether two copies have this record, and no pack has begun since they read it."""
+        return sum(it is not None for it in there.values()) > 1 and (
+            place[1] is None or packet.packed == self._node.table.last_pack)
 
     def _note_origin(self, place: Place, partition: int, there: dict[str, Any]) -> None:
         """Record the source unless all other copies answered: an absent one may differ, and this
@@ -213,6 +241,9 @@ class Repair:
     def _postpone(self, place: Place, answers: dict[Peer, Any]) -> None:
         """Let the partition become readable without this record, and let the copies be dropped
         that lack it too."""
+        if place in self._damage.outvoted and not self._is_corrupt(place):
+            self._forget(place)         # the primary finds that the copies still differ
+            return
         self._damage.missing[place] = {peer.id for peer, answer in answers.items() if (
             answer.error == ErrorCode.BROKEN_DATA if type(answer) is Error
             else answer is not None and _of(place, answer) is None)}
@@ -236,6 +267,8 @@ class Repair:
             self._damage.hopeless.add(partition)        # the next check has it replicated again
             self._conditions.broken(error)
             return
+        if oid is not None:
+            self._transactions.current.changed([oid], None)
         node.log('%s was %s', 'transaction %#x' % tid if oid is None else 'object %#x at %#x' % (
             oid, tid), 'repaired' if found else 'removed: no other copy has it')
         self._forget(place)

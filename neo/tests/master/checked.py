@@ -1,6 +1,7 @@
 """A cluster whose copies are compared."""
 from neo.protocol.packets import Check, Digest, NodesChanged
 from neo.protocol.types import MAX_TID, CheckedRow, Dispute, RecordPosition
+from neo.protocol.versions import NEO_2_1
 
 from .conversation import Desk, begin, finish, lock, write_all
 
@@ -17,8 +18,8 @@ BROKEN = digest(count=1, broken=True)
 class Checked(Desk):
     """A cluster with `storages` copies of each row, and something in its history."""
 
-    def __init__(self, storages=2, partitions=2):
-        super().__init__(storages, partitions=partitions, replicas=storages - 1)
+    def __init__(self, storages=2, partitions=2, **options):
+        super().__init__(storages, partitions=partitions, replicas=storages - 1, **options)
         self.client = self.talk.client()
         finish(self.client, begin(self.client), self.storages, oids=(0, 1))
         for storage in self.storages:
@@ -60,3 +61,8 @@ class Checked(Desk):
                       if type(packet) is NodesChanged for info in packet.nodes
                       if info.id == self.storages[number].id]
         return conditions[-1] if conditions else ''
+
+
+def one_by_one(storages: int = 2, partitions: int = 2) -> Checked:
+    """Return a cluster with storages of NEO 2.1, which compare one partition at a time."""
+    return Checked(storages, partitions, version=NEO_2_1)

@@ -3,8 +3,8 @@ import random
 
 from neo.cluster import events
 from neo.master.node import Master
-from neo.protocol.packets import (Digest, Error, Finish, Identify, Lock, NodesChanged, RequestTerm,
-                                  Settle, TakeTtids, WriteTable)
+from neo.protocol.packets import (Digest, DigestRows, Error, Finish, Identify, Lock, NodesChanged,
+                                  RequestTerm, Settle, TakeTtids, WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, Copies, ErrorCode, Member,
                                 NodeKind, Table)
 from neo.protocol.versions import PRESENT
@@ -132,10 +132,10 @@ def write_all(*storages):
     return [written.get(storage) for storage in storages]
 
 
-def running(storages=1, clock=0.0, **options):
+def running(storages=1, clock=0.0, version=PRESENT, **options):
     """A new cluster that runs, with its storages, whose clocks are ahead by `clock` seconds."""
     talk = Conversation(autostart=storages, **options)
-    there = [talk.storage() for _ in range(storages)]
+    there = [talk.storage(version=version) for _ in range(storages)]
     for storage in there:
         grant(storage, clock=clock)
     for storage in there:
@@ -252,6 +252,9 @@ class Desk:
                 while storage.hears(Digest):
                     packet, request_id = storage.take(Digest)
                     storage.say(Digest.Answer(b'e' * 16, 1, False, packet.stop), request_id)
+                while storage.hears(DigestRows):
+                    packet, request_id = storage.take(DigestRows)
+                    storage.say(DigestRows.Answer((), (), packet.stop, 0, 0, 300), request_id)
         write_all(*[storage for storage in self.storages if storage.open])
 
     def refusal(self, packet):

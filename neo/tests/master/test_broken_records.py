@@ -1,7 +1,7 @@
 """Single records are broken, and found by checks or by clients."""
 import pytest
 
-from neo.master.serving.checking import TOO_MANY
+from neo.master.serving.checks.comparison import TOO_MANY
 from neo.protocol.packets import Digest, FoundBroken, WriteTable
 from neo.protocol.types import RecordPosition
 

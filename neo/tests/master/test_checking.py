@@ -1,12 +1,12 @@
 """Copies of rows are compared, and what is wrong is made anew, step by step."""
 import pytest
 
-from neo.master.serving.checking import verdict
+from neo.master.serving.checks.verdict import verdict
 from neo.protocol.packets import (Check, Digest, DropStorage, Error, Fill, Filled, OrderPack,
                                   PackProgress, TableTaken)
 from neo.protocol.types import MAX_TID, CheckedRow, ErrorCode, RecordPosition
 
-from .checked import BROKEN, GOOD, OTHER, Checked, digest
+from .checked import BROKEN, GOOD, OTHER, Checked, digest, one_by_one
 from .conversation import Conversation, write_all
 
 IN = 5, 6                       # tids that were copied, some of those compared
@@ -41,7 +41,7 @@ def test_who_was_copied_from_another_one_is_no_witness_for_it(answers, origins, 
 
 # -- one row after the other -----------------------------------------------------------------------
 def test_all_rows_are_compared_up_to_what_was_told():
-    desk = Checked()
+    desk = one_by_one()
     desk.check()
     assert desk.admin.take(Check.Answer)[0].message.startswith(
         'partitions 0-1: comparing the copies')
@@ -55,7 +55,7 @@ def test_all_rows_are_compared_up_to_what_was_told():
 
 
 def test_a_single_copy_is_not_said_to_be_equal_to_anything():
-    desk = Checked(1)
+    desk = one_by_one(1)
     desk.check()
     assert desk.admin.take(Check.Answer)[0].message.endswith(
         'Only one copy of partitions 0-1 can be read: it is scanned for corrupt records, not'
@@ -82,7 +82,7 @@ def test_the_range_is_as_long_as_the_shortest_of_all():
 
 
 def test_the_cluster_is_not_asked_all_the_time():
-    desk = Checked()
+    desk = one_by_one()
     desk.check()
     desk.tick()
     desk.talk.now += 3
@@ -114,7 +114,7 @@ def test_what_is_wrong_is_made_anew():
 
 
 def test_the_reference_is_right():
-    desk = Checked(3)
+    desk = one_by_one(3)
     desk.check((None, None), (1, 'S2'))
     for _ in range(2):
         desk.answer(GOOD, GOOD, GOOD)
@@ -209,7 +209,7 @@ def test_a_reference_that_is_out_of_date():
 
 
 def test_one_check_at_a_time():
-    desk = Checked()
+    desk = one_by_one()
     desk.check()
     desk.answer(GOOD, GOOD), desk.answer(GOOD, GOOD)
     assert desk.refusal(Check([CheckedRow(None, None)], 0, MAX_TID)) == (
@@ -245,7 +245,9 @@ def test_a_copy_that_is_right_stays_until_a_pack_has_ended():
     desk = packing()
     desk.check((1, 'S2'))
     write_all(*desk.storages)
-    assert 'partition 1 will be compared later: a pack is running' in desk.talk.logged
+    desk.tick()
+    assert not desk.storages[0].hears(Digest)
+    assert not desk.talk.node.serving.checking.held_rows()
     assert 'neoctl check compares partition 1 with S2' in desk.refusal(DropStorage('S2'))
     for storage in desk.storages:
         storage.say(PackProgress(desk.table.last_pack, 1000, 0))
@@ -263,9 +265,32 @@ def test_who_is_right_is_durable_when_that_is_answered():
     assert desk.table.disputes and desk.admin.hears(Check.Answer)
 
 
-def test_a_check_during_a_pack_does_not_call_equal_what_it_has_not_compared():
+def test_a_check_waits_for_the_end_of_a_pack():
     desk = packing()
-    desk.check()
+    desk.check((1, None))
     desk.tick()
     assert not any(storage.hears(Digest) for storage in desk.storages)
-    assert 'older transactions were not compared' in desk.talk.logged[-1]
+    assert desk.talk.node.serving.checking.progress.endswith('waiting for a pack to finish')
+    for storage in desk.storages:
+        storage.say(PackProgress(desk.table.last_pack, 1000, 0))
+    assert desk.storages[0].hears(Digest)       # at once: the next pack may be about to begin
+    assert desk.answer(GOOD, GOOD).start == (0, None)
+
+
+def test_a_pack_waits_for_one_step_and_the_check_continues_after_it():
+    desk = Checked()
+    desk.check((1, None))
+    desk.answer(GOOD, GOOD)
+    desk.tick()
+    desk.client.say(OrderPack(desk.told, 0))
+    write_all(*desk.storages)
+    desk.client.say(TableTaken(desk.table.key))
+    write_all(*desk.storages)
+    assert not desk.table.last_pack.tid
+    desk.answer(GOOD, GOOD, upto=RecordPosition(5, 1))
+    write_all(*desk.storages)
+    assert desk.table.last_pack.tid
+    for storage in desk.storages:
+        storage.say(PackProgress(desk.table.last_pack, 1000, 0))
+    assert desk.answer(GOOD, GOOD).start == (5, 1)
+    assert desk.talk.logged[-1].endswith('all copies are equal')

@@ -5,7 +5,7 @@ from neo.protocol.packets import (AddStorages, CopiedFrom, Digest, DiskFull, Err
                                   FoundEqual, SetReplicas, TableTaken, Tweak, WriteTable)
 from neo.protocol.types import ErrorCode, Origin, RecordPosition
 
-from .checked import GOOD, OTHER, Checked
+from .checked import GOOD, OTHER, Checked, one_by_one
 from .conversation import back, begin, finish, grant, lock, write_all
 
 
@@ -54,7 +54,7 @@ def test_what_is_to_be_compared_with_a_copy_that_is_right_is_not_given_up():
 
 
 def test_a_row_that_was_put_off_is_compared_after_others():
-    desk = Checked()
+    desk = one_by_one()
     desk.check((0, 'S1'), (1, None))
     write_all(*desk.storages)
     for _ in range(9):                                  # in turn: row 0 is put off first
@@ -71,7 +71,7 @@ def test_a_row_that_was_put_off_is_compared_after_others():
 
 
 def test_a_digest_of_another_range_is_the_end_of_a_connection():
-    desk = Checked()
+    desk = one_by_one()
     desk.check()
     packet, request_id = desk.asked(1)
     desk.storages[1].say(Digest.Answer(GOOD, 0, False, packet.start), request_id)
@@ -80,7 +80,7 @@ def test_a_digest_of_another_range_is_the_end_of_a_connection():
 
 def test_copies_that_are_right_stay_if_the_others_are_wrong():
     """S2 and S3 are to go, and S1 is found to be wrong while a table is on its way."""
-    desk = Checked(3)
+    desk = one_by_one(3)
     desk.order(SetReplicas(0))
     desk.client.say(TableTaken(desk.table.key))
     desk.order(Tweak(('S2', 'S3'), False))
@@ -157,7 +157,7 @@ def test_a_tweak_does_not_mend_what_its_storage_has_not_heard_of():
 
 
 def test_another_term_is_the_end_of_a_check():
-    desk = Checked()
+    desk = one_by_one()
     desk.check()
     _, request_id = desk.asked(0)
     desk.talk.node.begin_again('test')
@@ -279,7 +279,7 @@ def test_a_reference_that_feeds_stays_until_the_check_has_ended():
 @pytest.mark.parametrize('ordered_before', [False, True])
 def test_a_copy_that_is_to_go_does_not_wait_for_a_check_of_other_rows(ordered_before):
     """Packs and later orders may keep that from ever coming to its row."""
-    desk = Checked(partitions=3)
+    desk = one_by_one(partitions=3)
     desk.order(SetReplicas(0))
     if ordered_before:
         desk.check((None, 'S1'))

@@ -127,7 +127,7 @@ def test_copies_are_compared_above_until_it_is_done(desk):
     finish(desk.client, begin(desk.client), desk.storages, oids=(0, 1))
     for storage in desk.storages:
         lock(storage)
-    desk.check((0, None))
+    desk.check((0, None), first=desk.pack[1] + 1)
     assert desk.answer(GOOD, GOOD).start == (desk.pack[1] + 1, None)
     desk.answer(GOOD, GOOD)
     desk.tell(Pack.of(desk.pack), 1000, 1000)

@@ -1,4 +1,4 @@
-"""Damage in the file of a storage is found by `neoctl check`, and repaired."""
+"""Damage in the file of a storage is found by `neoctl check` or `check-every`, and repaired."""
 import sqlite3
 from contextlib import closing
 
@@ -73,6 +73,26 @@ def test_check(kind):
         wait_for(lambda: 'trouble' not in cluster.ctl('print', 'summary')[0], 'no trouble')
         cluster.ctl('check', ':')
         cluster.wait_log(cluster.master, 'all copies are equal')
+        cluster.stop()
+        assert [content(database) for database in cluster.databases] == [expected] * 3
+
+
+def test_check_every_repairs_without_a_command():
+    with Cluster(storages=3, replicas=2, admin=True) as cluster:
+        fill(cluster)
+        cluster.stop()
+        expected = content(cluster.databases[0])
+        with closing(sqlite3.connect(cluster.databases[1])) as connection, connection:
+            connection.execute('DELETE FROM obj WHERE oid = 12')
+            connection.execute('DELETE FROM trans WHERE tid = (SELECT MIN(tid) FROM trans)')
+            connection.execute('UPDATE obj SET checksum = zeroblob(16) WHERE oid = 13')
+        cluster.start()
+        cluster.wait_running()
+        ptid = cluster.describe().table.ptid
+        assert cluster.ctl('set', 'check-every', '1s')[1] == 0
+        cluster.wait_log(cluster.master, 'records were repaired in partition')
+        assert cluster.describe().table.ptid == ptid + 1        # no copy was replaced
+        wait_for(lambda: 'no damage was found' in cluster.ctl('print', 'summary')[0], 'a result')
         cluster.stop()
         assert [content(database) for database in cluster.databases] == [expected] * 3
 

@@ -14,9 +14,9 @@ from neo.master.serving.tids import Finishing, Transactions
 from neo.master.starting.in_doubt import Locked
 from neo.master.starting.verification import Verification
 from neo.master.tables import Tables
-from neo.protocol.packets import (Digest, FindRecorded, Finish, GiveWay, Lock, NodesChanged,
-                                  RequestTerm, PrepareUndo, ReserveOids, Settle, TableChanged, Vote,
-                                  WhatBecameOf)
+from neo.protocol.packets import (Digest, DigestRows, FindRecorded, Finish, GiveWay, Lock,
+                                  NodesChanged, RequestTerm, PrepareUndo, ReserveOids, Settle,
+                                  TableChanged, Vote, WhatBecameOf)
 from neo.protocol.types import MAX_ID, ClusterState, NodeKind, Unfinished
 from neo.storage import serve_master, undo
 from neo.storage.node import Storage
@@ -511,6 +511,12 @@ def digest_of_nobody_else(node, peer, packet, request_id):
     node.answer(peer, request_id, Digest.Answer(node.identity, 1, False, packet.stop))
 
 
+@handles(DigestRows, sender=MASTER, phase=ClusterState.RUNNING)
+def digests_of_nobody_else(node, peer, packet, request_id):
+    node.answer(peer, request_id, DigestRows.Answer(
+        [(row, node.identity) for row in packet.rows], (), packet.stop, 0, 0, 300))
+
+
 # -- packs remove too much, or too little --------------------------------------------------------
 class Engine:
     """Another one, but that it packs up to the last transaction there was."""
@@ -565,10 +571,10 @@ def vouch_for_nothing(node, peer, packet, request_id):
 # -- the operator knows which copy is right, and nobody listens ----------------------------------
 class Disbelieving(Checking):
 
-    def _next(self):
-        comparison = super()._next()
+    def _comparison(self, task):
+        comparison = super()._comparison(task)
         if comparison is not None:
-            comparison.known = comparison.first
+            comparison.known = comparison.start
         return comparison
 
 
@@ -681,7 +687,7 @@ PLANTS = {
     'an undo deletes': {'storage': WithoutPointers},
     'an undo loses later changes': {'storage': with_undone(same=True)},
     'a digest is of more than the content': {'storage': with_handler(
-        Storage, digest_of_nobody_else)},
+        with_handler(Storage, digests_of_nobody_else), digest_of_nobody_else)},
     'a lock is not durable': {'storage': VolatileLocks},
     'told before the last lock': {'master': HastyMaster},
     'no base is compared': {'storage': CarelessStorage},

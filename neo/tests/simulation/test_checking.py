@@ -46,9 +46,8 @@ def test_a_difference_is_found_and_repaired(sim, kind):
 
 def test_where_all_is_equal_nothing_changes(sim):
     before = sim.primary().tables.in_force.key
-    digests = sim.world.counts['Digest']
     sim.neoctl.check()
-    assert sim.world.counts['Digest'] - digests > 3 * 2 * PARTITIONS
+    assert sim.world.counts['DigestRows'] > 3 * 2 and not sim.world.counts['Digest']
     assert sim.primary().tables.in_force.key == before and not sim.judge()
 
 

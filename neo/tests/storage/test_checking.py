@@ -1,14 +1,20 @@
 """What a storage says of its rows, so that others can be compared with it."""
+import sqlite3
+from contextlib import closing
+
 import pytest
 
 from neo.cluster.placement import Placement
+from neo.master.serving.checks.ranges import Reading
 from neo.protocol import limits
 from neo.protocol.checksum import checksum
-from neo.protocol.packets import (ConditionChanged, Digest, TableInForce, WriteTable)
+from neo.protocol.packets import (ConditionChanged, Digest, DigestRows, Outvoted, TableInForce,
+                                  WriteTable)
 from neo.protocol.types import (CellState, ErrorCode, RecordPosition, StoredRecord)
 from neo.storage.engine.interface import COPIED
 from neo.storage.engine.memory import MemoryEngine
 from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite_opening import PAGE_SIZE
 
 from .script import CLUSTER_ID, HISTORY, PARTITIONS, TTID, Script, record, table
 
@@ -223,3 +229,54 @@ def test_what_was_broken_is_not_any_more_when_it_is_filled():
     script.engine.broken.clear()                # by what is copied
     into_force(script, 4, UP)
     assert script.m.take(ConditionChanged).condition == ''
+
+
+# -- several partitions at once --------------------------------------------------------------------
+def test_the_digests_of_ranges_add_up(make):
+    def sums(script):
+        reading = Reading(START)
+        while reading.position != END:
+            reading.add(script.m.ask(DigestRows((0, 1, 2), False, reading.position, END, False)))
+        return reading.sums
+    script = make()
+    whole = sums(script)
+    assert whole.keys() == {1, 2} and sums(make(amounts=FEW)) == whole
+    replace(script, after=(200, 1), last=(200, 99))
+    assert sums(script)[1] != whole[1] and sums(script)[2] == whole[2]
+
+
+def test_a_corrupt_record_names_its_partition(make):
+    script = make()
+    broken(script, 5, 200)
+    answer = script.m.ask(DigestRows((1, 2), False, RecordPosition(200, 2), END, False))
+    assert (tuple(answer.corrupt), tuple(answer.next)) == ((1,), (200, 5))
+    assert (200, 5) in script.node.damage.places
+
+
+@pytest.mark.parametrize('index', ['sqlite_autoindex_obj_1', 'obj_tid_oid'])
+def test_a_damaged_index_is_reported(tmp_path, index):
+    """The root page of one index is put back to before the last commit."""
+    path = tmp_path / 'storage'
+    pages = []
+    for tid in 100, 200:
+        with closing(SqliteEngine(str(path))) as engine:
+            engine.promise(COPIED, 100, 1)
+            engine.replace_records((tid, 0), (tid, 1), Placement(PARTITIONS), (1,),
+                                   [stored(1, tid, b'data')])
+            engine.commit()
+        with closing(sqlite3.connect(path)) as database:
+            root, = database.execute(
+                'SELECT rootpage FROM sqlite_master WHERE name = ?', (index,)).fetchone()
+        pages.append(path.read_bytes()[(root - 1) * PAGE_SIZE:root * PAGE_SIZE])
+    with open(path, 'r+b') as file:
+        file.seek((root - 1) * PAGE_SIZE)
+        file.write(pages[0])
+    with closing(SqliteEngine(str(path))) as engine:
+        script = Script(engine)
+        script.m = script.serve()
+        script.m.ask(DigestRows((1, 2), False, START, END, False))
+        if index == 'obj_tid_oid':      # the record seems lost, and cannot be written again
+            script.m.say(Outvoted([RecordPosition(200, 1)]))
+        assert 'an index of the database is damaged (object 0x1 at 0xc8)' in (
+            script.node.conditions.text)
+        assert not script.node.damage.places

@@ -94,6 +94,38 @@ def forced_start(life: Life) -> None:
     site.wait()
 
 
+@operation(1, then='verify_backups pack catch_up')
+def rot_record(life: Life) -> None:
+    """Corrupt a record on one disk, and let `check-every` repair it."""
+    site, cluster = life.live, life.live.cluster
+    site.wait()
+    place, oid = life.rnd.randrange(2), life.rnd.choice(sorted(site.head.state))
+    cluster.terminate()
+    with closing(sqlite3.connect(cluster.databases[place])) as database, database:
+        database.execute('UPDATE obj SET checksum = zeroblob(16) WHERE oid = ?1 AND tid ='
+                         ' (SELECT MAX(tid) FROM obj WHERE oid = ?1 AND data NOTNULL)', (oid,))
+    life.say('%#x is corrupt on %s' % (oid, cluster.storages[place].name))
+    site.start()
+    site.wait()
+    site.must('set', 'check-every', '1s')
+
+    def is_repaired() -> bool:
+        with closing(sqlite3.connect('file:%s?mode=ro' % cluster.databases[place],
+                                     uri=True)) as database:
+            return not database.execute(
+                'SELECT 1 FROM obj WHERE checksum = zeroblob(16)').fetchone()
+    primary = site.primary()
+    passes = primary.log().count('the pass is complete')
+    cluster.wait_log(primary, 'the pass is complete', passes + 2)     # one began after the start
+    if life.rnd.random() < .5:          # else the passes meet whatever happens next
+        site.must('set', 'check-every', '7d')
+    cluster.terminate()
+    if not is_repaired():
+        raise Violation('not repaired', 'check-every has left %#x corrupt' % oid)
+    site.start()
+    site.wait()
+
+
 @operation(1.5, then='verify_backups catch_up expire')
 def lose_record(life: Life) -> None:
     """Remove the current record of an object from one disk.  Until the operator has repaired it,

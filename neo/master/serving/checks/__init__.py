@@ -1,0 +1,1 @@
+"""The steps of consistency checks, for `neoctl check` and for `check-every`."""

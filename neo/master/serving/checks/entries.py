@@ -1,0 +1,80 @@
+"""A short range of one partition whose copies differ, compared entry by entry."""
+from collections.abc import Callable, Collection
+
+from ....cluster.node import Peer
+from ....protocol.checksum import checksum
+from ....protocol.limits import FOUND_AT_ONCE
+from ....protocol.packets import Digest, FindRecords, ListEntries
+from ....protocol.types import RecordPosition
+from .requests import Answers, Requests
+from .verdict import Origins, verdict
+
+Place = tuple[int, int | None]      # tid and oid of a record; no oid: of metadata
+UNKNOWN = b''                       # the digest of a corrupt entry
+
+
+class Entries:
+    """`answers` are the digests of the range of `packet`.  Metadata up to `pruned` that a copy
+    lacks is ignored on all copies, unless one of `storages` has a record of that transaction."""
+
+    def __init__(self, requests: Requests, peers: dict[str, Peer], packet: ListEntries,
+                 answers: dict[str, Digest.Answer], pruned: Callable[[], int],
+                 storages: Collection[Peer]) -> None:
+        self._requests, self._peers, self._packet = requests, peers, packet
+        self._answers, self._pruned, self._storages = answers, pruned, storages
+        self._found: dict[str, dict[Place, bytes]] = {}
+        self._doubtful: list[int] = []      # tids whose records are still to be looked for
+
+    def ask(self, done: Callable[['Entries'], None]) -> None:
+        """Request the entries of the intact copies, of which there must be one."""
+        self._done = done
+        self._requests.ask({self._peers[id]: self._packet for id, it in self._answers.items()
+                            if not it.broken}, self._listed)
+
+    def _listed(self, answers: Answers) -> None:
+        found = self._found = {id: {(tid, oid): digest for tid, oid, digest in it.entries}
+                               for id, it in answers.items()}
+        if self._packet.metadata:
+            # An answer with corrupt metadata ends with it, and has nothing else.
+            found.update({id: {(it.next.tid - 1, None): UNKNOWN}
+                          for id, it in self._answers.items() if it.broken and it.count})
+            pruned = self._pruned()
+            self._doubtful = [place[0] for place in self._places() if place[0] <= pruned
+                              and not all(place in it for it in found.values())]
+        self._find_records()
+
+    def _places(self) -> list[Place]:
+        return sorted({place for it in self._found.values() for place in it},
+                      key=lambda place: RecordPosition(*place).place)
+
+    def _find_records(self) -> None:
+        tids, self._doubtful = self._doubtful[:FOUND_AT_ONCE], self._doubtful[FOUND_AT_ONCE:]
+        if not tids:
+            self._done(self)
+            return
+
+        def ignore_emptied(answers: Answers) -> None:
+            for tid in set(tids).difference(*[it.tids for it in answers.values()]):
+                for entries in self._found.values():
+                    entries.pop((tid, None), None)
+            self._find_records()
+        self._requests.ask(dict.fromkeys(self._storages, FindRecords(tuple(tids))), ignore_emptied)
+
+    def digests(self) -> dict[str, Digest.Answer]:
+        """Return the digests of the range without the ignored metadata."""
+        return self._answers | {
+            id: Digest.Answer(checksum(b''.join(it.values())), len(it), False, self._packet.stop)
+            for id, it in self._found.items() if UNKNOWN not in it.values()}
+
+    def outvoted(self, origins: Origins) -> dict[str, list[Place]]:
+        """Return, by storage, the entries that most independent copies agree on and it does not
+        have.  An entry that most copies lack is not among them: it may be the last of its kind."""
+        places: dict[str, list[Place]] = {}
+        for place in self._places():
+            answers = {id: Digest.Answer(it.get(place, UNKNOWN), int(place in it), False,
+                                         self._packet.stop) for id, it in self._found.items()}
+            wrong = verdict(answers, None, origins, (place[0], place[0]))
+            if wrong and all(it.count for id, it in answers.items() if id not in wrong):
+                for id in sorted(wrong):
+                    places.setdefault(id, []).append(place)
+        return places
