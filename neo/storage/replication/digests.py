@@ -99,13 +99,8 @@ def list_entries(node: 'Storage', peer: Peer, packet: ListEntries, request_id: i
 def find_records(node: 'Storage', peer: Peer, packet: FindRecords, request_id: int) -> None:
     obeyed(node, peer)
     rows = node.readable.difference(node.state.passed)      # a pack has left records in those
-
-    def has_records(tid: int) -> bool:
-        try:
-            return bool(node.engine.records(tid, None, tid + 1, node.placement, rows, 1, 1)[0])
-        except BrokenData:
-            return False                # it may be one that a pack could not remove
-    node.answer(peer, request_id, FindRecords.Answer(tuple(filter(has_records, packet.tids))))
+    node.answer(peer, request_id, FindRecords.Answer(tuple(
+        node.query(node.engine.recorded, packet.tids, node.placement, rows))))
 
 
 @handles(Outvoted, sender=MASTER, phase=RUNNING)
