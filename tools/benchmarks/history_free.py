@@ -1,8 +1,8 @@
 """What `keep-history 0` costs a site that rewrites its objects, for `tools/bench --maintenance`.
 
-One application rewrites every object twice on average, as fast as it can: first history-free, then
-with all history kept.  The size is the peak of the database files, relative to their size
-before the first rewrite; write-ahead logs do not grow with the data, and are left out.
+In each phase, one application writes as many revisions as there are objects, as fast as it can.
+The size is the peak of the database files, relative to their size before the first phase.
+Write-ahead logs do not grow with the data, and are left out.
 """
 import threading
 import time
@@ -13,7 +13,10 @@ from typing import Any
 from neo.protocol.packets import SetPolicy
 
 PER_COMMIT = 10             # objects
-REWRITES = 2
+PHASES = (                  # title, keep-history, one in how many objects is rewritten
+    ('rewriting a tenth, keep-history 0', 0, 10),
+    ('rewriting all at random, keep-history 0', 0, 1),
+    ('rewriting a tenth, keep-history all', None, 10))
 LOOK = 0.2                  # seconds between two looks at the files
 
 
@@ -21,7 +24,7 @@ def size(cluster: Any) -> int:
     return sum(Path(database).stat().st_size for database in cluster.databases)
 
 
-def rewrite(peer: Any, kept: int | None, commits: int) -> tuple[float, float, int]:
+def rewrite(peer: Any, kept: int | None, commits: int, step: int) -> tuple[float, float, int]:
     """Return the seconds, the CPU seconds and the peak size."""
     peer.cluster.ask(SetPolicy('keep-history', kept))
     sizes, done = [size(peer.cluster)], threading.Event()
@@ -30,6 +33,7 @@ def rewrite(peer: Any, kept: int | None, commits: int) -> tuple[float, float, in
         while not done.wait(LOOK):
             sizes.append(size(peer.cluster))
     watcher = threading.Thread(target=watch)
+    peer.ask('choose_entries', step)
     watcher.start()
     began, worked = time.perf_counter(), peer.worked()
     try:
@@ -45,10 +49,9 @@ def rows(peer: Any, objects: int) -> Iterator[tuple[str, dict[str, float]]]:
     peer.cluster.ask(SetPolicy('keep-history', 0))
     peer.ask('populate', objects)
     peer.dismiss()
-    live, commits = size(peer.cluster), REWRITES * objects // PER_COMMIT
-    for title, kept in ('keep-history 0', 0), ('keep-history all', None):
-        seconds, worked, peak = rewrite(peer, kept, commits)
+    live, commits = size(peer.cluster), objects // PER_COMMIT
+    for title, kept, step in PHASES:
+        seconds, worked, peak = rewrite(peer, kept, commits, step)
         peer.dismiss()
-        yield 'rewriting all objects twice, ' + title, {
-            'commits/s': commits / seconds, 'CPU ms per commit': 1000 * worked / commits,
-            'times the live size': peak / live}
+        figures = {'commits/s': commits / seconds, 'CPU ms per commit': 1000 * worked / commits}
+        yield title, figures if kept is None else figures | {'times the live size': peak / live}

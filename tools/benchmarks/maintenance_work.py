@@ -67,14 +67,18 @@ def rewrite_blobs(worker: Any) -> None:
         worker.manager.commit()
 
 
-def rewrite_entries(worker: Any, commits: str, objects: str) -> None:
-    """Give so many random entries new data in each commit."""
+def choose_entries(worker: Any, step: str) -> None:
+    """Choose one in so many entries for `rewrite_entries`."""
     worker.open()
-    oids = []
+    worker.chosen = []
     for folder in worker.connection.root()['folders'].values():
-        oids += [entry._p_oid for entry in folder.entries]
+        worker.chosen += [entry._p_oid for entry in folder.entries[::int(step)]]
         worker.connection.cacheGC()
+
+
+def rewrite_entries(worker: Any, commits: str, objects: str) -> None:
+    """Give so many of the chosen entries new data in each commit."""
     for _ in range(int(commits)):
-        for oid in random.sample(oids, int(objects)):
+        for oid in random.sample(worker.chosen, int(objects)):
             worker.connection.get(oid).data = os.urandom(DATA)
         worker.manager.commit()
