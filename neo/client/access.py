@@ -6,7 +6,7 @@ been told to ZODB goes on from there, after a reset of all caches.
 """
 import os
 from collections import deque
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from ..protocol.types import HoldKind
 from ..runtime.forks import begin_anew, here
@@ -166,10 +166,9 @@ class Access:
         self.closed = True
         with self._lock:
             session = self.session
-        if session.core.has_automatic_packs:
-            with suppress(NEOStorageError):     # otherwise the primary waits for a reconnection
+        with closing(session.threads), suppress(NEOStorageError):
+            if session.core.has_automatic_packs:    # the primary would wait for a reconnection
                 session.call(Client.hold_history, HoldKind.SNAPSHOT, None)
-        session.threads.close()
 
     # -- forks ------------------------------------------------------------------------------
     def before_fork(self):

@@ -74,6 +74,7 @@ class Holds:
         """Return the holds of backups and standbys, including those beyond their limit, which comes
         on top of the `kept` seconds of keep-history."""
         limits, last, table = self._limits, self._backups.last, self._tables.in_force
+        self._running = {peer: self._advanced(it, it.tid) for peer, it in self._running.items()}
         upstream = standby_key(table.upstream.cluster_id) if table.follows else None
 
         def hold(holder: str, tid: int, time: float, limit: float) -> Hold:

@@ -136,7 +136,9 @@ class Serving:
             return 'the next primary'
         if master.truncations or self.standby.is_starting:
             return 'a command'
-        return 'replication' if self.replication.is_advancing() else ''
+        if self.replication.is_advancing():
+            return 'replication'
+        return '' if self.pruning.is_over() else 'the previous one to remove metadata'
 
     def _pruned(self) -> None:
         self.packing.advance()

@@ -13,7 +13,7 @@ from neo.protocol.packets import DescribeCluster, PlanHistory, SetPolicy, Trunca
 from neo.protocol.types import MAX_TID, HoldKind
 from neo.protocol.versions import NEO_2_0, NEO_2_1
 from neo.simulation.simulation import Simulation
-from neo.simulation.two_sites import START, TwoSites
+from neo.simulation.two_sites import START, STOP, TwoSites
 
 from .clusters import Neoctl
 
@@ -105,6 +105,13 @@ def test_a_hold_lasts_until_its_limit_with_a_warning_before(kind: HoldKind | Non
     assert site.packed(limit * .3) == site.first and holder in site.report()['problem']
     assert site.packed(limit * .1 + 10) == last and not site.report()['problem']
     assert site.primary().serving.holds.for_copies() == MAX_TID
+
+
+def test_a_continuous_backup_of_an_idle_cluster_causes_no_warning() -> None:
+    site = Site().begin()
+    site.call('hold_history', HoldKind.BACKUP, site.first)
+    site.run_for(HOLDS.backup * .9)
+    assert not site.report()['problem']
 
 
 def test_a_backup_that_is_already_too_old_causes_the_warning_first() -> None:
@@ -206,7 +213,8 @@ def test_commands_wait_for_the_running_pack_and_go_before_the_next() -> None:
 
 
 def test_a_standby_holds_its_upstream_while_the_line_is_cut() -> None:
-    with closing(TwoSites(1, amounts=SHORT, storages=1, replicas=0, masters=1,
+    amounts = SHORT._replace(holds=HOLDS._replace(reconnect=1), packs=PackCadence(1))
+    with closing(TwoSites(1, amounts=amounts, storages=1, replicas=0, masters=1,
                           stateful=())) as sites:
         sites.a.writes = True
         sites.b.order(START)
@@ -218,4 +226,13 @@ def test_a_standby_holds_its_upstream_while_the_line_is_cut() -> None:
         assert 0 < upstream.tables.in_force.packed <= standby.serving.transactions.last_told
         assert not sites.judge()
         sites.run_for(5)
-        assert standby.tables.in_force.packed == upstream.serving.transactions.last_told
+        fork = standby.tables.in_force.packed
+        assert fork == upstream.serving.transactions.last_told
+
+        sites.cut_line()                # both sites commit, and neither packs beyond the fork
+        sites.a.writes = True
+        sites.b.order(STOP)
+        sites.b.writes = True
+        sites.run_for(5)
+        for primary in sites.a.sim.primary(), sites.b.sim.primary():
+            assert primary.tables.in_force.packed == fork < primary.serving.transactions.last_told
