@@ -33,11 +33,10 @@ def rewrite(peer: Any, kept: int | None, commits: int, step: int) -> tuple[float
         while not done.wait(LOOK):
             sizes.append(size(peer.cluster))
     watcher = threading.Thread(target=watch)
-    peer.ask('choose_entries', step)
     watcher.start()
     began, worked = time.perf_counter(), peer.worked()
     try:
-        peer.ask('rewrite_entries', commits, PER_COMMIT)
+        peer.ask('rewrite_entries', commits, PER_COMMIT, step)
     finally:
         done.set()
         watcher.join()

@@ -67,18 +67,14 @@ def rewrite_blobs(worker: Any) -> None:
         worker.manager.commit()
 
 
-def choose_entries(worker: Any, step: str) -> None:
-    """Choose one in so many entries for `rewrite_entries`."""
+def rewrite_entries(worker: Any, commits: str, objects: str, step: str) -> None:
+    """Give so many entries new data in each commit.  Only one in `step` is ever chosen."""
     worker.open()
-    worker.chosen = []
+    oids = []
     for folder in worker.connection.root()['folders'].values():
-        worker.chosen += [entry._p_oid for entry in folder.entries[::int(step)]]
+        oids += [entry._p_oid for entry in folder.entries[::int(step)]]
         worker.connection.cacheGC()
-
-
-def rewrite_entries(worker: Any, commits: str, objects: str) -> None:
-    """Give so many of the chosen entries new data in each commit."""
     for _ in range(int(commits)):
-        for oid in random.sample(worker.chosen, int(objects)):
+        for oid in random.sample(oids, int(objects)):
             worker.connection.get(oid).data = os.urandom(DATA)
         worker.manager.commit()
