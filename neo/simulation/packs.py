@@ -18,7 +18,6 @@ class Packer:
         self.sim, self.calm, self.rnd = sim, calm, rnd
         self.active = False
         self.collects = True            # may it say anything of what was collected?
-        self.highest = 0                # of all orders
         self.last = 0                   # up to where the last one was ordered
 
     def begin(self):
@@ -44,7 +43,6 @@ class Packer:
         # Another one up to the same tid removes what was collected since.
         if self.last not in tids or self.rnd.random() < .5:
             self.last = self.rnd.choice(tids or [0])
-        self.highest = max(self.highest, self.last)
         try:
             collected = self.rnd.choice([0, *tids])
             yield client.order_pack(self.last, collected if self.collects else 0)

@@ -32,16 +32,16 @@ def keep_history(sim: Any, rnd: Random) -> None:
     sim.amounts = sim.amounts._replace(holds=HOLDS, packs=CADENCE)
 
 
-def choose_retention(sim: Any, seed: object, packer: Any) -> 'Retention | None':
+def choose_retention(sim: Any, seed: object) -> 'Retention | None':
     rnd = Random('retention %s' % seed)
-    return Retention(sim, rnd, packer) if rnd.random() < SHARE else None
+    return Retention(sim, rnd) if rnd.random() < SHARE else None
 
 
 class Retention:
-    """`packer` orders packs too, which ignore snapshots; it may be None."""
+    """Opens snapshots, and watches the packs.  Those that clients request ignore snapshots."""
 
-    def __init__(self, sim: Any, rnd: Random, packer: Any) -> None:
-        self._sim, self._rnd, self._packer = sim, rnd, packer
+    def __init__(self, sim: Any, rnd: Random) -> None:
+        self._sim, self._rnd = sim, rnd
         self._readers: list[Reader] = []
         self._packed = 0
         self.active = False
@@ -52,7 +52,7 @@ class Retention:
         self._look()
 
     def end(self) -> None:
-        """Let the packs go on, which have to come to rest by themselves."""
+        """Open no more snapshots.  The packs have to come to rest by themselves."""
         self.active = False
 
     def _look(self) -> None:
@@ -63,7 +63,7 @@ class Retention:
             self._check(reader, primary)
         if primary is not None and primary.tables.in_force.packed > self._packed:
             self._packed = primary.tables.in_force.packed
-            world.counts['packs with keep-history'] += 1
+            world.counts['automatic packs'] += self._packed > world.ordered_pack
         if self.active:
             applications = self._sim.applications
             if applications and not self._readers and self._rnd.random() < .1:
@@ -76,7 +76,7 @@ class Retention:
         now, identity = self._sim.world.now, reader.application.client.identity
         if (now - reader.connected > HOLDS.reconnect - LOOK or now - reader.opened > HOLDS.snapshot
                 or primary is not None and primary.tables.history != reader.history
-                or self._packer is not None and self._packer.highest > reader.tid):
+                or self._sim.world.ordered_pack > reader.tid):
             reader.protected = False
         if primary is None:
             return

@@ -188,8 +188,7 @@ class Run:
         disks = Random('caches %s' % seed)
         if disks.random() < CACHES:
             self.workers.saved_caches = SavedCaches(disks, lambda: self.workers.stopping)
-        self.retention = None if aimed or self.upgraded else choose_retention(
-            sim, seed, self.packer)
+        self.retention = None if aimed or self.upgraded else choose_retention(sim, seed)
         sim.on_application = self.workers.give
 
     def _choose_collecting(self, rnd, aimed):

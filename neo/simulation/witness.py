@@ -7,8 +7,8 @@ from ..cluster.ids import term_of
 from ..cluster.timelines import was_removed
 from ..protocol.limits import LOCK_PATIENCE
 from ..protocol.packets import (ClientIsSilent, DiskFull, Error, Filled, Finish, Load, Lock,
-                                NodesChanged, RemoveAbove, RequestTerm, ReserveOids, Settle,
-                                TableInForce, WhatBecameOf, WriteTable)
+                                OrderPack, NodesChanged, RemoveAbove, RequestTerm, ReserveOids,
+                                Settle, TableInForce, WhatBecameOf, WriteTable)
 from ..protocol.types import CellState, ErrorCode, NodeKind
 
 # Why nodes close others who keep to the protocol.
@@ -164,10 +164,15 @@ def is_durable(process, packet):
             process.label, type(packet).__qualname__))
 
 
+def orders_pack(process, packet):
+    process.world.ordered_pack = max(process.world.ordered_pack, packet.tid)
+
+
 # What others rely on, whatever becomes of who says it.
 DURABLE = (Filled, Lock.Answer, RemoveAbove.Answer, RequestTerm, RequestTerm.Answer,
            ReserveOids.Answer, Settle.Answer, TableInForce, WriteTable, WriteTable.Answer)
-WITNESSES = {RequestTerm.Answer: promises, WriteTable: throws_away, NodesChanged: doubts,
+WITNESSES = {OrderPack: orders_pack,
+             RequestTerm.Answer: promises, WriteTable: throws_away, NodesChanged: doubts,
              TableInForce: puts_in_force, Finish.Answer: commits, WhatBecameOf.Answer: commits,
              Error: closes, ClientIsSilent: calls_silent, Load.Answer: shows}
 

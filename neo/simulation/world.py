@@ -60,6 +60,7 @@ class World:
         self.lawless = False        # nodes lie: nothing is a violation but that others end by it
         self.counts = Counter()     # packets by kind, deaths, …
         self.promises = {}          # (identity of a voter, term) -> identity of the candidate
+        self.ordered_pack = 0       # the highest tid up to which a client has requested a pack
         self.reigns = {}            # term -> label of its primary
         self.dropped = set()        # ids of storages that were to be dropped without copies
         self.intact = False         # no disk was made to differ from others

@@ -155,7 +155,7 @@ class Holds:
         tid = self._of_client(peer).tid
         if peer in self._running:
             tid = min(tid, self._running.pop(peer).tid)
-        self._leave('%s, which may still reconnect' % peer.id,
+        self._leave('the disconnected client ' + peer.id,
                     0 if peer in self._importers else tid)
         self._snapshots.pop(peer, None)
         self._asked.pop(peer, None)
