@@ -72,6 +72,10 @@ class Placement(NamedTuple):
         """Return the partition of a transaction's metadata, from its tid or its ttid."""
         return tid % self.partitions
 
+    def of_block(self, number: int) -> int:
+        """Return the partition whose storages may keep this block of the reference index."""
+        return number % self.partitions
+
     def tid_like(self, like: int, first: int) -> int:
         """Return the lowest tid, or ttid, from `first` on in the partition of the tid `like`."""
         return first + (like - first) % self.partitions

@@ -415,6 +415,20 @@ class Amounts(NamedTuple):
 
 AMOUNTS = Amounts()
 
+# -- the reference index (docs/design/history.md) -----------------------------------------------
+# Consecutive oids in one block.  A pack makes a few requests per block, and a storage lists its
+# part of one in a few milliseconds.
+INDEX_SPAN = 8192
+# Blocks for one range of oids: one written with ZODB's `referencesf`, and one with any other.
+INDEX_VARIANTS = 2
+# Bytes of a block as stored, which fit into one row on MySQL; and in a client's memory.
+INDEX_BLOCK = MiB
+INDEX_EXPANDED = 32 * MiB
+# In one request: objects to load, blocks to keep, and blocks that a storage drops.
+INDEX_LOADED = 200
+INDEX_KEPT = 1000
+INDEX_TRIMMED = 16
+
 # -- a cluster that follows another one ---------------------------------------------------------
 FOLLOWER_WAIT = 5.0         # seconds that STARTING_BACKUP waits for an admin node: they ask oftener
 FOLLOWER_LAG = 300          # seconds behind, from which monitoring warns: no burst lasts so long

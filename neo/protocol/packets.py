@@ -5,16 +5,17 @@ On one connection, packets arrive in the order in which they were sent; several 
 depend on this.
 """
 from .declare import packet, request
-from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, LOADS_AT_ONCE,
-                     MAX_MASTERS, MAX_NODES, MAX_NOTES, MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES,
-                     OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT,
-                     SWEEP_KEYS, TOMBSTONE_SEGMENTS, UNDO_OBJECTS, VOTE_TIMEOUT)
+from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, INDEX_KEPT, INDEX_LOADED,
+                     FOUND_AT_ONCE, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES, MAX_NOTES, MAX_OPEN,
+                     MAX_PARTITIONS, MAX_POLICIES, OUTVOTED_AT_ONCE, PRUNED_AT_ONCE,
+                     RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT, SWEEP_KEYS, TOMBSTONE_SEGMENTS,
+                     UNDO_OBJECTS, VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
                     ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
                     DiskUse, Durations, EncodingType, Entry, ErrorCodeType, Filling, Found,
-                    HoldKindType, Imported, Label, Lag, LastRevision, List, Loaded, Machine,
-                    MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType, Note,
-                    ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, Policies,
+                    HoldKindType, Imported, IndexData, Label, Lag, LastRevision, List, Loaded,
+                    Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType,
+                    Note, ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, Policies,
                     PolicyStatus, ProtectionType, Record, RecordPosition, Revision, RowCopy,
                     RowDigest, RowTid, Rows, Session, SlowOperation, Span, Spent, StorageActivity,
                     StorageId, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Term, Text,
@@ -1371,6 +1372,68 @@ class SumRecords:
 
 
 # -- the index of references ----------------------------------------------------------------
+@request(code=300, route='client -> storage', since=3)
+class ListCurrent:
+    """Return the tid of the last revision below `before`, deletions included, of each object in
+    these partitions from oid `start` to the end of its block of the reference index, or of the
+    first ones.  `next` is the first oid that was not considered, in any partition, or None."""
+    start: Oid
+    before: Tid
+    rows: Rows
+    background: Bool                # as in `ListRecords`
+
+    class Answer:
+        serials: IndexData          # offsets of the oids in the block, and tids: cluster/columns.py
+        next: Optional(Oid)
+
+
+@request(code=301, route='client -> storage', since=3)
+class LoadObjects:
+    """Like `ListObjects`, for these oids.  The answer covers at least the first one, and omits
+    those without a revision below `before`."""
+    oids: List(Oid, INDEX_LOADED)
+    before: Tid
+    rows: Rows
+    background: Bool
+
+    class Answer:
+        records: List(StoredRecord, INDEX_LOADED)
+        covered: Count
+
+
+@request(code=302, route='client -> storage', since=3)
+class LoadIndex:
+    """Return a block of the reference index; it is empty if the storage lacks it, or cannot read
+    it.  A block belongs to the partition `number` modulo the number of partitions."""
+    number: Count
+    variant: Count
+
+    class Answer:
+        block: IndexData
+
+
+@request(code=303, route='client -> storage', since=3, writes=True)
+class StoreIndex:
+    """Replace a block of the reference index, unless disk space is low.  The storage neither
+    interprets nor replicates it, and may lose it at any time."""
+    number: Count
+    variant: Count
+    block: IndexData
+
+    class Answer:
+        pass
+
+
+@request(code=304, route='client -> storage', since=3, writes=True)
+class TrimIndex:
+    """Drop the blocks numbered `first` to `last`, except those in `kept` whose partition is
+    readable on this storage."""
+    first: Count
+    last: Count
+    kept: List(Count, INDEX_KEPT)
+
+    class Answer:
+        more: Bool                  # some may be left: repeat the request
 
 
 # -- pruning transaction metadata -----------------------------------------------------------

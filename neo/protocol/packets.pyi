@@ -788,6 +788,43 @@ class SumRecords(_Packet):
         records: tuple[StoredRecord, ...]
         next: RecordPosition | None
 
+class ListCurrent(_Packet):
+    start: int
+    before: int
+    rows: tuple[int, ...]
+    background: bool
+    class Answer(_Packet):
+        serials: bytes
+        next: int | None
+
+class LoadObjects(_Packet):
+    oids: tuple[int, ...]
+    before: int
+    rows: tuple[int, ...]
+    background: bool
+    class Answer(_Packet):
+        records: tuple[StoredRecord, ...]
+        covered: int
+
+class LoadIndex(_Packet):
+    number: int
+    variant: int
+    class Answer(_Packet):
+        block: bytes
+
+class StoreIndex(_Packet):
+    number: int
+    variant: int
+    block: bytes
+    class Answer(_Packet): ...
+
+class TrimIndex(_Packet):
+    first: int
+    last: int
+    kept: tuple[int, ...]
+    class Answer(_Packet):
+        more: bool
+
 class SurveyPruning(_Packet):
     upto: int
     class Answer(_Packet):

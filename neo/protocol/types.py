@@ -187,6 +187,7 @@ Checksum = Type('Checksum', '(type({0}) is bytes and len({0}) == 16)', largest=H
 Data = _sized('Data', 'bytes', limits.MAX_OBJECT)
 Run = Type('Run', '(type({0}) is int and 0 < {0} <= %d)' % limits.MAX_RUN, largest=HEADER)
 Trail = _sized('Trail', 'bytes', 8 * limits.TRAIL)      # oids of 8 bytes each, little-endian
+IndexData = _sized('IndexData', 'bytes', limits.INDEX_BLOCK)
 Bytes = _sized('Bytes', 'bytes', limits.MAX_METADATA)
 
 

@@ -60,6 +60,7 @@ Checksum: Type
 Data: Type
 Run: Type
 Trail: Type
+IndexData: Type
 Bytes: Type
 
 def as_label(value: Any) -> Any: ...

@@ -11,10 +11,13 @@ from typing import Any
 from ZODB.utils import p64
 
 from ..client.core.client import Client
+from ..client.core.holds import Snapshot
+from ..client.core.reads.reference_index import BlockRequest
 from ..client.exception import NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..client.packing.collector import Collector
 from ..client.packing.deletions import ATTEMPTS
 from ..client.packing.pack import Packer
+from ..protocol.packets import StoreIndex
 from .again import Work
 from .application import Application, GaveUp, unpack
 from .turns import CutOff, Wait, follow, in_turns
@@ -22,7 +25,7 @@ from .workloads import Workload
 
 PAUSE = 2.0                     # seconds between two packs, on average
 AT_ONCE = 2
-MOST_CALLS = 60                 # calls before a pack is interrupted
+MOST_CALLS = 75                 # calls before a pack is interrupted
 KEPT = 5                        # trees that a client still has in memory
 
 AtCall = Callable[[Wait], None]
@@ -122,6 +125,8 @@ class Collecting:
                                    if self.active and self.rnd.random() < .6 else lambda wait: None)
         self._running.append(one)
         try:
+            if self.rnd.random() < .1:
+                yield from in_turns(lambda wait: damage_index(application, wait))
             yield from one[1]
             counts['collections'] += 1
             self._complete = self._complete or last
@@ -169,9 +174,17 @@ def collect(application: Application, trees: Trees, orders: list[int], upto: int
         calls = Calls(application, wait, at_call)
         last = calls.run(Client.sync)
         tid = max(upto if 0 < upto < last else last, calls.core.table.packed)
-        Orders(calls, orders)._collect_with(TreeCollector(calls, trees), tid, False)
+        with calls.hold(tid):
+            Orders(calls, orders)._collect_with(TreeCollector(calls, trees), tid, False)
         calls.core.cache.forget_past()
     return in_turns(run)
+
+
+def damage_index(application: Application, wait: Wait) -> None:
+    """Overwrite the first block of the reference index with garbage."""
+    core = Calls(application, wait, lambda wait: None).ready().core
+    wait(core.attempt(BlockRequest(StoreIndex(0, 1, b'rotten'), 0, min(core.table.readable[0]),
+                                   core.past)))
 
 
 def cut_off_after(calls: int) -> AtCall:
@@ -198,6 +211,11 @@ class Calls:
     def wait(self, wanted: Any) -> Any:
         self._at_call(self._wait)
         return self._wait(wanted)
+
+    def hold(self, tid: int) -> Snapshot:
+        snapshot = Snapshot(tid)
+        self.run(Client.hold_snapshot, snapshot)
+        return snapshot
 
     def current(self) -> 'Calls':
         return self

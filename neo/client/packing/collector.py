@@ -1,6 +1,7 @@
 """What can't be reached any more: found by this client, as only it can read references.
 
-    scan       the revision of each object that was current at the time of the pack
+    scan       the revision of each object that was current at the time of the pack, or its entry in
+               the reference index
     catch up   whatever was written since then is kept, and so is all it refers to
     delete     what nothing refers to, in transactions; after each, catch up again
 
@@ -15,19 +16,26 @@ from itertools import islice
 
 from ZODB.utils import p64
 
+from ...protocol.checksum import NO_DATA
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..core.client import Client
+from ..core.reads.reference_index import OlderStorage
 from ..exception import NEOStorageError, NoObject, NoRevision
 from ..iteration import chunks
 from ..reads import stored
+from .blocks import COLLECTED
 from .deletions import Change, check, deletion, return_of
+from .fingerprint import fingerprint
+from .index import Index, Misleading
 from .marks import Marks
+from .references import fast
 
 ROOT = 0
 OID = 8                 # bytes
 DELETED_AT_ONCE = 2000  # objects in one transaction
 RETURNED_AT_ONCE = 20   # the same of those that come back, which are in memory with their data
 LITTLE = 100            # revisions that came meanwhile: what follows is not worth to wait for
+OVERTAKEN = 20          # times in a row that other packs may pass what has been read
 SHOWN = 10              # oids in a report
 SAID = 10.0             # seconds between two lines in the log
 
@@ -54,7 +62,9 @@ class Collector:
         self._table = history.table
         self._decode = history.decode
         self._chunks = history.chunks
-        self._referencesf = referencesf
+        self._history = history
+        self._referencesf = fast(referencesf)
+        self._fingerprint = None if self.only_blobs else fingerprint(referencesf)
         self._say = say
         self._marks = Marks()
         self.known = 0                  # the tid up to which all is taken into account
@@ -67,10 +77,11 @@ class Collector:
         self._marks.close()
 
     # -- what there is ----------------------------------------------------------------------
-    def find(self, tid):
-        """Find what can't be reached from what was current at `tid`, or was written later."""
-        count = 0
-        for records in chunks(self._access, self._objects(tid + 1), self._groups(), 0):
+    def find(self, tid, dry_run=False):
+        """Find what can't be reached from what was current at `tid`, or was written later.  A dry
+        run leaves the reference index as it is."""
+        start, count = self._scan_index(tid, dry_run)
+        for records in chunks(self._access, self._objects(tid + 1), self._groups(), start):
             found = self._described(records)
             self._marks.find(found)
             self._collected(records)
@@ -81,6 +92,46 @@ class Collector:
             pass
         self._begin_with_root(count)
         self._marks.follow()
+
+    def _scan_index(self, tid, dry_run):
+        """Mark objects with the help of the reference index.  Return the oid from which the scan
+        must continue without it, and the number of objects."""
+        if self._fingerprint is None:
+            if not self.only_blobs:
+                self._say('every record is read: the function that finds references depends on too'
+                          ' much data to be recognized by the next pack')
+            return 0, 0
+        index = Index(self._access, self._history, self.past, self._fingerprint, self._described,
+                      updates=not dry_run, background=self.background)
+        try:
+            count = self._mark_blocks(index.scan(tid))
+        except Misleading as error:
+            self._say('every record is read: the reference index has other references for %s than'
+                      ' this pack finds' % error)
+            self._marks.close()
+            self._marks, self.interrupted = Marks(), False
+            count = self._mark_blocks(index.scan(tid, trusted=False))
+        if index.position == CHUNKS:
+            self._say('%d objects were scanned, and %d records read' % (count, index.loaded))
+        return index.position, count
+
+    def _mark_blocks(self, blocks):
+        count = 0
+        with suppress(OlderStorage):
+            for base, block, older in blocks:
+                deletions = block.deletions()
+                live = block.changed({slot: None for slot, _, _ in deletions})
+                self._marks.find_block(base, live)
+                self._collected([
+                    StoredRecord(base + slot, tid, Encoding.COLLECTED, NO_DATA, None, None)
+                    for slot, tid, kind in deletions if kind == COLLECTED])
+                self._marks.write(older)
+                for oid, *_ in older:
+                    self._say('the latest revision of object %#x is missing on all copies; the'
+                              ' objects that it refers to are kept. Run `neoctl check`' % oid)
+                count += len(live)
+                self._progress('%d objects were scanned', count)
+        return count
 
     def _objects(self, before):
         return lambda core, rows, start: core.list_objects(
@@ -105,9 +156,21 @@ class Collector:
 
     def _catch_up(self):
         """With all that has been committed by now; how many revisions that were."""
+        last, count = self._sync(), 0
+        for _ in range(OVERTAKEN):
+            count += self._take_in(last + 1)
+            # A pack beyond `known` may have removed a revision before it was read.  Its successor
+            # then has the references.
+            last = self._sync()
+            if self._table().packed <= self.known:
+                return count
+        raise NEOStorageError('the pack has stopped: other packs keep removing revisions before'
+                              ' their references can be read. Try again, or raise keep-history')
+
+    def _sync(self):
         last = self._access.run(Client.sync)
         check(self._access.session, self.past)
-        return self._take_in(last + 1)
+        return last
 
     def _take_in(self, stop):
         """What was written since the last time, below `stop`."""

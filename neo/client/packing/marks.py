@@ -7,10 +7,11 @@ A page is worked on until nothing in it waits any more, then the next one that h
 fro, as references go up for the most part, and down where lists grow at their head.  So the file is
 read from one end to the other a few times, and not at random.
 """
+import re
 import sys
 from array import array
 from bisect import bisect_left
-from itertools import groupby
+from itertools import accumulate, groupby
 from os import pread
 from tempfile import TemporaryFile
 
@@ -24,6 +25,10 @@ HEADER = 8                      # bytes
 NOTHING, FOUND, WAITING, REACHED, COLLECTED, MISSED = range(6)
 # What it is then if something refers to it.
 _REACHED = bytes.maketrans(bytes([FOUND, COLLECTED]), bytes([WAITING, MISSED]))
+_FOUND = bytes.maketrans(bytes([NOTHING]), bytes([FOUND]))
+_RUN = re.compile(bytes([WAITING]) + b'+')
+_ALL_REACHED = bytes([REACHED]) * PAGE
+_ALL_SLOTS = array('H', range(PAGE))
 
 
 class Marks:
@@ -46,6 +51,26 @@ class Marks:
                 if page[oid & MASK] == NOTHING:
                     page[oid & MASK] = FOUND
             self._append(number, found)
+
+    def find_block(self, base, block):
+        """The same for a Block without deletions, whose range begins with the page of `base`."""
+        slots, starts, start = block.slots, block.starts, 0
+        while start < len(slots):
+            first = slots[start] & ~MASK
+            stop = bisect_left(slots, first + PAGE, start)
+            number = base + first >> BITS
+            page = self._page(number)
+            if stop - start == PAGE:
+                page[:], own = page.translate(_FOUND), _ALL_SLOTS
+            else:
+                own = array('H', [slot - first for slot in slots[start:stop]])
+                for slot in own:
+                    page[slot] = _FOUND[page[slot]]
+            self._write_segment(
+                number, own, array('I', [*accumulate(block.counts[start:stop])]),
+                block.sizes[start:stop], block.tids[start:stop],
+                block.targets[starts[start]:starts[stop]])
+            start = stop
 
     def write(self, objects):
         """The same for revisions that are kept whatever refers to them; all of one object count."""
@@ -88,7 +113,7 @@ class Marks:
 
     def _append(self, number, objects):
         """A segment of the file: objects of one page that have come together."""
-        slots, ends, sizes, tids, end = array('H'), array('I'), array('Q'), array('Q'), 0
+        slots, ends, sizes, tids, end = array('H'), array('I'), array('I'), array('Q'), 0
         for oid, tid, size, references in objects:
             if slots and slots[-1] == oid & MASK:       # another revision
                 del slots[-1], ends[-1], sizes[-1], tids[-1]
@@ -100,7 +125,10 @@ class Marks:
         targets = array('Q', b''.join([references for *_, references in objects]))
         if sys.byteorder == 'little':
             targets.byteswap()
-        segment = b''.join([len(slots).to_bytes(HEADER, 'little'), tids, sizes, targets, ends,
+        self._write_segment(number, slots, ends, sizes, tids, targets)
+
+    def _write_segment(self, number, slots, ends, sizes, tids, targets):
+        segment = b''.join([len(slots).to_bytes(HEADER, 'little'), tids, targets, sizes, ends,
                             slots])
         self._file.write(segment)
         self._places[number].extend((self._end, len(segment)))
@@ -112,12 +140,11 @@ class Marks:
         for i in range(0, len(places), 2):
             segment = memoryview(pread(self._file.fileno(), places[i + 1], places[i]))
             count = int.from_bytes(segment[:HEADER], 'little')
-            tids, sizes = HEADER + 8 * count, HEADER + 16 * count
-            slots = len(segment) - 2 * count
-            ends = slots - 4 * count
+            targets, slots = HEADER + 8 * count, len(segment) - 2 * count
+            sizes, ends = slots - 8 * count, slots - 4 * count
             yield (segment[slots:].cast('H'), segment[ends:slots].cast('I'),
-                   segment[tids:sizes].cast('Q'), segment[HEADER:tids].cast('Q'),
-                   segment[sizes:ends].cast('Q'))
+                   segment[sizes:ends].cast('I'), segment[HEADER:targets].cast('Q'),
+                   segment[targets:sizes].cast('Q'))
 
     # -- what is reached ------------------------------------------------------------------------
     def follow(self):
@@ -139,12 +166,21 @@ class Marks:
         segments = list(self._segments(number))
         slot = page.find(WAITING)
         while slot >= 0:
-            page[slot] = REACHED
+            # Objects that were created together are usually reached together, and their references
+            # are adjacent in the file.
+            stop = slot + 1
+            if stop < PAGE and page[stop] == WAITING:
+                stop = _RUN.match(page, stop).end()
+                page[slot:stop] = _ALL_REACHED[slot:stop]
+            else:
+                page[slot] = REACHED
             for slots, ends, _, _, targets in segments:
                 i = bisect_left(slots, slot)
-                if i == len(slots) or slots[i] != slot:
+                if i == len(slots) or slots[i] >= stop:
                     continue
-                for target in targets[ends[i - 1] if i else 0:ends[i]]:
+                begin = ends[i - 1] if i else 0
+                for target in (targets[begin:ends[i]] if stop - slot == 1 else
+                               set(targets[begin:ends[bisect_left(slots, stop, i) - 1]])):
                     other = pages.get(target >> BITS)
                     if other is not None:
                         known = other[target & MASK]
@@ -170,6 +206,9 @@ class Marks:
             page = self._pages[number]
             if wanted in page:
                 for slots, _, sizes, tids, _ in self._segments(number):
-                    for slot, size, tid in zip(slots, sizes, tids):
-                        if page[slot] == wanted:
-                            yield number << BITS | slot, tid, size
+                    slot = page.find(wanted, slots[0])
+                    while 0 <= slot <= slots[-1]:
+                        i = bisect_left(slots, slot)
+                        if slots[i] == slot:
+                            yield number << BITS | slot, tids[i], sizes[i]
+                        slot = page.find(wanted, max(slot + 1, slots[i]))

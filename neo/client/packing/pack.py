@@ -9,7 +9,6 @@ from ..core.client import Client
 from ..core.primary_requests import KeepGarbage
 from ..exception import BrokenData, NEOStorageError, RequestRefused
 from ..iteration import chunks
-from . import references
 from .collector import SAID, ChunkCollector, Collector
 from .deletions import is_of_pack
 
@@ -63,7 +62,7 @@ class Packer:
             gc = False
         garbage = None
         if gc:
-            garbage = self._collect(tid, dry_run, Collector, references.fast(referencesf))
+            garbage = self._collect(tid, dry_run, Collector, referencesf)
             if keeps:
                 self._say('unreferenced objects were counted, but a pack would keep them'
                           ' (pack-gc false)')
@@ -113,7 +112,7 @@ class Packer:
         """Nothing is removed before all references were read, and nothing deleted while an undo
         could still refer to it."""
         with closing(collector):
-            collector.find(tid)
+            collector.find(tid, dry_run)
             garbage = collector.garbage()
             self._say('%d %s are unreferenced, %d bytes' % (
                 garbage.objects, collector.WHAT, garbage.bytes))

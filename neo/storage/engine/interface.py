@@ -35,6 +35,7 @@ LOOKED_AT = 10      # revisions are looked at by a pack in the time in which one
 COMMIT_ABOVE = 8 * MiB      # bytes that wait for a commit before it should not be put off
 LARGE_COMMIT = 2 * MiB      # bytes, at worst, of one that `checkpoint` is to be called after
 COPIED = -1     # in place of a ttid: what is copied from other storages
+INDEXED = -2    # likewise: a block of the reference index
 UNREADABLE_TTID = 0     # of metadata that are broken wherever they were copied from
 # The named value that marks the undo (oid, tid) as pointing to a deletion, which may be gone.  The
 # record itself stays as it is, because older releases would serve and compare a mark in it.
@@ -298,6 +299,30 @@ class Engine(ABC):
     @abstractmethod
     def prune(self, tids):
         """Remove the metadata of these transactions.  BrokenData: nothing was removed."""
+
+    # -- the reference index --------------------------------------------------------------
+    @abstractmethod
+    def serials(self, start, stop, before, placement, rows, max_rows):
+        """Return `([(oid, tid)] by oid, next)`: the keys of what `objects` finds with start <= oid
+        < stop, among about `max_rows` revisions.  `next` is the first oid that was not considered,
+        also beyond `stop` or in other partitions, or None."""
+
+    @abstractmethod
+    def index_block(self, key):
+        """Return the bytes stored under this key, which may be corrupt; b'' if there are none."""
+
+    @abstractmethod
+    def index_keys(self, first, last, limit):
+        """Return the lowest keys with first <= key <= last, sorted."""
+
+    @abstractmethod
+    def put_index_block(self, key, data):
+        """Store at most INDEX_BLOCK bytes, for which space was promised to INDEXED.  BrokenData:
+        nothing was changed."""
+
+    @abstractmethod
+    def drop_index_blocks(self, keys):
+        """Remove these blocks, if they exist.  BrokenData: nothing was changed."""
 
     # -- cleaning -------------------------------------------------------------------------
     @property

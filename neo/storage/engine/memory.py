@@ -13,6 +13,7 @@ from ...protocol.types import MAX_ID, Metadata, Record, RowTid, StoredMetadata, 
 from .hidden import Hidden
 from .interface import COPIED, METHODS, BrokenData, EngineError, Space
 from .memory_packs import MemoryPacks
+from .memory_index import MemoryIndex
 from .memory_reads import MemoryReads, size_of
 from .memory_snapshots import MemorySnapshots
 
@@ -33,7 +34,7 @@ def _counted(method):
     return counted
 
 
-class MemoryEngine(MemoryReads, MemoryPacks):
+class MemoryEngine(MemoryIndex, MemoryReads, MemoryPacks):
     """`capacity` is in bytes of data and metadata; a commit of more fails, as on a full disk.
 
     Tests may set `full`: somebody else fills the disk, and what was promised, and the reserve, is
@@ -49,6 +50,7 @@ class MemoryEngine(MemoryReads, MemoryPacks):
         self._undo = []         # what to call, the last one first, to be at the last commit again
         self._used = self._committed = 0    # bytes, now and at the last commit
         self._values = {}
+        self._index = {}        # key -> a block of the reference index
         self._pended = {}       # number -> {(oid, imposed tid): Record}
         self._locked = {}       # ttid -> Unfinished
         self._told = {}         # partition row -> tid

@@ -16,7 +16,8 @@ SPECIAL = 'CASE WHEN %s THEN 2 WHEN %s THEN 1 END' % (COLLECTED, POINTING)
 # The index of `obj` by which a statement is to go.  Servers would choose by what they believe to be
 # in the table, which is nothing where it is new, or the statistics are old.
 INDEXES = {
-    'PRIMARY': ('blobs', 'newest', 'older', 'history', 'objects', 'pack', 'special', 'revisions'),
+    'PRIMARY': ('blobs', 'newest', 'older', 'history', 'objects', 'pack', 'special', 'revisions',
+                'serials', 'serials_end'),
     'obj_tid_oid': ('records', 'some_records', 'records_end', 'keys', 'some_keys',
                     'records_between', 'first_record', 'written')}
 
@@ -105,6 +106,7 @@ class MysqlDialect(schema.Dialect):
                       ' FORCE INDEX (PRIMARY) ON number = ? AND oid = o AND tid = t'
                       ' WHERE large IS NOT NULL',
         add_large='INSERT INTO large (id, part, data) VALUES (?, ?, ?)',
+        put_index_block='REPLACE INTO large (id, part, data) VALUES (?, 0, ?)',
         large='SELECT data FROM large WHERE id = ? ORDER BY part',
         # All parts but the last one are full: no other has to be read.
         large_size='SELECT part * %d + LENGTH(data) FROM large WHERE id = ?'

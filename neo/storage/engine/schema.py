@@ -191,6 +191,11 @@ STATEMENTS = dict(
               ' ORDER BY oid, tid LIMIT ?',
     large_of='SELECT large FROM obj WHERE oid = ? AND tid = ?',
     first_oid='SELECT MIN(oid) FROM obj WHERE oid >= ?',
+    serials_end='SELECT oid FROM obj WHERE oid >= ? AND oid < ? ORDER BY oid LIMIT 1 OFFSET ?',
+    serials='SELECT oid, MAX(tid) FROM obj WHERE oid >= ? AND oid < ? AND tid < ?'
+            f' AND {OID_WANTED} GROUP BY oid ORDER BY oid',
+    index_ids='SELECT id FROM large WHERE id >= ? AND id <= ? ORDER BY id DESC LIMIT ?',
+    put_index_block='REPLACE INTO large (id, data) VALUES (?, ?)',
     # An encoding that is corrupt may have been that of a blob.
     blobs='SELECT DISTINCT oid FROM obj WHERE oid >= ? AND oid < ?'
           f' AND (encoding NOT BETWEEN 0 AND {Encoding.ZSTD:d} OR {POINTING}) ORDER BY oid LIMIT ?',

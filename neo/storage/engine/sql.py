@@ -7,13 +7,14 @@ from .interface import BrokenData, EngineError
 from .lock_journal import LockJournal
 from .sql_blobs import SqlBlobs
 from .sql_copies import SqlCopies
+from .sql_index import SqlIndex
 from .sql_packs import SqlPacks
 from .sql_reads import SqlReads
 from .sql_writes import SqlWrites
 from .undo_chains import UndoChains
 
 
-class SqlEngine(SqlBlobs, SqlReads, SqlWrites, SqlCopies, SqlPacks):
+class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
     """A subclass opens the database, then calls `_read_state`.  It gives `_sql` (the statements),
     `_execute(statement, values)`, which returns a cursor, `_executemany`, `_begin` and `_end`
     (a transaction of the database), `_size()` (bytes of the database), `path` (for messages),
@@ -58,7 +59,7 @@ class SqlEngine(SqlBlobs, SqlReads, SqlWrites, SqlCopies, SqlPacks):
         # Before nothing is left, it is looked from the beginning once more.
         self._removed = {}
         self._last_number = last or 0
-        self._last_large = self._execute(sql.last_large).fetchone()[0] or 0
+        self._last_large = max(0, self._execute(sql.last_large).fetchone()[0] or 0)
         # No oid is above this one; it is not lowered by deletions.
         self._top_oid = self.last_oid()
 

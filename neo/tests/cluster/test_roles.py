@@ -8,6 +8,7 @@ from neo.protocol.types import NodeKind
 
 READS = {
     'IsPacking', 'ListSerials',
+    'ListCurrent', 'LoadObjects', 'LoadIndex',
     'CopyHistory', 'CannotReach', 'HoldHistory',
     'Error', 'Ping', 'Identify', 'TakeTtids', 'TakeOids', 'Abort', 'WhatBecameOf', 'Sync',
     'TableTaken', 'UndosTaken', 'Load', 'LoadSome', 'ObjectHistory', 'ListTransactions',

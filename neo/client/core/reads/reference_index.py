@@ -1,0 +1,99 @@
+"""The requests of a garbage collection that uses the reference index."""
+from array import array
+from typing import TYPE_CHECKING, Any
+
+from ....cluster import columns
+from ....protocol.limits import INDEX_LOADED, INDEX_SPAN
+from ....protocol.packets import ListCurrent, LoadObjects
+from ...exception import NEOStorageError
+from .scans import RowsRead
+
+if TYPE_CHECKING:
+    from ..client import Client
+
+LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot exceed
+
+
+class OlderStorage(NEOStorageError):
+    """A storage of NEO 2.1 or older has no reference index."""
+
+
+class IndexRead(RowsRead):
+    """Fails with OlderStorage if one of the storages that may be asked is too old."""
+
+    __slots__ = ()
+
+    def ids(self) -> tuple[int, ...]:
+        return ()
+
+    def resume(self, client: 'Client') -> None:
+        if client.phase == self.phase:
+            for storage in self.candidates(client):
+                peer = client.links.any_of((storage,), self.partitions[0])
+                if peer is not None and not peer.knows(self.packet):
+                    self.fail(client, OlderStorage('%s is older than NEO 2.2' % storage))
+                    return
+        super().resume(client)
+
+
+class SerialsChunk(IndexRead):
+    """Result: `((offsets of the oids in their block, tids), next oid or None)`, or Regroup."""
+
+    __slots__ = '_serials',
+
+    def __init__(self, partitions: tuple[int, ...], start: int, before: int,
+                 background: bool) -> None:
+        super().__init__(ListCurrent(start, before, partitions, background), partitions)
+        self._serials: list[array[int]] = []
+
+    def makes_sense(self, answer: Any) -> bool:
+        try:
+            slots, tids = self._serials = columns.decompress(answer.serials, 'HQ', LISTING)
+        except ValueError:
+            return False
+        return len(slots) == len(tids) and max(slots, default=0) < INDEX_SPAN and (
+            answer.next is None or answer.next > self.packet.start)
+
+    def take(self, client: 'Client', answer: Any) -> None:
+        self.succeed(client, (self._serials, answer.next))
+
+
+class ObjectsLoad(IndexRead):
+    """Loads the first of these sorted oids.  Result: `(StoredRecords, the first oid that is left or
+    None)`, or Regroup."""
+
+    __slots__ = '_oids',
+
+    def __init__(self, partitions: tuple[int, ...], oids: list[int], before: int, background: bool,
+                 storage: str | None) -> None:
+        super().__init__(LoadObjects(tuple(oids[:INDEX_LOADED]), before, partitions, background),
+                         partitions, storage)
+        self._oids = oids
+
+    def makes_sense(self, answer: Any) -> bool:
+        oids, before = self.packet.oids, self.packet.before
+        covered = set(oids[:answer.covered])
+        return bool(min(1, len(oids)) <= answer.covered <= len(oids)) and all([
+            record.oid in covered and record.tid < before for record in answer.records])
+
+    def take(self, client: 'Client', answer: Any) -> None:
+        left = self._oids[answer.covered:]
+        self.succeed(client, (answer.records, left[0] if left else None))
+
+
+class BlockRequest(IndexRead):
+    """Sends a request about blocks to `storage`, or to another one with this partition if that one
+    is down.  Result: the values of the answer.  The request is dropped, with the result None, if
+    the cluster has gone back in time since `past`."""
+
+    __slots__ = '_past',
+
+    def __init__(self, packet: Any, partition: int, storage: str | None, past: object) -> None:
+        super().__init__(packet, (partition,), storage)
+        self._past = past
+
+    def resume(self, client: 'Client') -> None:
+        if client.phase == self.phase and client.past != self._past:
+            self.succeed(client)
+        else:
+            super().resume(client)

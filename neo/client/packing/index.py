@@ -1,0 +1,203 @@
+"""The references of all objects at one tid, taken from the reference index where it has them.
+
+For each block of oids, the storages list the current revisions.  An entry of the index counts only
+if it is for exactly that revision; the other records are loaded, and the block is stored again.
+docs/design/history.md explains why this is exact.
+"""
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Callable, Iterator
+from itertools import compress, islice, repeat
+from operator import ne
+from random import Random
+from typing import Any, NamedTuple
+
+from ...protocol.limits import INDEX_KEPT, INDEX_LOADED, INDEX_SPAN
+from ...protocol.packets import LoadIndex, StoreIndex, TrimIndex
+from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
+from ..core.reads.reference_index import BlockRequest, ObjectsLoad, SerialsChunk
+from ..core.reads.scans import Regroup
+from ..iteration import Asked, chunks
+from .blocks import COLLECTED, DELETED, LIVE, Block, Entry, unsealed
+from .fingerprint import STANDARD
+
+SAMPLES = 8                     # entries of a block that are verified, unless ZODB reads them
+
+# Returns `(oid, tid, size, references)` for the records that have data.
+Describe = Callable[[list[StoredRecord]], list[tuple[int, int, int, bytes]]]
+
+
+class Misleading(Exception):
+    """The index was written by a function with the same fingerprint, and other results."""
+
+
+class Found(NamedTuple):
+    """The objects from oid `base` on.  If all copies have lost an indexed revision, `block` still
+    has it, and `older` describes the revision that is loaded in its place."""
+    base: int
+    block: Block
+    older: list[tuple[int, int, int, bytes]]
+
+
+class Index:
+    """`fingerprint` identifies the function with which `describe` reads references."""
+
+    def __init__(self, access: Any, history: Any, past: Any, fingerprint: bytes,
+                 describe: Describe, *, updates: bool, background: bool) -> None:
+        self._access, self._history, self._past = access, history, past
+        self._fingerprint, self._describe = fingerprint, describe
+        self._variant = int(fingerprint != STANDARD)
+        self._updates, self._background = updates, background
+        self._before = 0
+        self._storing: Asked | None = None
+        self.position = 0               # the objects below this oid have been yielded
+        self.loaded = 0                 # records
+
+    def scan(self, tid: int, trusted: bool = True) -> Iterator[Found]:
+        """Yield all objects except blob chunks.  Raise Misleading if the index is `trusted` and
+        proves wrong, and OlderStorage if the rest has to be read without it."""
+        self._before, self.position, numbers = tid + 1, 0, []
+        while self.position < CHUNKS:
+            number = self.position // INDEX_SPAN
+            loading = self._ask_block(number, LoadIndex(number, self._variant))
+            serials, following = self._list(number * INDEX_SPAN)
+            stored, = loading.answer() or (b'',)
+            indexed = unsealed(stored if trusted else b'', self._label(number))
+            found = self._update(number * INDEX_SPAN, indexed, serials)
+            if found.block:
+                numbers.append(number)
+                if found.block is not indexed:
+                    self._store(number, found.block)
+            self.position = min(following, CHUNKS)
+            yield found
+        self._await_store()
+        if self._updates:
+            self._trim(numbers)
+
+    # -- what is current ------------------------------------------------------------------------
+    def _list(self, base: int) -> tuple[dict[int, int], int]:
+        """Return the current tid of each slot, and the first oid of a later block."""
+        def fetch(core: Any, partitions: tuple[int, ...], start: int) -> Any:
+            return core.attempt(SerialsChunk(partitions, start, self._before, self._background))
+        serials: dict[int, int] = {}
+        following = CHUNKS
+        asked = deque([Asked(self._access, fetch, it, base) for it in self._history.groups()])
+        while asked:
+            one = asked.popleft()
+            answer = one.answer()
+            if type(answer) is Regroup:
+                asked.extend([Asked(self._access, fetch, it, one.position) for it in answer.groups])
+                continue
+            (slots, tids), start = answer
+            serials.update(zip(slots, tids))
+            if start is not None and start < base + INDEX_SPAN:
+                asked.append(Asked(self._access, fetch, one.rows, start))
+            elif start is not None:
+                following = min(following, start)
+        return serials, following
+
+    def _update(self, base: int, indexed: Block, serials: dict[int, int]) -> Found:
+        """Return the block as it is now.  This empties `serials` of what the index has."""
+        # The newest revision of each slot that is known to have existed.
+        expected, listed = {}, [*map(serials.pop, indexed.slots, repeat(0))]
+        for i in compress(range(len(indexed)), map(ne, listed, indexed.tids)):
+            tid = indexed.tids[i]
+            expected[indexed.slots[i]] = max(listed[i], tid if tid < self._before else 0)
+        expected.update(serials)
+        self._verify(base, indexed, expected)
+        changes: dict[int, Entry | None] = dict.fromkeys(expected)
+        self._load(base, changes, [base + slot for slot in sorted(expected)], None)
+        doubtful = [base + slot for slot, entry in changes.items()
+                    if (entry.tid if entry else 0) < expected[slot]]
+        for storage in self._storages() if doubtful else ():
+            self._load(base, changes, sorted(doubtful), storage)
+        older = []
+        for oid in doubtful:
+            entry, known = changes[oid - base], indexed.entry(oid - base)
+            if entry is not None and known is not None and entry.tid < known.tid < self._before:
+                del changes[oid - base]
+                older.append((oid, entry.tid, entry.size, entry.references))
+        return Found(base, indexed.changed(changes), sorted(older))
+
+    def _verify(self, base: int, indexed: Block, stale: dict[int, int]) -> None:
+        """Compare a few entries with their records: a fingerprint cannot cover everything."""
+        if self._fingerprint == STANDARD:
+            return
+        chosen = Random(self._before + base).sample(range(len(indexed)), min(SAMPLES, len(indexed)))
+        entries: dict[int, Entry | None] = {
+            indexed.slots[i]: None for i in chosen if indexed.slots[i] not in stale}
+        self._load(base, entries, [base + slot for slot in sorted(entries)], None)
+        for slot, entry in entries.items():
+            known = indexed.entry(slot)
+            if entry and known and entry.tid == known.tid and entry.references != known.references:
+                raise Misleading('object %#x' % (base + slot))
+
+    def _storages(self) -> list[str]:
+        return sorted({storage for storages in self._history.table().readable
+                       for storage in storages})
+
+    def _load(self, base: int, entries: dict[int, Entry | None], oids: list[int],
+              storage: str | None) -> None:
+        """Load these sorted oids, from any copy or from those on `storage`, and put their entries
+        into `entries` unless it has newer ones."""
+        table = self._history.table()
+        partitions = table.placement.of_oids(oids)
+        needed = set(partitions)
+        groups = self._history.groups() if storage is None else [
+            [it for it in sorted(needed) if storage in table.readable[it]]]
+
+        def fetch(core: Any, group: tuple[int, ...], start: int) -> Any:
+            first, wanted = bisect_left(oids, start), set(group).__contains__
+            some = compress(oids[first:], map(wanted, partitions[first:]))
+            return core.attempt(ObjectsLoad(group, [*islice(some, INDEX_LOADED + 1)], self._before,
+                                            self._background, storage))
+        groups = [tuple(it for it in group if it in needed) for group in groups]
+        for records in chunks(self._access, fetch, filter(None, groups), base):
+            self.loaded += len(records)
+            described = {oid: Entry(tid, LIVE, size, references)
+                         for oid, tid, size, references in self._describe(records)}
+            for record in records:
+                known = entries[record.oid - base]
+                if known is None or known.tid < record.tid:
+                    entries[record.oid - base] = described.get(record.oid) or Entry(
+                        record.tid, COLLECTED if record.encoding == Encoding.COLLECTED else DELETED)
+
+    # -- the blocks on the storages ---------------------------------------------------------------
+    def _label(self, number: int) -> bytes:
+        """An oid and a tid determine a record only within one timeline."""
+        return b'%d %b%b' % (number, self._past[0], self._fingerprint)
+
+    def _ask_block(self, number: int, packet: Any) -> Asked:
+        table = self._history.table()
+        partition = table.placement.of_block(number)
+        storages = sorted(table.readable[partition])
+        return self._ask(packet, partition, storages[number // len(table.readable) % len(storages)]
+                         if storages else None)
+
+    def _ask(self, packet: Any, partition: int, storage: str | None) -> Asked:
+        return Asked(self._access, lambda core, *_: core.attempt(
+            BlockRequest(packet, partition, storage, self._past)), (partition,), None)
+
+    def _store(self, number: int, block: Block) -> None:
+        if self._updates:
+            packet = StoreIndex(number, self._variant, block.sealed(self._label(number)))
+            self._await_store()
+            self._storing = self._ask_block(number, packet)
+
+    def _await_store(self) -> None:
+        storing, self._storing = self._storing, None
+        if storing is not None:
+            storing.answer()
+
+    def _trim(self, numbers: list[int]) -> None:
+        """Make the storages drop all other blocks, and those of partitions that have moved."""
+        partitions = {storage: partition for partition, storages in enumerate(
+            self._history.table().readable) for storage in storages}
+        for start in range(0, len(numbers) or 1, INDEX_KEPT):
+            stop = start + INDEX_KEPT
+            packet = TrimIndex(numbers[start] if start else 0,
+                               numbers[stop] - 1 if stop < len(numbers) else MAX_ID // INDEX_SPAN,
+                               tuple(numbers[start:stop]))
+            for storage, partition in sorted(partitions.items()):
+                while any(self._ask(packet, partition, storage).answer() or ()):
+                    pass
