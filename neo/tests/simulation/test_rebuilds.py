@@ -14,6 +14,7 @@ from neo.simulation.rebuilds import Rebuilds
 from neo.simulation.simulation import Simulation
 
 from .clusters import FEW, Neoctl, content, cut_off, disk
+from .test_reachability import CLIENTS, cut
 
 PERIOD = 20
 MASTERS: dict[str, Any] = {'masters': 3, 'stateful': ('M1', 'M2', 'M3')}
@@ -158,6 +159,19 @@ def test_a_full_target_is_replaced() -> None:
     site.run_for(PERIOD - 1)
     assert 'S3 has been full for' in site.report()['status']
     site.until(lambda: site.table.readable == [('S1', 'S4')])
+
+
+def test_a_storage_that_no_client_reaches_counts_as_away() -> None:
+    site = Site(clients=3)
+    cut(site.sim, CLIENTS, 'S2')
+    for client in CLIENTS:
+        site.sim.commit(client, o0=1, o1=1, o2=1)
+    site.until(lambda: site.table.rebuild.stand_ins, 3 * PERIOD)
+    site.until_redundant()
+    assert site.report()['status'].startswith('S2 has been unreachable for')
+    site.sim.world.heal()
+    site.run_for(60)
+    site.assert_is_as_before()
 
 
 @pytest.mark.parametrize('labels, target', [
