@@ -1,5 +1,5 @@
 """The admin node: it knows what the primary says of the cluster, and passes orders on to it."""
-from ..cluster import discovery, vitals
+from ..cluster import discovery, events, vitals
 from ..cluster.activity import INTERVAL
 from ..cluster.addresses import readable
 from ..cluster.context import Context
@@ -9,7 +9,7 @@ from ..protocol import limits
 from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
                                 Identify, ProtectionTold)
 from ..protocol.types import BackupAge, ClusterState, ErrorCode, NodeKind
-from . import primary as follow, serve
+from . import primary as follow, serve, worker
 from .activity import Activity
 
 CTL, MASTER = NodeKind.CTL, NodeKind.MASTER
@@ -69,6 +69,7 @@ class Admin(Node):
         self.seek = discovery.Seek(masters, remind=True)
         self.ids = None                 # the last DescribeIds.Answer, if there is a page
         self.activity = Activity()
+        self.worker = worker.Worker(self)
         self.id = None
         self.cluster_id = self.history = None
         self._forget()
@@ -80,6 +81,14 @@ class Admin(Node):
         self.table = None               # Table, as the protocol has it
         self.partitions = 0
         self.activity.primary_lost()
+        self.worker.stop('the primary was lost')
+
+    def step(self, now, event):
+        if type(event) is events.WorkerReported:
+            self.now = now
+            self.worker.reported(event.key, event.report)
+        else:
+            super().step(now, event)
 
     # -- the primary ------------------------------------------------------------------------
     def starting(self):
@@ -213,4 +222,4 @@ class Admin(Node):
         """The same, as of the last two seconds."""
         return self.description(self.ids if self.primary is not None else None)
 
-    handlers = handler_table(follow, serve, vitals)
+    handlers = handler_table(follow, serve, vitals, worker)

@@ -29,6 +29,14 @@ FIGURES: dict[str, str] = {
     'history_seconds': 'Age of the oldest state that can still be read',
 
     # collect-every
+    'collect_running': '1 while a worker collects garbage or blob chunks',
+    'collect_records_read': 'Records that the running worker has read',
+    'collect_failures': 'Runs of the worker that have failed in a row',
+    'collect_last_timestamp_seconds': 'When the last garbage collection finished',
+    'collect_removed_objects': 'Objects removed by the last garbage collection',
+    'collect_removed_bytes': 'Bytes of these objects, without the contents of blobs',
+    'collect_spared_objects': 'Unreferenced objects that the last garbage collection spared',
+    'collect_removed_chunks': 'Blob chunks removed by the last run of the worker',
 }
 
 

@@ -36,6 +36,8 @@ and no whole packet: a sign of life while something long is on its way.""")
 TimerFired = _slots('TimerFired', 'name', doc='A timer that was set has come; it is unset now.')
 Slice = _slots('Slice', 'amount', doc="""Time for about so many units of background work: nothing
 else is there to be done, or it has waited for its share.""")
+WorkerReported = _slots('WorkerReported', 'key', 'report', doc="""The worker of an admin node has
+reported progress, or its end, in the run with this key.""")
 
 # -- effects --------------------------------------------------------------------------------
 Send = _slots('Send', 'connection', 'packet', 'request_id', doc='Nothing happens if it is gone.')
@@ -48,6 +50,8 @@ Later = _slots('Later', 'event', doc='Have this event come in the next turn that
 SetTimer = _slots('SetTimer', 'name', 'at', doc='One per name; at=None unsets it.')
 Log = _slots('Log', 'level', 'message', doc='For people; `level` as in logging.')
 Publish = _slots('Publish', 'change', doc='Give this event to each reader of a storage, in order.')
+RunWorker = _slots('RunWorker', 'job', doc="""Kill the worker of an admin node, and start one for
+this Collect unless it is None.""")
 Exit = _slots('Exit', 'status', 'message', doc='Leave, after all effects before; 0 is success.')
 
 

@@ -46,9 +46,9 @@ from .leading.state import State
 from .leading.voter import Voter
 from .members import Members
 from .notes import Notes
-from .serving import (automatic_packs, commands, commits, facts, holds, maintenance, outcomes,
-                      packing, policies, pruning, reachability, replication, reports, retiring,
-                      standby, truncation)
+from .serving import (automatic_packs, collecting, commands, commits, facts, holds, maintenance,
+                      outcomes, packing, policies, pruning, reachability, replication, reports,
+                      retiring, standby, truncation)
 from .serving.parts import Serving
 from .silent_storages import Suspicion
 from .starting import forcing
@@ -466,6 +466,7 @@ class Master(Node):
         self.hand_over.end_term()
 
     handlers = handler_table(
+        collecting,
         acknowledged,
         activity, backups, candidate, commits, confirmation, facts, replication, standby,
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,

@@ -388,6 +388,23 @@ class PackCadence(NamedTuple):
     tick: float = 1.0           # seconds between two measurements
 
 
+# -- automatic garbage collection ---------------------------------------------------------------
+MAX_CANDIDATES = 1 * MiB    # of the compressed list; each storage also keeps it in memory
+
+
+class CollectLimits(NamedTuple):
+    """The seconds by which the primary schedules its worker (docs/policies.md)."""
+    grace: float = 86400            # for which an unreferenced object is spared
+    retry: float = 10               # after a failure; it doubles …
+    longest_retry: float = 3600     # … up to this, or `collect-every`
+    chunks: float = 10              # between two runs for blob chunks; it doubles …
+    idle_chunks: float = 600        # … up to this while they find none
+    all_chunks: float = 86400       # … and is this while no chunk is written
+    silence: float = 3600           # without progress of the worker
+    other_pack: float = 3600        # for which the worker gives way to a client's pack
+    import_pause: float = 60        # between two batches of one import
+
+
 class Amounts(NamedTuple):
     """How much is done, kept or taken at once, of what is above.  A node is given its own: where
     they are tiny, little work shows what else only much work would."""
@@ -411,6 +428,7 @@ class Amounts(NamedTuple):
     invalidation_delay: float = INVALIDATION_DELAY
     holds: HoldLimits = HoldLimits()
     packs: PackCadence = PackCadence()
+    collect: CollectLimits = CollectLimits()
 
 
 AMOUNTS = Amounts()

@@ -5,22 +5,22 @@ On one connection, packets arrive in the order in which they were sent; several 
 depend on this.
 """
 from .declare import packet, request
-from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, INDEX_KEPT, INDEX_LOADED,
-                     FOUND_AT_ONCE, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES, MAX_NOTES, MAX_OPEN,
+from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDEX_KEPT,
+                     INDEX_LOADED, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES, MAX_NOTES, MAX_OPEN,
                      MAX_PARTITIONS, MAX_POLICIES, OUTVOTED_AT_ONCE, PRUNED_AT_ONCE,
                      RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT, SWEEP_KEYS, TOMBSTONE_SEGMENTS,
                      UNDO_OBJECTS, VOTE_TIMEOUT)
-from .types import (Address, Backup, BackupAge, Ballot, Bool, CheckedRow, Checksum,
-                    ClusterStateType, Conflicts, Copies, Count, Data, Database, DiskShortage,
-                    DiskUse, Durations, EncodingType, Entry, ErrorCodeType, Filling, Found,
-                    HoldKindType, Imported, IndexData, Label, Lag, LastRevision, List, Loaded,
-                    Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo, NodeKindType,
-                    Note, ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part, Policies,
-                    PolicyStatus, ProtectionType, Record, RecordPosition, Revision, RowCopy,
-                    RowDigest, RowTid, Rows, Session, SlowOperation, Span, Spent, StorageActivity,
-                    StorageId, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Term, Text,
-                    Tid, Time, TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached,
-                    Upstream, Uuid, Vitals)
+from .types import (Address, Backup, BackupAge, Ballot, Bool, Candidates, CheckedRow, Checksum,
+                    ClusterStateType, Collected, Conflicts, Copies, Count, Data, Database,
+                    DiskShortage, DiskUse, Durations, EncodingType, Entry, ErrorCodeType, Filling,
+                    Found, HoldKindType, Imported, IndexData, Label, Lag, LastRevision, List,
+                    Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo,
+                    NodeKindType, Note, ObjectSerial, Oid, Optional, Origin, Pack, Packing, Part,
+                    Policies, PolicyStatus, ProtectionType, Record, RecordPosition, Revision,
+                    RowCopy, RowDigest, RowTid, Rows, Session, SlowOperation, Span, Spent,
+                    StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal, Table,
+                    TableKey, Term, Text, Tid, Time, TombstoneSegment, Trail, Ttid, Undone,
+                    Unfinished, Unreached, Upstream, Uuid, Vitals)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -1369,6 +1369,52 @@ class SumRecords:
 
 
 # -- automatic garbage collection -----------------------------------------------------------
+@request(code=292, route='master -> admin', since=3)
+class Collect:
+    """Run a worker that removes unreferenced blob chunks and, with `objects`, the unreferenced
+    objects of the list `candidates`, provided that they `are_ripe`.  If it `resumes` an unfinished
+    run, deleted objects may have to be restored.  `key` names the run, and a new list.  The worker
+    is killed when the admin node loses this primary."""
+    key: Count
+    objects: Bool
+    resumes: Bool
+    candidates: Count
+    are_ripe: Bool
+
+    class Answer:
+        result: Collected
+
+
+@packet(code=293, route='admin -> master', since=3)
+class CollectProgress:
+    """What the worker of this run is doing, and how many records it has read."""
+    key: Count
+    text: Text
+    records: Count
+
+
+@packet(code=294, route='master -> admin', since=3)
+class StopCollecting:
+    """Kill the worker, if one is running."""
+    reason: Text
+
+
+@request(code=295, route='client -> storage', since=3, writes=True)
+class KeepCandidates:
+    """Keep this list in place of any other.  Durable before the answer."""
+    candidates: Candidates
+
+    class Answer:
+        pass
+
+
+@request(code=296, route='client -> storage', since=3)
+class FetchCandidates:
+    """Return the list with this key, if the storage has it."""
+    key: Count
+
+    class Answer:
+        candidates: Optional(Candidates)
 
 
 # -- the index of references ----------------------------------------------------------------

@@ -341,6 +341,11 @@ class Encoding(IntEnum):
 REMOVED_BY_PACK = Encoding.CHUNK
 
 
+class Outcome(IntEnum):
+    """How a run of the collecting worker has ended.  IMPOSSIBLE: it cannot tell what is garbage."""
+    DONE, FAILED, IMPOSSIBLE = range(3)
+
+
 class ErrorCode(IntEnum):
     """Why a request was refused; the client maps these to exceptions."""
     PROTOCOL = 0        # the packet is invalid; the connection is closed
@@ -475,6 +480,16 @@ PolicyStatus = Struct('PolicyStatus', """What the policy `name` is doing and wil
 and what needs the operator's attention (`problem`).  Either may be empty.""",
                       name=Name, text=Text, problem=Text,
                       figures=List(Figure, limits.MAX_POLICIES * limits.MAX_NODES))
+OutcomeType = Enum(Outcome)
+OidList = _sized('OidList', 'bytes', limits.MAX_CANDIDATES)
+Candidates = Struct('Candidates', """The objects that a collection found unreferenced on the
+timeline `history`, and has spared.  None had been written after `tid`.  `oids` is compressed.""",
+                    key=Count, history=Uuid, tid=Tid, oids=OidList)
+Collected = Struct('Collected', """The result of a run of the collecting worker at the pack time
+`tid`: the `objects`, their `bytes` and the `chunks` that it removed, and the objects that it
+`spared`.  `candidates` is the key of their list, or 0 if that is empty.""",
+                   outcome=OutcomeType, message=Text, tid=Tid, objects=Count, bytes=Count,
+                   chunks=Count, spared=Count, candidates=Count, has_chunks=Bool)
 Note = Struct('Note', """Numbers that a primary leaves for its successors.  The version with the
 highest `term`, then `serial`, counts.""",
               name=Name, term=Term, serial=Count, numbers=List(Count, limits.NOTE_NUMBERS))

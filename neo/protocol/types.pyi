@@ -140,6 +140,11 @@ class Encoding(IntEnum):
 
 REMOVED_BY_PACK: Encoding
 
+class Outcome(IntEnum):
+    DONE = 0
+    FAILED = 1
+    IMPOSSIBLE = 2
+
 class ErrorCode(IntEnum):
     PROTOCOL = 0
     NOT_READY = 1
@@ -484,6 +489,38 @@ class PolicyStatus(NamedTuple):
     def of_version(version: int, value: Any) -> PolicyStatus: ...
     @staticmethod
     def as_version(version: int, value: PolicyStatus) -> Any: ...
+
+OutcomeType: Type
+OidList: Type
+
+class Candidates(NamedTuple):
+    key: int
+    history: bytes
+    tid: int
+    oids: bytes
+    @staticmethod
+    def of(value: Any) -> Candidates: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Candidates: ...
+    @staticmethod
+    def as_version(version: int, value: Candidates) -> Any: ...
+
+class Collected(NamedTuple):
+    outcome: int
+    message: str
+    tid: int
+    objects: int
+    bytes: int
+    chunks: int
+    spared: int
+    candidates: int
+    has_chunks: bool
+    @staticmethod
+    def of(value: Any) -> Collected: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Collected: ...
+    @staticmethod
+    def as_version(version: int, value: Collected) -> Any: ...
 
 class Note(NamedTuple):
     name: str

@@ -41,6 +41,8 @@ class Trees(Workload):
         super().__init__(rnd)
         self.nodes: set[int] = set()    # oids
         self.removed: list[int] = []    # heads of lists
+        self.heads: dict[int, int] = {}         # of each oid
+        self.unlinked: dict[int, float] = {}    # by head: when that was first tried
 
     def initial(self) -> list[Any]:
         return [[]]
@@ -55,6 +57,7 @@ class Trees(Workload):
         kind = rnd.random()
         if kind < .3 and trees:
             gone = rnd.choice(trees)
+            self.unlinked.setdefault(gone, work.application.world.now)
             work.write(root, [oid for oid in trees if oid != gone])
             yield from work.commit()
             self.removed = [*self.removed, gone][-KEPT:]
@@ -64,10 +67,13 @@ class Trees(Workload):
             yield from work.commit()
         else:
             following: list[int] = []
+            made = []
             for _ in range(rnd.randint(1, 6)):
                 oid = yield from work.new(following)
                 self.nodes.add(oid)
+                made.append(oid)
                 following = [oid]
+            self.heads.update(dict.fromkeys(made, oid))
             work.write(root, trees + following)
             yield from work.commit()
 
@@ -78,6 +84,7 @@ class Collecting:
         self.sim, self.calm, self.rnd = sim, calm, rnd
         self.trees = Trees(Random(rnd.random()))
         self.active = False
+        self.pause = PAUSE
         self._running: list[Any] = []   # (application, generator) of packs
         self._complete = False          # whether a pack has run to completion since `finish`
         self.orders: list[int] = []     # tids up to which a pack claimed to have missed nothing
@@ -95,7 +102,7 @@ class Collecting:
         self._next()
 
     def _next(self) -> None:
-        self.sim.world.scheduler.after(self.rnd.expovariate(1 / PAUSE), self._start)
+        self.sim.world.scheduler.after(self.rnd.expovariate(1 / self.pause), self._start)
 
     def _start(self) -> None:
         applications = self.sim.applications
@@ -116,6 +123,9 @@ class Collecting:
     def finish(self) -> None:
         """Stop interrupting packs, and start no more once one has completed."""
         self.active = False
+        if self.pause != PAUSE:
+            self.pause = PAUSE
+            self._next()
 
     def _pack(self, application: Application) -> Generator[Any, Any, Any]:
         began, counts = self.sim.world.now, self.sim.world.counts

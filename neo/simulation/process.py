@@ -39,6 +39,7 @@ class Process:
         self.after_step = None      # function called in each turn before the effects
         self.on_interrupt = None    # function that puts another node in the place of this one
         self.readers = None         # Readers, if it is a storage that has any
+        self.on_worker = None       # function(job), if it is an admin node that can run one
         self._timers = {}
         self._last_connection = 0
         self._turn_comes = False
@@ -48,6 +49,7 @@ class Process:
             events.Raise: self._raise, events.Later: lambda effect: self._comes(effect.event),
             events.SetTimer: self._set_timer, events.Log: self._log, events.Exit: self._exit,
             events.Broadcast: self._broadcast,
+            events.RunWorker: lambda effect: self.on_worker(effect.job),
             events.Publish: lambda effect: self.readers.publish(effect.change)}
 
     def now(self):

@@ -33,6 +33,7 @@ from .application import load
 from .calm import Calm
 from .checks import Checks, check_continuously
 from .choices import choose_cluster, choose_contested, choose_readers, choose_run
+from .collect_every import choose_workers
 from .collecting import Collecting
 from .copying import Copies
 from .damage import Damage
@@ -189,6 +190,8 @@ class Run:
         if disks.random() < CACHES:
             self.workers.saved_caches = SavedCaches(disks, lambda: self.workers.stopping)
         self.retention = None if aimed or self.upgraded else choose_retention(sim, seed)
+        if self.retention is not None:
+            choose_workers(sim, seed, self.collecting)
         sim.on_application = self.workers.give
 
     def _choose_collecting(self, rnd, aimed):
@@ -293,6 +296,8 @@ class Run:
             if self.operator is not None and self.stops:
                 self._stop()
                 self._heal()
+            if self.sim.collectors is not None:
+                self._collect_automatically()
             if self.collecting is not None:
                 self.collecting.finish()
                 with self._quiet():
@@ -443,6 +448,16 @@ class Run:
             self.calm.begin()
         self._pass(CALM, CALM_EVENTS)
         self._check()
+
+    def _collect_automatically(self):
+        """Let three more lists of candidates ripen, if there are any.  Then no worker runs."""
+        workers = self.sim.collectors
+        if self.sim.policies.collect_every is not None:
+            done = workers.completed(True)
+            with self._quiet():
+                self._require(lambda: workers.completed(True) > done + 2, COLLECT, lambda: (
+                    'garbage is collected automatically: %s' % (workers.status(),)))
+        workers.end()
 
     def _put_back_a_disk(self):
         """If that has not happened yet."""

@@ -110,6 +110,7 @@ class Simulation:
         for i in range(clients):
             self.world.add(Machine('C%d%s' % (i + 1, site), None, self._client))
         self.stray = self._add_stray() if stray else None
+        self.collectors = None          # the Workers of collect_every.py, if there are any
         self.strangers = None           # Strangers, if there are any
         self._with_readers, self._read_share, self._changes = (), 0, CHANGES
 
@@ -175,6 +176,8 @@ class Simulation:
     def _died(self, process):
         self.history.died(process.label)
         self._close_loads(process.name)
+        if self.collectors is not None:
+            self.collectors.admin_died(process)
         if process.name in self._operators:
             self._operators[process.name](process)
 
@@ -195,6 +198,8 @@ class Simulation:
             with process.machine.disk.unobserved() as engine:
                 process.readers = Readers(process, engine.snapshot_reads(), self.nodes['reader'],
                                           rnd)
+        if process.name[0] == 'A' and self.collectors is not None:
+            self.collectors.admin_started(process)
         if process.name[0] == 'C':
             application = self.applications[process.name] = Application(
                 self.world, process, self.history, Random(self._rnd.random()))
@@ -288,6 +293,8 @@ class Simulation:
         return [tid for tid, _ in self.history.heard.get(label, ())]
 
     def close(self):
+        if self.collectors is not None:
+            self.collectors.close()
         for name in self.applications:
             self._close_loads(name)
         for process in self.world.processes():

@@ -5,8 +5,8 @@ from ..cluster.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
-from . import (activity, growth, masters, notes, reads, reference_index, serve_clients,
-               serve_master, serve_pruning, shrinking, undo, usage)
+from . import (activity, garbage_list, growth, masters, notes, reads, reference_index,
+               serve_clients, serve_master, serve_pruning, shrinking, undo, usage)
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT, StorageBase
 from .commit.preparing import PREPARE, Preparing
@@ -309,6 +309,7 @@ class Storage(StorageBase):
             self._timers[name]()
 
     handlers = handler_table(
+        garbage_list,
         reference_index, serve_pruning,
         activity, digests, links, masters, notes, reads, serve_clients, serve_master, shrinking,
         growth, undo, usage, vitals)

@@ -108,6 +108,8 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
     del peer.data.ttids[slot]
     serving.oids.seen(highest)
     first, last = transaction.changes[0][0], transaction.tid
+    if serving.collecting.watches:
+        serving.collecting.committing(peer, packet, last)
     if table.out_of_date:
         voted = {storage.id for storage in storages}
         serving.replication.missed(written, voted, packet.table, first, last)

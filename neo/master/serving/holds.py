@@ -167,6 +167,9 @@ class Holds:
             with suppress(Refused):
                 self._hold_for_standby(standby_key(upstream), last)
 
+    def has_importers(self) -> bool:
+        return bool(self._importers)
+
     def imported(self) -> None:
         """An import may continue after a pause."""
         self._leave('an import', 0)

@@ -10,6 +10,7 @@ The table holds all the state, so the next primary resumes where this one stoppe
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from ...cluster.collecting import WORKER
 from ...cluster.facts import packed_so_far
 from ...cluster.ids import node_order, tid_text
 from ...cluster.node import Node, Peer, Refused, handles, refused
@@ -73,7 +74,10 @@ class Packing:
             self._due, self._is_automatic = True, False
             ordered(self._node, peer, 'a pack up to %s begins', tid_text(packet.tid))
             self._tables.write(table.to_be_packed(packet.tid))
-        self._claimed_until = self._node.now + CLAIM    # its next step may follow
+        if peer.data.name != WORKER:
+            self._claimed_until = self._node.now + CLAIM    # its next step may follow
+        elif self.is_over():
+            self._is_automatic = True   # commands wait for it, instead of being refused
         self._collected = max(self._collected, packet.collected)
         self._orders[peer, request_id] = None
         self._prunes |= packet.tid > 0  # an order up to 0 only waits
@@ -246,6 +250,7 @@ def order_pack(master: 'Master', peer: Peer, packet: OrderPack, request_id: int)
         raise refused('the cluster was reverted to an earlier state after the pack began')
     if master.truncations:
         raise Refused(ErrorCode.NOT_READY, 'the cluster is being truncated')
+    master.serving.collecting.pack_ordered(peer, packet)
     master.serving.packing.order(peer, request_id, packet)
 
 

@@ -14,6 +14,7 @@ from .checking import CHECK, Checking
 from .checks.continuous import ContinuousCheck
 from .checks.findings import MEND, Findings
 from .checks.turns import Turns
+from .collecting import Collecting
 from .commits import Commits
 from .departing_cells import Departures
 from .holds import Holds
@@ -117,6 +118,9 @@ class Serving:
         self.policies.append(ContinuousCheck(node, members, tables, transactions, master.notes,
                                              self.turns, self.findings, self.checking,
                                              master.amounts.fill_chunk))
+        self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
+                                     master.amounts.collect)
+        self.policies.append(self.collecting)
 
         self.timers = {
             PRUNE: self.pruning.timer,

@@ -1,6 +1,7 @@
 """The commands that set policies, and the parts that carry them out (docs/design/policies.md)."""
 from typing import TYPE_CHECKING, Protocol
 
+from ...cluster.collecting import obstacle
 from ...cluster.ids import node_order
 from ...cluster.node import Peer, handles, refused
 from ...cluster.policies import POLICIES, in_use
@@ -68,6 +69,8 @@ def set_policy(master: 'Master', peer: Peer, packet: SetPolicy | SetPackMetadata
     table = master.tables.newest
     policies, text = (_with_policy(table.policies, packet) if isinstance(packet, SetPolicy)
                       else _with_pruning(table.policies, packet))
+    if policies.collect_every is not None and (why := obstacle(table.with_policies(policies))):
+        text += '. collect-every removes no object: ' + why
     if policies == table.policies == master.tables.in_force.policies:
         master.answer(peer, request_id, packet.Answer(text))
         return

@@ -12,7 +12,7 @@ READS = {
     'CopyHistory', 'CannotReach', 'HoldHistory',
     'Error', 'Ping', 'Identify', 'TakeTtids', 'TakeOids', 'Abort', 'WhatBecameOf', 'Sync',
     'TableTaken', 'UndosTaken', 'Load', 'LoadSome', 'ObjectHistory', 'ListTransactions',
-    'SumObjects', 'SumRecords',
+    'SumObjects', 'SumRecords', 'FetchCandidates',
     'ListRecords', 'Measure', 'ListObjects', 'FoundBroken', 'PrepareUndo', 'FindEarlier',
     'NextOid', 'ReportBackup', 'ReadSnapshot', 'LeaveTrail'}
 

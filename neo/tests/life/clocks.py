@@ -8,6 +8,7 @@ import time
 from typing import Any
 
 from ...runtime import clock
+from .. import hasty
 from ..forkserver import Fork
 
 DAY = 86400
@@ -29,7 +30,8 @@ class Clock:
 
     def spawn(self, module: str, arguments: list[str], directory: str, output: str) -> Fork:
         """Start a process that reads this clock, as it is set now."""
-        return Fork(__name__, [str(self.ahead), module, *arguments], directory, output)
+        return Fork(__name__, [str(self.ahead), hasty.module_for(module), *arguments], directory,
+                    output)
 
 
 def main() -> Any:

@@ -80,13 +80,22 @@ def pack(life: Life) -> None:
     pack_site(life, life.live)
 
 
+def record_worker(life: Life, site: Site) -> None:
+    """Wait for the admin node's worker, whose deletions change nothing that is reachable."""
+    wait_for(lambda: not policies(site.cluster.describe())['collect-every']['figures'].get(
+        'collect_running'), 'the end of the worker', DEADLINE, .05)
+    with closing(site.client()) as storage:
+        for found in storage.iterator(p64(site.head.tid + 1)):
+            site.head = life.model.add(site.head, u64(found.tid), 'pack', {})
+
+
 @operation(2, then='finish_request finish_request undo catch_up back_up')
 def keep_no_history(life: Life) -> None:
     """Let the cluster pack by itself.  That outlives no open request."""
     site = life.live
     before = site.cluster.describe().table.packed
-    site.must('set', 'keep-history', '0')
     life.one_of(['commit'])
+    site.must('set', 'keep-history', '0')
 
     def has_settled() -> bool:
         status = policies(site.cluster.describe())['keep-history']['status'] or ''
@@ -96,6 +105,7 @@ def keep_no_history(life: Life) -> None:
         raise Violation('no progress', '%s does not pack by itself' % site)
     life.say(policies(site.cluster.describe())['keep-history']['status'])
     site.must('set', 'keep-history', 'all')
+    record_worker(life, site)
     wait_for(lambda: (pack_state(site.cluster.describe()) or {}).get('state', 'done') == 'done',
              'the end of the pack')
     packed = site.cluster.describe().table.packed

@@ -1,0 +1,57 @@
+"""The worker of an admin node: a client that runs one collection, and exits (see workers.py).
+
+It reads its job as a line of JSON, and writes its reports as such lines.  Its input ends when the
+admin node dies, and so does the worker."""
+import json
+import logging
+import os
+import random
+import sys
+from contextlib import closing, suppress
+from threading import Thread
+from typing import Any
+
+from ...client.access import Access
+from ...client.collecting.job import Job
+from ...client.core.client import Client
+from ...client.history import History
+from ...client.log import Log
+from ...client.reads import Reads
+from ...client.restoring import Restoring
+from ...cluster.collecting import WORKER
+from ...protocol.packets import Collect, CollectProgress
+from ...protocol.types import as_reason
+from ...runtime.protection import protection
+
+NICE = 10                       # not the lowest priority: it holds locks while it deletes
+
+
+def _send(packet: Any) -> None:
+    os.write(1, json.dumps([packet.code, *packet.values()]).encode() + b'\n')
+
+
+def _exit_with_parent() -> None:
+    while os.read(0, 1024):
+        pass
+    os._exit(1)
+
+
+def main() -> None:
+    given = json.loads(sys.stdin.buffer.readline())
+    with suppress(OSError):
+        os.nice(NICE)
+    Thread(target=_exit_with_parent, daemon=True).start()
+    logging.basicConfig(format='%(message)s', level=logging.WARNING)
+    job, masters = Collect(*given['job']), [tuple(it) for it in given['masters']]
+    with closing(Access(lambda: Client(random.Random(), given['cluster'], masters, 0,
+                                       name=WORKER, slow_after=0),
+                        Log(), protection(**given['files']))) as access:
+        restoring = Restoring(access)
+        history = History(access, restoring, Reads(access, restoring))
+        result = Job(access, history, job, lambda text, count: _send(
+            CollectProgress(job.key, as_reason(text), count))).carry_out()
+    _send(Collect.Answer(result))
+
+
+if __name__ == '__main__':
+    main()

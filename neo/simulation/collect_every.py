@@ -1,0 +1,183 @@
+"""The worker of an admin node, as a client on a machine of its own that runs the real Job.
+
+Invariant: it deletes no object earlier than the grace period after that was first unlinked,
+whatever the clocks say.  Those of collecting.py hold as well.
+"""
+from collections.abc import Generator
+from random import Random
+from typing import Any
+
+from ..client.collecting.collectors import Sparing, Unattended
+from ..client.collecting.job import Job
+from ..client.core.client import Client
+from ..client.packing.collector import ChunkCollector
+from ..cluster import events
+from ..cluster.collecting import WORKER, nothing_removed
+from ..protocol.limits import CollectLimits
+from ..protocol.packets import Collect, CollectProgress
+from ..protocol.types import Collected, Outcome
+from .application import Application
+from .collecting import AtCall, Calls, Collecting, Orders, Past, TreeCollector, Trees
+from .simulation import CLUSTER
+from .turns import Wait, in_turns
+
+NAME = 'W1'
+SELDOM = 15.0                   # seconds between two packs of clients, on average
+LIMITS = CollectLimits(grace=2, retry=.2, longest_retry=2, chunks=1, idle_chunks=4, all_chunks=10,
+                       silence=15, other_pack=1, import_pause=1)
+
+
+def choose_workers(sim: Any, seed: object, collecting: Collecting | None) -> None:
+    """Give workers to a run with `keep-history`.  If it has trees, set `collect-every` too, and let
+    clients collect less often."""
+    rnd = Random('workers %s' % seed)
+    if collecting is None:
+        Workers(sim, Trees(rnd), [])
+    else:
+        Workers(sim, collecting.trees, collecting.orders)
+        sim.policies = sim.policies._replace(collect_every=rnd.choice([1, 1, 3]))
+        collecting.pause = SELDOM
+
+
+class Workers:
+    """Lets the admin node of a Simulation start workers, which know only the objects of `trees`.
+    `orders` is as in collecting.py.  `at_call` may disturb a worker."""
+
+    def __init__(self, sim: Any, trees: Trees, orders: list[int],
+                 limits: CollectLimits = LIMITS) -> None:
+        self.sim, self.trees, self.orders = sim, trees, orders
+        self.results: list[tuple[Collect, Collected]] = []
+        self.at_call: AtCall = lambda wait: None
+        self.active = True
+        self._admin: Any = None         # the Process whose worker runs
+        self._job: Any = None
+        self._running: Any = None       # its generator
+        sim.amounts = sim.amounts._replace(collect=limits)
+        sim.add_operator(NAME, self._client, self._died)
+        sim.collectors = self
+
+    def _client(self, machine: Any, rnd: Random) -> Client:
+        return Client(rnd, CLUSTER, self.sim.masters, 0, amounts=self.sim.amounts, name=WORKER)
+
+    def admin_started(self, process: Any) -> None:
+        process.node.worker.is_available = True
+        process.on_worker = lambda job: self._run(process, job)
+
+    def admin_died(self, process: Any) -> None:
+        if process is self._admin:
+            self._run(process, None)
+
+    def completed(self, only_ripe: bool = False) -> int:
+        """Return the number of garbage collections that have finished."""
+        return sum(job.objects and result.outcome == Outcome.DONE and (
+            job.are_ripe or not only_ripe) for job, result in self.results)
+
+    def status(self) -> Any:
+        primary = self.sim.primary()
+        return primary and [part.status() for part in primary.serving.policies]
+
+    def end(self) -> None:
+        """Kill the worker, and let all later ones fail to start."""
+        self.active = False
+        self.sim.world.kill(NAME)
+
+    def _run(self, admin: Any, job: Collect | None) -> None:
+        self._job = None
+        self.sim.world.scheduler.after(0, self._replace, admin, job)
+
+    def _replace(self, admin: Any, job: Collect | None) -> None:
+        world = self.sim.world
+        self._job = None
+        if world.node(NAME) is not None:
+            world.kill(NAME, 'by its admin node')
+        if job is None or admin.dead:
+            return
+        self._admin, self._job = admin, job
+        if not self.active or job.objects and not self.trees.oids:
+            self._report(Collect.Answer(nothing_removed(Outcome.FAILED, 'cannot start')))
+            return
+        application = Application(world, world.start(NAME), self.sim.history, Random(job.key))
+        self._running = self._work(application, job)
+        application.spawn(self._running)
+
+    def _work(self, application: Application, job: Collect) -> Generator[Any, Any, None]:
+        def run(wait: Wait) -> Collected:
+            return TreeJob(Calls(application, wait, self.at_call), self, job).carry_out()
+        result, counts = (yield from in_turns(run)), self.sim.world.counts
+        if job is self._job:
+            self.results.append((job, result))
+            counts['automatic collections: %s' % Outcome(result.outcome).name.lower()] += 1
+            counts['objects collected automatically'] += result.objects
+            self._report(Collect.Answer(result))
+            self._run(self._admin, None)
+
+    def _report(self, report: Any) -> None:
+        admin, event = self._admin, events.WorkerReported(self._job.key, report)
+        admin.call(lambda: admin.node.step(admin.now(), event))
+
+    def progressed(self, job: Collect, text: str, records: int) -> None:
+        if job is self._job:
+            self._report(CollectProgress(job.key, text, records))
+
+    def _died(self, process: Any) -> None:
+        self.close()
+        if self._job is not None:
+            self._report(Collect.Answer(nothing_removed(Outcome.FAILED, 'the worker was killed')))
+            self._job = None
+
+    def close(self) -> None:
+        running, self._running = self._running, None
+        if running is not None:
+            running.close()
+
+    def check_deletion(self, oid: int) -> None:
+        world = self.sim.world
+        unlinked = self.trees.unlinked.get(self.trees.heads[oid], world.now)
+        if world.now - unlinked < self.sim.amounts.collect.grace:
+            world.violation('object %d was collected %.2f s after it was unlinked'
+                            % (oid, world.now - unlinked))
+
+
+class NoBlobs(Past):
+
+    def has_chunks(self) -> bool:
+        return False
+
+
+class TreeJob(Job):
+
+    _order: Any = Orders._order
+
+    def __init__(self, calls: Calls, workers: Workers, job: Collect) -> None:
+        super().__init__(calls, NoBlobs(calls), job,
+                         lambda text, records: workers.progressed(job, text, records))
+        self._workers, self._orders = workers, workers.orders
+
+    def _chunk_collector(self, access: Any, history: Any, say: Any) -> Unattended:
+        return Restoring(access, self._workers.trees)
+
+    def _object_collector(self, access: Any, history: Any, say: Any) -> Sparing:
+        collector = SparingTrees(access, self._workers.trees)
+        collector.workers = self._workers
+        return collector
+
+    def _check_root(self) -> None:
+        """The root of the trees is not object 0."""
+
+
+class Restoring(Unattended, TreeCollector):
+
+    collects = False
+    _may_delete: Any = ChunkCollector._may_delete
+    _begin_with_root: Any = ChunkCollector._begin_with_root
+
+
+class SparingTrees(Sparing, TreeCollector):
+
+    workers: Workers
+
+    def _change(self, records: list[Any]) -> Any:
+        for record in records:
+            if record.data is None:
+                self.workers.check_deletion(record.oid)
+        return super()._change(records)

@@ -1,0 +1,26 @@
+"""neomaster, for which the day that garbage is spared lasts a second."""
+from typing import Any
+
+from ..protocol.limits import CollectLimits
+from ..scripts import neomaster
+from ..scripts.daemon.lifecycle import run_daemon
+from ..scripts.options import MASTER
+from .forkserver import Fork
+
+LIMITS = CollectLimits(grace=1, retry=.2, chunks=.5, idle_chunks=1, import_pause=1)
+
+
+def module_for(module: str) -> str:
+    return __name__ if module == neomaster.__name__ else module
+
+
+def spawn(module: str, arguments: list[str], directory: str, output: str) -> Fork:
+    return Fork(module_for(module), arguments, directory, output)
+
+
+def main() -> Any:
+    def make(options: Any, address: Any) -> Any:
+        master = neomaster.make(options, address)
+        master.amounts = master.amounts._replace(collect=LIMITS)
+        return master
+    return run_daemon(MASTER, __doc__, None, neomaster.check, make)

@@ -1,0 +1,205 @@
+"""When the primary has garbage collected, and when it must not."""
+from collections.abc import Generator, Iterator
+from random import Random
+from typing import Any
+
+import pytest
+
+from neo.admin.node import Admin
+from neo.ctl.node import Ctl
+from neo.protocol.packets import SetPackGc, SetPolicy
+from neo.protocol.types import MAX_ID, HoldKind, PolicyStatus
+from neo.simulation.collect_every import LIMITS, NAME, Workers
+from neo.simulation.collecting import Trees, collect
+from neo.simulation.retention import keep_history
+from neo.simulation.simulation import CLUSTER, Simulation
+from neo.simulation.turns import Wait
+from neo.simulation.world import Machine
+
+LENGTH, GRACE, EVERY = 6, 100, 20
+
+
+class Scene:
+    """A history-free cluster, in which a list of objects has just been unlinked."""
+
+    def __init__(self) -> None:
+        sim = self.sim = Simulation(storages=2, replicas=1, clients=1)
+        keep_history(sim, Random(1))
+        sim.policies = sim.policies._replace(keep_history=0)
+        self.trees = Trees(Random(1))
+        self.workers = Workers(sim, self.trees, [], LIMITS._replace(
+            grace=GRACE, other_pack=60, longest_retry=1000))
+        sim.add_operator('O1', lambda machine, rnd: Ctl(rnd, sim.admin, self._request),
+                         lambda process: None)
+        sim.start()
+        self.do(self._unlink())
+        sim.run_for(5)
+
+    def _unlink(self) -> Generator[Any, Any, Any]:
+        work = self.sim.work('C1')
+        yield from self.trees.setup(work)
+        self.oids: list[int] = []
+        for _ in range(LENGTH):
+            self.oids.append((yield from work.new(self.oids[-1:])))
+        self.trees.nodes.update(self.oids)
+        self.trees.heads.update(dict.fromkeys(self.oids, 0))
+        self.trees.unlinked[0] = self.sim.world.now
+        yield from work.commit()
+
+    def do(self, generator: Generator[Any, Any, Any]) -> Any:
+        outcome = self.sim.do('C1', generator)
+        self.sim.wait(outcome)
+        assert outcome.error is None
+        return outcome.result
+
+    def command(self, request: Any) -> str:
+        self._request = request
+        ctl = self.sim.world.start('O1').node
+        assert self.sim.run_for(10, lambda: self.sim.world.node('O1') is None)
+        return str(ctl.result.message)
+
+    def collect_every(self, seconds: int | None = EVERY) -> str:
+        return self.command(SetPolicy('collect-every', seconds))
+
+    def left(self) -> int:
+        engine = self.sim.world.machines['S1'].disk.engine
+        return sum(bool((found := engine.load(oid, MAX_ID)) and found[4]) for oid in self.oids)
+
+    def status(self) -> PolicyStatus:
+        status: PolicyStatus = self.sim.primary().serving.collecting.status()
+        return status
+
+    def runs(self) -> int:
+        return self.workers.completed()
+
+    def until_half_is_deleted(self) -> None:
+        """Run until a worker is in the middle of its deletions, and stall it there."""
+        def stall(wait: Wait) -> None:
+            if 0 < self.left() < LENGTH and not stalled:
+                stalled.append(True)
+                wait(1000)
+        stalled: list[bool] = []
+        self.workers.at_call = stall
+        self.collect_every()
+        assert self.sim.run_for(2 * GRACE, lambda: bool(stalled))
+
+
+@pytest.fixture
+def scene() -> Iterator[Scene]:
+    scene = Scene()
+    yield scene
+    scene.sim.close()
+    assert not scene.sim.world.violations
+
+
+def test_garbage_goes_after_the_grace_period(scene: Scene) -> None:
+    scene.collect_every()
+    scene.sim.run_for(GRACE - 5)
+    assert (scene.left(), scene.runs()) == (LENGTH, GRACE // EVERY)
+    assert '0 objects removed (0 bytes), 6 unreferenced ones spared' in scene.status().text
+    assert scene.sim.run_for(EVERY, lambda: '6 objects removed' in scene.status().text)
+    assert not scene.left() and not scene.status().problem
+
+
+def test_no_worker_starts_while_there_is_nothing_to_do(scene: Scene) -> None:
+    runs = len(scene.workers.results)
+    scene.sim.wait(scene.sim.commit('C1', o900=1))
+    scene.sim.run_for(2 * GRACE)
+    assert (len(scene.workers.results), scene.left()) == (runs, LENGTH)
+
+
+@pytest.mark.parametrize('jump', [-10 * GRACE, 10 * GRACE])
+def test_the_grace_period_survives_a_restart_and_ignores_the_clocks(
+        scene: Scene, jump: int) -> None:
+    sim = scene.sim
+    scene.collect_every()
+    sim.run_for(GRACE / 2)
+    sim.kill()
+    for machine in sim.world.machines.values():
+        machine.clock_offset = jump
+    sim.restart()
+    sim.run_for(GRACE / 2 - 1)
+    assert scene.left() == LENGTH
+    assert sim.run_for(EVERY + 10, lambda: not scene.left())
+
+
+@pytest.mark.parametrize('request_, why', [
+    (SetPolicy('keep-history', None), 'with `keep-history all`'),
+    (SetPackGc(False), 'pack-gc is false')])
+def test_settings_that_keep_all_objects_are_named(scene: Scene, request_: Any, why: str) -> None:
+    scene.command(request_)
+    assert 'collect-every removes no object: ' + why in scene.collect_every()
+    scene.sim.run_for(EVERY)
+    assert scene.status().text.startswith('no object is removed: ' + why) and not scene.runs()
+
+
+@pytest.mark.parametrize('victim', [NAME, 'A1', 'M1'])
+def test_the_next_run_completes_an_interrupted_one(scene: Scene, victim: str) -> None:
+    scene.until_half_is_deleted()
+    assert scene.status().text.startswith('collecting garbage on A1')
+    scene.sim.kill(victim)
+    scene.sim.restart()
+    assert scene.sim.run_for(10, lambda: not scene.left())
+
+
+def test_a_worker_that_hangs_is_replaced(scene: Scene) -> None:
+    scene.until_half_is_deleted()
+    assert scene.sim.run_for(LIMITS.silence + 5, lambda: not scene.left())
+
+
+@pytest.mark.parametrize('request_', [SetPolicy('collect-every', None), SetPackGc(False)])
+def test_deleted_objects_return_if_collection_is_turned_off(scene: Scene, request_: Any) -> None:
+    scene.until_half_is_deleted()
+    scene.command(request_)
+    assert scene.sim.run_for(10, lambda: scene.left() == LENGTH)
+    scene.sim.run_for(EVERY)
+    assert scene.left() == LENGTH
+
+
+def test_the_worker_gives_way_to_the_pack_of_a_client(scene: Scene) -> None:
+    def slowly(wait: Wait) -> None:
+        wait(.3)
+    scene.collect_every(1)              # each run would restore what the client has deleted
+    scene.do(collect(scene.sim.applications['C1'], scene.trees, [], 0, slowly))
+    runs = scene.runs()
+    scene.sim.run_for(5)
+    assert not scene.left() and scene.runs() > runs
+
+
+def test_nothing_is_collected_during_an_import(scene: Scene) -> None:
+    def hold(tid: int | None) -> Generator[Any, Any, Any]:
+        yield scene.sim.applications['C1'].client.hold_history(HoldKind.IMPORT, tid)
+    scene.do(hold(0))
+    scene.collect_every()
+    scene.sim.run_for(EVERY)
+    assert scene.status().text == 'a collection is due, but an import is running'
+    scene.do(hold(None))
+    assert scene.sim.run_for(5, lambda: scene.runs() == 1)
+
+
+def test_one_of_several_admin_nodes_collects_and_none_is_a_problem(scene: Scene) -> None:
+    sim = scene.sim
+    sim.world.add(Machine('A2', ('a2', 10000), lambda machine, rnd: Admin(
+        rnd, CLUSTER, sim.masters, machine.address)))
+    sim.restart()
+    scene.collect_every()
+    sim.run_for(EVERY / 2)
+    assert scene.runs() == 1
+    sim.kill('A1')
+    sim.run_for(EVERY)
+    assert scene.runs() == 2
+    sim.kill('A2')
+    assert not scene.status().problem
+    sim.run_for(EVERY)
+    assert scene.status().problem.startswith('a collection is overdue: no admin node')
+    sim.restart('A1')
+    assert sim.run_for(5, lambda: scene.runs() == 3) and not scene.status().problem
+
+
+def test_failures_are_retried_less_and_less_often(scene: Scene) -> None:
+    scene.workers.end()
+    scene.collect_every(1000)
+    scene.sim.run_for(60)
+    status = scene.status()
+    assert ('collect_failures', None, 9) in status.figures
+    assert 'keep failing' in status.problem and 'cannot start' in status.text

@@ -1,0 +1,221 @@
+"""The runs of the worker of `collect-every`, on real databases.  The tests play the primary."""
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from itertools import count
+from typing import Any
+
+import pytest
+import transaction
+import ZODB
+from persistent.mapping import PersistentMapping
+from zc.zlibstorage import ZlibStorage
+from ZODB.blob import Blob
+from ZODB.POSException import POSKeyError
+from ZODB.utils import u64, z64
+
+from neo.client.collecting.job import Job
+from neo.protocol.packets import Collect
+from neo.protocol.types import Collected, Outcome
+
+from ..daemons import Cluster, wait_for
+
+
+class Scrambling(ZlibStorage):      # type: ignore[misc]
+    """A wrapper that the worker does not know."""
+
+    def __init__(self, base: Any) -> None:
+        super().__init__(base)
+        self._transform = lambda data: b'.s' + data[::-1]
+        self._untransform = lambda data: data[:1:-1] if data[:2] == b'.s' else data
+
+
+class Site:
+
+    def __init__(self, cluster: Any) -> None:
+        self.cluster, self.worker = cluster, cluster.client(server_sync=True)
+        self.candidates, self._keys = 0, count(1)
+        self.db: Any = None
+
+    def open(self, wrapper: Any = lambda storage: storage) -> 'Site':
+        self.db = ZODB.DB(wrapper(self.cluster.client(server_sync=True)))
+        return self
+
+    @contextmanager
+    def root(self) -> Iterator[Any]:
+        with self.db.transaction() as connection:
+            yield connection.root()
+
+    def garbage(self, **children: Any) -> Any:
+        """Commit an object, unlink it, and return its oid."""
+        with self.root() as root:
+            made = root['made'] = PersistentMapping(children, text='compressible ' * 50)
+        with self.root() as root:
+            del root['made']
+        return made._p_oid
+
+    def expire(self) -> None:
+        """Remove all old revisions, and no chunks, as `keep-history 0` does."""
+        self.worker.sync()
+        self.worker._access.run(lambda core: core.order_pack(core.last_tid))
+
+    def run(self, ripe: bool = True, objects: bool = True) -> Collected:
+        job = Collect(next(self._keys), objects, False, self.candidates, ripe)
+        result = Job(self.worker._access, self.worker._history, job,
+                     lambda text, records: None).carry_out()
+        if objects and result.outcome == Outcome.DONE:
+            self.candidates = result.candidates
+        return result
+
+    def counts(self, ripe: bool = True) -> tuple[int, int]:
+        """Return how many objects a run on a history-free database removes, and spares."""
+        self.expire()
+        result = self.run(ripe)
+        assert result.outcome == Outcome.DONE, result
+        return result.objects, result.spared
+
+    def has(self, oid: bytes) -> bool:
+        self.worker.sync()
+        try:
+            return bool(self.worker.load(oid))
+        except POSKeyError:
+            return False
+
+
+@pytest.fixture
+def site() -> Iterator[Site]:
+    with Cluster(storages=2, replicas=1, partitions=3) as cluster:
+        site = Site(cluster)
+        yield site
+        if site.db is not None:
+            site.db.close()
+
+
+def test_only_ripe_candidates_go_also_behind_zlibstorage(site: Site) -> None:
+    site.open(ZlibStorage)
+    with site.root() as root:
+        root['kept'] = PersistentMapping(child=PersistentMapping(), text='compressible ' * 50)
+    old = site.garbage(child=PersistentMapping())
+    assert site.worker.load(old)[0].startswith(b'.z')
+    assert site.counts() == (0, 2)
+    young = site.garbage()
+    assert site.counts(ripe=False) == (0, 3)
+    site.cluster.storages[0].kill()             # the other one has the list too
+    assert site.counts() == (2, 1)
+    assert site.has(young) and not site.has(old)
+    assert site.counts() == (1, 0) and not site.candidates
+    assert len(site.worker) == 3
+
+
+def test_candidates_that_were_used_since_are_spared(site: Site) -> None:
+    site.open()
+    written, referred, linked, unused = [
+        site.garbage(child=PersistentMapping()) for _ in range(4)]
+    assert site.counts() == (0, 8)
+    with site.root() as root:
+        root._p_jar[written]['text'] = 'changed'
+        root['linked'] = root._p_jar[linked]
+        root['young'] = PersistentMapping(child=root._p_jar[referred])
+    with site.root() as root:
+        del root['young']
+    assert site.counts(ripe=False) == (0, 7)
+    with site.root() as root:
+        del root['linked']
+    assert site.counts() == (2, 7)
+    assert list(map(site.has, (written, referred, linked, unused))) == [True, True, True, False]
+    assert site.counts() == (7, 0)
+
+
+def test_the_kept_history_stays_complete(site: Site) -> None:
+    site.open()
+    site.garbage()
+    with site.root() as root:
+        root['folder'] = PersistentMapping(file=Blob(b'contents'))
+    site.expire()
+    packed = site.worker._history.table().packed
+    with site.root() as root:
+        del root['folder']
+    assert [site.run().objects for _ in range(3)] == [0, 1, 0]
+    assert site.worker._history.table().packed == packed
+    site.db.undo(site.db.undoLog(0, 1)[0]['id'])
+    transaction.commit()
+    with site.root() as root, root['folder']['file'].open() as file:
+        assert file.read() == b'contents'
+
+
+def test_a_lost_list_only_delays(site: Site) -> None:
+    site.open().garbage()
+    assert site.counts() == (0, 1)
+    site.candidates += 100
+    assert [site.counts(), site.counts()] == [(0, 1), (1, 0)]
+
+
+def test_a_list_does_not_outlast_a_truncation() -> None:
+    with Cluster(admin=True) as cluster:
+        site = Site(cluster).open()
+        with closing(site.db):
+            site.garbage()
+            assert site.counts() == (0, 1)
+            last = u64(site.worker.lastTransaction())
+            site.garbage()
+        past = site.worker._access.core.past
+        assert cluster.ctl('truncate', '-y', hex(last))[1] == 0
+        wait_for(lambda: site.worker._access.core.past != past, 'the worker reconnects')
+        assert [site.counts(), site.counts()] == [(0, 1), (1, 0)]
+
+
+def test_chunks_go_with_their_revision_and_objects_stay(site: Site) -> None:
+    site.open(Scrambling)
+    with site.root() as root:
+        root['file'] = Blob(bytes(600_000))
+    unlinked = site.garbage(file=Blob(b'unlinked'))
+    site.expire()
+    with site.root() as root, root['file'].open('w') as file:
+        file.write(b'new')
+    assert site.run(objects=False).chunks == 0
+    site.expire()
+    result = site.run(objects=False)
+    assert (result.chunks, result.has_chunks) == (3, True) and site.has(unlinked)
+
+
+def test_a_spared_blob_keeps_its_chunks(site: Site) -> None:
+    site.open().garbage(file=Blob(bytes(600_000)))
+    site.expire()
+    assert [(it.objects, it.chunks) for it in (site.run(), site.run())] == [(0, 0), (2, 3)]
+
+
+@pytest.mark.parametrize('everywhere', [True, False])
+def test_an_unknown_wrapper_stops_the_run_before_it_removes_anything(
+        site: Site, everywhere: bool) -> None:
+    site.open().garbage()
+    with site.root() as root:
+        root['folder'] = PersistentMapping()
+    assert site.counts() == (0, 1)
+    site.db.close()
+    with site.open(Scrambling).root() as root:
+        (root if everywhere else root['folder'])['hidden'] = PersistentMapping()
+    site.expire()
+    result = site.run()
+    assert result.outcome == Outcome.IMPOSSIBLE
+    assert result.message.startswith('only the application can read references')
+    assert len(site.worker) == 4
+
+
+def test_nothing_is_collected_without_a_root(site: Site) -> None:
+    site.open().garbage()
+    assert site.counts() == (0, 1)
+    storage, deleting = site.db.storage, transaction.TransactionManager().get()
+    storage.tpc_begin(deleting)
+    storage.deleteObject(z64, storage.load(z64)[1], deleting)
+    storage.tpc_vote(deleting)
+    storage.tpc_finish(deleting)
+    site.expire()
+    result = site.run()
+    assert result.outcome == Outcome.IMPOSSIBLE and 'no root object' in result.message
+
+
+def test_a_pack_of_the_application_does_not_wait_for_the_day(site: Site) -> None:
+    oid = site.open().garbage()
+    assert site.counts() == (0, 1)
+    site.db.pack(time.time() + 1)
+    assert not site.has(oid) and site.counts() == (0, 0)
