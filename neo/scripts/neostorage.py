@@ -7,6 +7,7 @@ from ..runtime.readers.supervisor import Supervisor
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
+from ..storage.replication.replicator import QUIET_PAGES
 from .arguments import hide
 from .daemon.lifecycle import run_daemon
 from .options import STORAGE, UsageError, ask, default_database
@@ -50,7 +51,14 @@ def _cluster_of(options, resetting):
         raise
 
 
+def keep_free_heap():
+    """Have glibc keep the memory of replicated pages from one commit to the next, rather than fault
+    it in again.  It keeps twice as much as the largest block that was freed so far."""
+    bytes(QUIET_PAGES)
+
+
 def make(options, address):
+    keep_free_heap()
     database = engine.open_engine(options.adapter, options.database, options.engine,
                                   options.wait, shared=options.readers > 0)
     try:

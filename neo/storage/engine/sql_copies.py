@@ -1,7 +1,5 @@
 """How an engine on an SQL database makes a part of the history what it is elsewhere, and removes
 rows that are not needed here any more."""
-from operator import itemgetter
-
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import MAX_ID
 from . import rows as packing
@@ -11,7 +9,6 @@ from .sql_reads import map_of, oids_in
 from .sql_writes import EVERYTHING
 
 NO_SUM = b'\xff' * 16           # is that of nothing
-_oid = itemgetter(0)
 
 
 class SqlCopies(Engine):
@@ -26,17 +23,30 @@ class SqlCopies(Engine):
         found = self._execute(self._sql.keys, span).fetchall()
         if found:
             records = self._missing_of(records, found)
-        self._count(set(map(_oid, records)))
-        # Nearly all have their data with them, and nothing else in the row.
-        inline = [it[:5] for it in records if it[5] is None and it[4] and len(it[4]) <= INLINE]
-        self._write_many(self._sql.add_inline, inline)
-        if len(inline) == len(records):
+        if not records:
             return
-        others = [it for it in records if not (it[5] is None and it[4] and len(it[4]) <= INLINE)]
-        self._write_many(self._sql.add_record, [
-            self._row(it) for it in others if it.data_tid is None])
-        for record in [it for it in others if it.data_tid is not None]:
+        # Most pages have only small records with their own data: they need no work per record.
+        *columns, data, data_tids = zip(*records)
+        self._count(set(columns[0]))
+        if data_tids.count(None) == len(data) and all(data) and max(map(len, data)) <= INLINE:
+            self._write_columns(self._sql.add_inline, [*columns, data])
+            return
+        inline, others, pointers = [], [], []
+        for record in records:
+            oid, tid, encoding, sum, data, data_tid = record
+            if data_tid is not None:
+                pointers.append(record)
+            elif data is not None and len(data) <= INLINE:
+                inline.append((oid, tid, encoding, sum, data))
+            else:
+                others.append(self._row(record))
+        self._write_many(self._sql.add_inline, inline)
+        self._write_many(self._sql.add_record, others)
+        for record in pointers:
             self._write(self._sql.add_record, self._row(self._pointer(record)))
+
+    def _write_columns(self, statement, columns):
+        self._write_many(statement, list(zip(*columns)))
 
     def _missing_of(self, records, found):
         """Those that are not among what is here, with these keys; what else is here is removed."""

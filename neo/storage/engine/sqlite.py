@@ -65,7 +65,7 @@ HARMLESS = sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_IOERR
 
 # All bytes that are written are looked up among the adapters: that there is none takes longer to
 # find out than one that does nothing.
-sqlite3.register_adapter(bytes, bytes)
+sqlite3.register_adapter(bytes, bytes.__bytes__)
 
 
 def parse(database):
@@ -313,6 +313,15 @@ class SqliteEngine(SqlEngine):
                 self._execute(together, [*chain.from_iterable(rows[start:start + TOGETHER])])
             rows = rows[rest:]
         self._connection.executemany(statement, rows)
+
+    def _write_columns(self, statement, columns):
+        width, together = len(columns), len(columns[0]) // TOGETHER * TOGETHER
+        values = [None] * (together * width)
+        for place, column in enumerate(columns):
+            values[place::width] = column[:together]
+        for start in range(0, len(values), TOGETHER * width):
+            self._write(self._together[statement], values[start:start + TOGETHER * width])
+        super()._write_columns(statement, [column[together:] for column in columns])
 
     def _undo(self):
         if self._connection.in_transaction:

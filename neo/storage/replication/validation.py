@@ -1,12 +1,10 @@
 """What another storage sends of its rows is looked at before it is put in: who sends something else
 than was asked for, or something broken, must not spoil what is here."""
-from operator import itemgetter, lt
+from operator import lt
 
 from ...protocol.checksum import checksum, checksums
 from ...protocol.packets import FindMissing, ListRecords, ListTombstones, ListTransactions
 from ...protocol.types import MAX_ID
-
-_key, _oid, _checksum, _data = itemgetter(1, 0), itemgetter(0), itemgetter(3), itemgetter(4)
 
 
 def before(tid, after_oid):
@@ -51,16 +49,17 @@ def _wrong_with_transactions(answer, packet, rows, placement):
 def _wrong_with_records(answer, packet, rows, placement):
     first, last = before(packet.start, packet.after_oid), (packet.stop, -1)
     records, next = answer.records, answer.next
-    # These run for every replicated record: `map` loops without Python code.
-    keys = list(map(_key, records))
-    if not _grow(first, keys, last) or (
-            next is not None and not _goes_on(before(*next), first, keys, last)) or (
-            not rows.issuperset(placement.of_any(map(_oid, records)))):
+    # By columns, so that little Python code runs for each record.
+    oids, tids, _, sums, data, _ = zip(*records) if records else [()] * 6
+    keys = [(it.tid, it.oid) for it in (*records[:1], *records[1:][-1:])]
+    if not (_grow(first, keys, last) and all(map(lt, zip(tids, oids), zip(tids[1:], oids[1:])))
+            ) or (next is not None and not _goes_on(before(*next), first, keys, last)) or (
+            not rows.issuperset(placement.of_any(oids))):
         return 'it sent records that were not requested'
     if answer.broken and (keys or not packet.around or next is None or next.after_oid is None
                           or placement.of_oid(next.after_oid) not in rows):
         return 'it reported corrupt data that was not requested'
-    if checksums(map(_data, records)) != list(map(_checksum, records)):
+    if checksums(data) != list(sums):
         return _mismatch(records)
     return None
 

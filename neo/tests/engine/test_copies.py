@@ -4,7 +4,8 @@ import random
 import pytest
 
 from neo.cluster.placement import Placement
-from neo.protocol.types import MAX_ID, Pack, StoredMetadata
+from neo.protocol.checksum import checksum
+from neo.protocol.types import MAX_ID, Pack, StoredMetadata, StoredRecord
 from neo.storage.engine.interface import UNREADABLE_TTID, BrokenData
 
 from .samples import add, all_records, all_transactions, lock, metadata, pack_all, record
@@ -244,3 +245,12 @@ def test_revisions_are_listed_found_missing_and_discarded(engine):
     engine.commit()
     assert engine.missing(keys) == [0, 1, 2, 3, 4] and engine.load(1, MAX_ID) is None
     assert engine.load(2, MAX_ID)[4] == b'later' and engine.measure()[0] == 2
+
+
+@pytest.mark.parametrize('count', [49, 50, 123])
+def test_a_page_of_small_records(engine, count):
+    records = [StoredRecord(oid, 1 + oid // 7, oid % 2, checksum(b'%d' % oid), b'%d' % oid, None)
+               for oid in range(count)]
+    engine.replace_records((0, -1), (99, MAX_ID), PLACEMENT, range(PARTITIONS), records)
+    engine.commit()
+    assert content(engine)[0] == records and engine.measure()[0] == count

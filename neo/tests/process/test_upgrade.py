@@ -3,6 +3,7 @@ import random
 import socket
 import time
 from collections.abc import Iterator
+from itertools import count
 from typing import Any
 
 import pytest
@@ -179,3 +180,38 @@ def test_an_undo_that_points_to_a_packed_deletion(releases: Releases, replicated
         upgrade(cluster, releases, older)
         upgrade(cluster, releases, newer)
         verify(3)
+
+
+@pytest.mark.parametrize('older', ['source', 'destination halfway', None])
+def test_a_missed_pack(releases: Releases, older: str | None) -> None:
+    """The primary is of the former release.  So is the source, or a storage that is downgraded
+    while it catches up: then everything is replicated again."""
+    releases.upgraded.update(['storage2'] if older == 'source' else ['storage1', 'storage2'])
+    with Cluster(storages=2, replicas=1, partitions=1, admin=True, spawn=releases) as cluster:
+        def commit(*records: tuple[int, bytes | None]) -> None:
+            list(storage.import_transactions([[(next(tids), ' ', b'', b'', b'', [
+                (oid, data, None) for oid, data in records], {})]]))
+
+        wait_complete(cluster)
+        second = cluster.storages[1]
+        storage, tids = cluster.client(cache_size=0), count(tid_at(time.time() - 60))
+        commit((1, b'deleted'), (2, b'replaced'))
+        commit((3, b'kept'))            # now the storages know that the first one is acknowledged
+        assert second.stop() == 0
+        commit((1, None), (2, random.randbytes(100_000)))
+        storage.pack(time.time(), None, gc=False)
+        if older == 'destination halfway':
+            second.arguments += ['--fill-rate', '0.001']        # it pauses after the records
+            second.start()
+            cluster.wait_log(second, 'serving', 2)
+            wait_for(lambda: cluster.describe().filling, 'replication has begun')
+            del second.arguments[-2:]
+            go_back(cluster, releases, second)
+        else:
+            second.start()
+            wait_complete(cluster)
+        assert ('from scratch' in second.log()) == (older == 'source')
+        assert ('1 revisions of deleted objects' in second.log()) == (older is None)
+        cluster.close_clients()
+        stop(cluster)
+        check_copies(cluster)
