@@ -1274,7 +1274,8 @@ class ListEntries:
 
 @request(code=272, route='master -> storage', since=3)
 class FindRecords:
-    """Return those of these transactions that have a record in a readable partition."""
+    """Return those of these transactions that certainly have a record in a readable partition.
+    `FindRecorded` errs on the other side."""
     tids: List(Tid, FOUND_AT_ONCE)
 
     class Answer:

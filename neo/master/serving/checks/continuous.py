@@ -103,7 +103,8 @@ class ContinuousCheck:
             node.set_timer(TIMER, node.now + AGAIN, self._timer)
 
     def _after_pack(self) -> None:
-        self._timer(self._node)
+        if self._period is not None and self._due() <= self._node.now:      # else it ran meanwhile
+            self._timer(self._node)
 
     # -- a pass -------------------------------------------------------------------------------
     def _begin(self) -> Pass:
