@@ -384,7 +384,7 @@ class PackCadence(NamedTuple):
     shortest: float = 60.0
     longest: float = 6 * 3600.0
     growth: float = 0.1         # of the size of its database …
-    least: int = MiB            # … and at least these bytes
+    least: int = 256 * KiB      # … and at least these bytes
     tick: float = 1.0           # seconds between two measurements
 
 

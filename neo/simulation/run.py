@@ -163,8 +163,11 @@ class Run:
         if self.operator is not None:
             self.operator.changes = rnd.random() < .6
         self.packer = Packer(sim, self.calm, rnd) if maybe(.4) else None
+        self.retention = None if aimed or self.upgraded or options.get('nodes') else (
+            choose_retention(sim, seed))
         if prunes is None:              # planted bugs lie elsewhere
-            prunes = self.packer is not None and not (self.upgraded or options.get('nodes')) and (
+            packs = self.packer is not None or self.retention is not None
+            prunes = packs and not (self.upgraded or options.get('nodes')) and (
                 Random('prunes %s' % seed).random() < PRUNES)
         sim.policies = sim.policies._replace(prunes=prunes)
         references = Random('right %s' % seed)
@@ -189,7 +192,6 @@ class Run:
         disks = Random('caches %s' % seed)
         if disks.random() < CACHES:
             self.workers.saved_caches = SavedCaches(disks, lambda: self.workers.stopping)
-        self.retention = None if aimed or self.upgraded else choose_retention(sim, seed)
         if self.retention is not None:
             choose_workers(sim, seed, self.collecting)
         sim.on_application = self.workers.give
