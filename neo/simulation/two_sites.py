@@ -185,11 +185,12 @@ def _record(oid: int, base: int, data: bytes | None) -> Record:
 
 
 class TwoSites:
-    """Initially, site `a` serves and `b` is empty.  `shape` overrides the random shape of both."""
+    """Initially, site `a` serves and `b` is empty.  `shape` overrides the random shape of both.
+    If `pruning` is given, packs remove metadata, and wait so many seconds for a stalled standby."""
 
     def __init__(self, seed: int, show: Any = None, kind: type[Follower] = Follower,
                  batch: int | None = None, readers: bool = False, retains: bool = False,
-                 **shape: Any) -> None:
+                 pruning: float | None = None, **shape: Any) -> None:
         self.seed, rnd = seed, Random('two sites %s' % seed)
         self._rnd = rnd
         sites: list[Site] = []
@@ -204,6 +205,10 @@ class TwoSites:
                 'run': choose_run('%s%s' % (seed, name)), **shape})
             if retains:
                 keep_history(sim, Random('retention %s' % sim.seed))
+            if pruning is not None:
+                sim.policies = sim.policies._replace(prunes=True)
+                sim.amounts = sim.amounts._replace(
+                    holds=sim.amounts.holds._replace(standby=pruning))
             if readers:
                 sim.use_readers(*choose_readers(Random('readers ' + sim.seed), sim.storage_names))
             if not shape and Random('rebuilds ' + sim.seed).random() < .5:
@@ -321,8 +326,11 @@ class TwoSites:
             return ['the follower does not catch up: %s' % (lag,)]
         theirs, ours = [sim.past() for sim in sims]
         packed = max(ours.pack.tid, theirs.pack.tid, ours.pack.collected, theirs.pack.collected)
+        pruned = max(ours.prunable, theirs.prunable)
         return [*theirs.different, *ours.different, *['%s differ' % what for what, same in (
-            ('transactions', _described(theirs) == _described(ours)),
+            ('transactions',
+             _described(theirs, theirs, pruned) == _described(ours, theirs, pruned)),
+            ('policies', len({it.tables.in_force.policies for it in primaries}) == 1),
             ('packs', ours.pack.tid >= theirs.pack.tid),
             ('records', _since(theirs, packed) == _since(ours, packed)),
             ('chunks', {it for it in theirs.chunks.items() if it[0][1] > packed}
@@ -331,8 +339,9 @@ class TwoSites:
 
 def run_two_sites(seed: int, show: Any = None) -> Result:
     retains = Random('retention %s' % seed).random() < SHARE
-    with closing(TwoSites(seed, show, readers=True, retains=retains)) as sites, closing(
-            sites.a.sim), closing(sites.b.sim):
+    pruning = Random('pruning %s' % seed).choice([None, None, 0, 0, 1, 3600])
+    sites = TwoSites(seed, show, readers=True, retains=retains, pruning=pruning)
+    with closing(sites), closing(sites.a.sim), closing(sites.b.sim):
         violations = sites.run()
     result = Result(SimpleNamespace(seed=seed, sim=sites.a.sim))
     result.violations, result.counts = violations, sites.counts
@@ -340,8 +349,11 @@ def run_two_sites(seed: int, show: Any = None) -> Result:
     return result
 
 
-def _described(past: Any) -> dict[int, Any]:
-    return {tid: tuple(oids) for tid, (_, oids) in past.transactions.items()}
+def _described(past: Any, upstream: Any, pruned: int) -> dict[int, Any]:
+    """Return the transactions that neither site may have pruned."""
+    needed = {tid for _, tid in _since(upstream, pruned)}
+    return {tid: tuple(oids) for tid, (_, oids) in past.transactions.items()
+            if tid > pruned or tid in needed}
 
 
 def _since(past: Any, packed: int) -> dict[tuple[int, int], bytes | None]:
@@ -431,6 +443,7 @@ class SimulatedHost:
         self._wait(seconds)
 
     def log(self, level: int, message: str) -> None:
+        self._world.counts['gaps closed'] += 'deleted or replaced' in message
         self._world.logged(self._processes[0], level, message)
 
     def keep(self, after: int, last: int) -> str:

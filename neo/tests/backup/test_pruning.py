@@ -1,0 +1,205 @@
+"""Backups, restores and migrations of a history whose transaction metadata packs remove."""
+import time
+from contextlib import closing
+from itertools import count
+from pathlib import Path
+
+import pytest
+from ZODB.FileStorage import FileStorage
+from ZODB.utils import u64
+
+from neo.backup.copying import Copying
+from neo.backup.directory import Directory
+from neo.backup.entries import TRANSACTION
+from neo.backup.source import Source
+from neo.local.process import Child
+from neo.migrate.migration import Interrupted
+from neo.protocol.packets import SetPackMetadata, SetPolicy, Truncate
+from neo.protocol.types import MAX_TID
+
+from .. import former
+from ..daemons import Cluster
+from ..migrate.test_neomigrate import neomigrate
+from .sites import Site, address, contents, fails, succeeds
+from .test_facts import as_of_2_1, facts_of
+from .test_losses import PICKLE, copies
+
+
+def tids(site: Site) -> list[int]:
+    return [u64(it.tid) for it in site.storage.iterator()]
+
+
+def backed_up(site: Site) -> list[int]:
+    """Return the transactions of the newest branch."""
+    with Directory(str(site.folder)).reading() as folder:
+        branch = folder.branches[-1]
+        return [entry[1] for entry in folder.entries(branch.chain, branch.last)
+                if entry[0] == TRANSACTION]
+
+
+def delete_without_a_trace(site: Site) -> int:
+    """Delete object 1, and pack.  A backup elsewhere has ended the hold of the site's own."""
+    deletion = site.commit({0: b'root 2', 1: None})
+    site.commit({0: b'root 2'})
+    succeeds(site.directory / 'elsewhere', *address(site.cluster))
+    site.pack()
+    assert deletion not in tids(site)
+    return deletion
+
+
+@pytest.mark.parametrize('held', [False, True])
+def test_a_full_backup_has_no_emptied_transaction(site: Site, held: bool) -> None:
+    first = site.commit({0: b'root 1 2', 1: b'live'}, {2: b'blob'})
+    if held:
+        site.back_up()
+    emptied = site.commit({0: b'root 1 2'})
+    last = site.commit({0: b'root 1 2'})
+    site.pack()
+    assert (emptied in tids(site)) == held
+    site.back_up('--full')
+    assert backed_up(site) == [first, last] and site.restored() == site.contents()
+    for tid in first, emptied:
+        assert 'does not have the state' in site.refused('--at', hex(tid), '--branch', 1 + held)
+    site.commit({1: b'changed'})
+    assert '1 transaction added' in site.back_up()
+    assert 'nothing is damaged' in succeeds('--check', site.folder)
+
+
+def test_a_backup_continues_from_a_pruned_transaction(site: Site) -> None:
+    site.commit({0: b'root 1', 1: b'deleted'})
+    last = site.commit({0: b'root 1'})
+    site.back_up()
+    site.commit({0: b'root', 1: None})
+    site.commit({0: b'root'})
+    site.pack()
+    assert facts_of(site.cluster).pruned == last
+    site.back_up()
+    assert copies(site) == {'0001'} and site.restored() == site.contents()
+
+
+def test_an_overtaken_backup_starts_a_full_backup(site: Site) -> None:
+    first = site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
+    site.back_up()
+    delete_without_a_trace(site)
+    assert 'so it would miss deletions; starting a new full backup' in site.back_up()
+    assert site.restored() == site.contents() and 1 not in site.restored()
+    assert site.restored('--at', hex(first))[1][1] == b'deleted'
+
+
+def test_an_interrupted_full_backup_is_overtaken(site: Site) -> None:
+    site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
+    site.commit({0: b'root 1 2'})
+    site.pack()
+    site.commit({0: b'root 1 2'})
+    answers = iter([False, True, True])
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: next(answers))
+    assert len(backed_up(site)) == 1
+    delete_without_a_trace(site)
+    assert 'starting the full backup again' in site.back_up()
+    assert copies(site) == {'0002'} and site.restored() == site.contents()
+
+
+def test_a_backup_is_overtaken_while_it_reads(site: Site) -> None:
+    site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
+    site.back_up()
+    site.commit({0: b'root 1 2'})
+    with Directory(str(site.folder)).writing() as folder, closing(
+            site.cluster.client(cache_size=0)) as storage:
+        source, calls = Source('test', storage), count()
+
+        def overtake() -> bool:
+            if next(calls) == 1:        # within the file
+                source.hold(MAX_TID)    # as when its hold expires
+                delete_without_a_trace(site)
+            return False
+        Copying(folder, source, site.said.append, overtake).catch_up()
+    assert 'would miss deletions' in site.said[0] and site.restored() == site.contents()
+
+
+def test_one_object_is_restored_although_its_history_is_pruned(site: Site) -> None:
+    first = site.commit({0: b'root 1', 1: PICKLE})
+    site.back_up()
+    site.commit({0: b'root 1', 1: PICKLE + b' '})
+    site.back_up()
+    site.storage.pack(time.time() + 1, None, gc=False)
+    assert first not in tids(site)
+    succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1', '--at',
+             hex(first))
+    site.storage.sync()
+    assert site.contents()[1][1] == PICKLE
+    with Cluster(admin=True) as other:
+        stranger = Site(other, site.directory)
+        for _ in range(2):
+            stranger.commit({0: b'root'})
+        stranger.pack()
+        assert 'different database' in fails('--restore', site.folder, *address(other), '--object',
+                                             '0x1', '--at', hex(first))
+
+
+def test_a_restore_adopts_the_policies_and_suspends_two(site: Site) -> None:
+    for _ in range(2):
+        site.commit({0: b'root'})
+    site.back_up()
+    for request in (SetPolicy('keep-history', 7 * 86400), SetPolicy('collect-every', 86400),
+                    SetPolicy('check-every', None)):
+        site.cluster.ask(request)
+    assert '0 transactions added' in site.back_up()
+    with Cluster(admin=True) as other:
+        other.wait_running()
+        other.ask(SetPolicy('keep-history', 0))
+        said = succeeds('--restore', site.folder, *address(other))
+        assert 'To resume it: neoctl set keep-history 7d' in said
+        assert 'collect-every is suspended' in said
+        assert facts_of(other).policies == site.cluster.describe().table.policies._replace(
+            suspended=('keep-history', 'collect-every'))
+        other.ask(SetPolicy('keep-history', 3600))
+        assert other.describe().table.policies.suspended == ('collect-every',)
+
+        other.close_clients()
+        other.ask(Truncate(0))
+        as_of_2_1(site)
+        assert 'set keep-history 1h' in succeeds('--restore', site.folder, *address(other))
+        assert len(list(other.client().iterator())) == 2 and not facts_of(other).packed
+
+
+def test_a_migration_resumes_after_its_source_was_pruned(site: Site, tmp_path: Path) -> None:
+    site.cluster.ask(SetPackMetadata(False))
+    for _ in range(3):
+        site.commit({0: b'root'})
+    site.pack()
+    arguments = '-s', site.cluster.masters, '-c', site.cluster.name, '-d', tmp_path / 'copy.fs'
+    assert neomigrate(*arguments)[0] == 0
+    site.cluster.ask(SetPackMetadata(True))
+    site.pack()
+    assert len(tids(site)) == 1
+    site.commit({0: b'later'})
+    status, *said = neomigrate(*arguments)
+    assert status == 0, said
+    with closing(FileStorage(str(tmp_path / 'copy.fs'), read_only=True)) as copy:
+        assert contents(copy, Site.OIDS) == site.contents()
+
+
+@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
+def test_the_previous_release_is_refused_and_reads_the_backup(tmp_path: Path) -> None:
+    with Cluster(admin=True, placement='modulo') as cluster, former.Releases() as start:
+        def neobackup(*arguments: object) -> tuple[int, str]:
+            log = tmp_path / 'old.log'
+            old = start('neo.scripts.neobackup', list(map(str, arguments)), str(tmp_path), str(log))
+            assert isinstance(old, Child)
+            old._process.wait(60)
+            return old.reap(), log.read_text()
+        site = Site(cluster, tmp_path)
+        first = site.commit({0: b'root 1', 1: b'live'})
+        status, said = neobackup('old', *address(cluster))
+        assert status and 'run `neoctl set pack-metadata false`' in said
+        for _ in range(2):
+            site.commit({0: b'root 1'})
+        site.pack()
+        site.back_up()
+        restore = '--restore', site.folder, '--to-filestorage', tmp_path / 'Data.fs'
+        status, said = neobackup(*restore, '--at', hex(first))
+        assert status and 'Nearest' in said
+        assert neobackup(*restore)[0] == 0
+        with closing(FileStorage(str(tmp_path / 'Data.fs'), read_only=True)) as copy:
+            assert contents(copy, Site.OIDS) == site.contents()

@@ -1,0 +1,155 @@
+"""Standbys of a cluster whose packs remove transaction metadata, and their policies."""
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from neo.protocol.packets import SetPolicy
+from neo.protocol.versions import NEO_2_1
+from neo.simulation.two_sites import START, STOP, Site, TwoSites
+from neo.standby.follower import Follower
+
+from .test_following import described, following, stop_half_way, write
+
+
+def two_sites(pruning: float = 0, **options: Any) -> TwoSites:
+    sites = TwoSites(1, batch=2, pruning=pruning, storages=2, replicas=1, masters=1, stateful=(),
+                     **options)
+    write(sites.a, 4)
+    return sites
+
+
+@pytest.fixture
+def sites() -> Iterator[TwoSites]:
+    with closing(two_sites()) as sites:
+        yield sites
+        assert not sites.a.world.violations + sites.b.world.violations
+
+
+def pack(site: Site) -> None:
+    site.sim.wait(site.do(site.pack(site.tids[-1])))
+    assert described(site).table.pruned == site.tids[-1] and site.sim.past().pruned
+
+
+def fall_behind_a_pack(sites: TwoSites) -> int:
+    """Cut the line until objects have been deleted, and their deletions emptied.  Return the
+    standby's last tid."""
+    sites.b.order(START)
+    sites.run_for(2)
+    last = sites.a.tids[-1]
+    sites.cut_line()
+    write(sites.a, 10)
+    sites.a.sim.wait(sites.a.do(sites.a.pack(sites.a.tids[-1])))
+    sites.heal()
+    return last
+
+
+def test_the_first_copy_compares_nothing(sites: TwoSites) -> None:
+    pack(sites.a)
+    sites.b.order(START)
+    assert sites.judge() == [] and not sites.counts['gaps closed']
+    assert described(sites.b).table.pruned == sites.a.tids[-1]
+
+
+def test_a_standby_that_is_held_for_misses_nothing() -> None:
+    with closing(two_sites(3600)) as sites:
+        whole = fall_behind_a_pack(sites)
+        assert described(sites.a).table.pruned <= whole
+        assert sites.judge() == [] and not sites.counts['gaps closed']
+
+
+def test_an_overtaken_standby_deletes_what_the_upstream_no_longer_has(sites: TwoSites) -> None:
+    whole = fall_behind_a_pack(sites)
+    stop_half_way(sites)
+    assert sites.b.client.heard == whole < described(sites.a).table.pruned
+    assert sites.judge() == [] and sites.counts['gaps closed']
+    assert not described(sites.b).table.cuts            # it was never emptied
+    assert described(sites.b).table.pruned == described(sites.a).table.pruned
+    ours, theirs = [{oid for oid, _ in site.sim.past().chunks} for site in (sites.b, sites.a)]
+    assert ours <= theirs
+
+
+class Trusting(Follower):
+    """A planted bug: it copies what remains, and nothing else."""
+
+    def _close_gap(self, here: Any, there: Any) -> bool:
+        return True
+
+
+def test_the_oracle_finds_an_object_whose_deletion_was_pruned() -> None:
+    with closing(two_sites(kind=Trusting)) as sites:
+        fall_behind_a_pack(sites)
+        assert 'records differ' in sites.judge()
+
+
+def test_a_promotion_in_the_gap_keeps_the_last_consistent_state(sites: TwoSites) -> None:
+    whole = fall_behind_a_pack(sites)
+    stop_half_way(sites)
+    assert '%#018x' % whole in sites.b.order(STOP)
+    write(sites.b)
+    assert sites.b.tids and not described(sites.b).table.pruned
+
+
+def test_switching_back_after_the_last_shared_transaction_was_pruned(sites: TwoSites) -> None:
+    sites.b.order(START)
+    sites.run_for(3)
+    shared = sites.a.tids[-1]
+    sites.cut_line()
+    write(sites.a, 1)
+    sites.b.order(STOP)
+    write(sites.b, 6)
+    pack(sites.b)
+    assert shared in sites.b.sim.past().pruned
+    sites.heal()
+    assert 'Only this cluster had' in sites.a.order(START)
+    assert [after for host in sites.a.hosts for after, _ in host.kept] == [shared]
+    sites.serving, sites.following = sites.b, sites.a
+    assert sites.judge() == []
+
+
+def test_an_upstream_restored_from_an_old_copy_is_noticed_behind_pruning() -> None:
+    with closing(TwoSites(1, pruning=0, storages=1, replicas=0, masters=1, stateful=())) as sites:
+        a, b = sites.a, sites.b
+        write(a, 4)
+        disk = a.world.machines['S1a'].disk
+        disk.wants_copy = True
+        b.order(START)
+        write(a, 4)
+        sites.cut_line()
+        a.sim.kill('M1a', 'S1a', 'C1a')
+        disk.put_back()
+        a.world.promises.clear()
+        a.sim.restart('M1a', 'S1a', 'C1a')
+        a.do(a.work())
+        write(a, 1)
+        pack(a)
+        sites.heal()
+        sites.run_for(40)
+        assert 'has another revision of object' in following(b)['trouble']
+        assert not b.world.violations
+
+
+def test_policies_follow_the_upstream_and_apply_after_a_promotion(sites: TwoSites) -> None:
+    sites.b.order(SetPolicy('check-every', 3600))
+    sites.b.order(START)
+    sites.a.order(SetPolicy('keep-history', 7200))
+    sites.run_for(2)
+    assert described(sites.b).table.policies == described(sites.a).table.policies
+    assert 'set this in cluster' in str(sites.b.ask(SetPolicy('keep-history', None))[1])
+    sites.cut_line()
+    sites.run_for(45)
+    assert 'returns to the policies of' in sites.b.order(SetPolicy('keep-history', 9000))
+    sites.b.order(STOP)
+    policies = described(sites.b).table.policies
+    assert (policies.keep_history, policies.check_every, policies.suspended) == (9000, None, ())
+
+
+def test_an_older_storage_keeps_policies_out_but_not_transactions() -> None:
+    with closing(TwoSites(1, storages=1, replicas=0, masters=1, stateful=())) as sites:
+        sites.b.order(START)
+        sites.b.sim.primary().members.storages['S1'].version = NEO_2_1
+        sites.a.order(SetPolicy('check-every', 3600))
+        write(sites.a)
+        assert described(sites.b).last_tid == sites.a.tids[-1]
+        assert described(sites.b).table.policies.check_every is None
