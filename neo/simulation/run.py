@@ -217,6 +217,8 @@ class Run:
             self.old = self.backup = self.faults.old = None
         if self.damage:
             self.damage[0].moves = True
+        if len(self.damage) < 2:        # surplus copies would wait for such applications
+            self.workers.hang_voted = False
         return Rebuilds(self.sim, rnd, is_alone=is_alone, swaps=swaps)
 
     def _choose_damage(self, rnd, aimed):

@@ -1,4 +1,5 @@
 """`rebuild-after`, `neoctl maintenance`, and the replacement of absent storages."""
+from contextlib import closing
 from random import Random
 from typing import Any
 
@@ -12,8 +13,10 @@ from neo.protocol.types import Member
 from neo.protocol.versions import NEO_2_0, NEO_2_1
 from neo.simulation.rebuilds import Rebuilds
 from neo.simulation.simulation import Simulation
+from neo.simulation.two_sites import START, TwoSites
 
 from .clusters import FEW, Neoctl, content, cut_off, disk
+from .test_following import write
 from .test_reachability import CLIENTS, cut
 
 PERIOD = 20
@@ -250,6 +253,20 @@ def test_times_survive_a_failover_whatever_the_clocks(offset: float) -> None:
     site.until(lambda: not site.table.maintenance)
     assert PERIOD - 1 < site.sim.world.now - lost < PERIOD + 6
     site.until(lambda: site.table.rebuild.stand_ins, 1)
+
+
+def test_a_standby_rebuilds_by_the_policy_of_its_upstream() -> None:
+    sites = TwoSites(1, storages=3, replicas=1, partitions=3, masters=1, stateful=())
+    with closing(sites):
+        sites.a.order(SetPolicy('rebuild-after', 2))
+        write(sites.a, 1)
+        sites.b.order(START)
+        sites.run_for(2)
+        sites.b.sim.kill('S2b')
+        write(sites.a, 3)
+        tables = sites.b.sim.primary().tables
+        assert sites.run_for(10, lambda: set(tables.in_force.readable) == {('S1', 'S3')})
+        assert tables.in_force.follows and not sites.b.world.violations
 
 
 # -- the operator wins --------------------------------------------------------------------------
