@@ -9,6 +9,7 @@ from neo.storage.candidates import MOST, Candidates
 from neo.storage.pack_bases import SCAN, WRITTEN
 
 from .clusters import FEW, Neoctl, broken, disk, plant
+from .test_forcing import Order
 from .test_packing import judged, pack, write
 
 PARTITIONS = 4
@@ -178,3 +179,37 @@ def test_too_many_candidates_become_a_range():
     assert (candidates.first, candidates.sweep) == (9, 10 * MOST)
     candidates.add(range(10, MOST + 10))
     assert (candidates.sweep, candidates.single(0, MOST, 9)) == (9, [])
+
+
+def test_copies_are_pruned_alike_after_a_forced_start(sim):
+    """The lost storage may have been the only one to know of a candidate."""
+    packed(sim)
+    write(sim, range(1, 8), [1])
+    before = left(sim)
+    pack(sim, last(sim))
+    assert sim.run_for(5, lambda: left(sim) != before)
+    sim.kill('S1', 'S2', 'S3', 'M1')
+    sim.restart('S1', 'S2', 'M1')
+    sim.run_for(1)
+    Order(sim)
+    assert sim.run_for(30, lambda: sim.running() and sim.primary().serving.pruning.is_over())
+    assert sorted({tid for name in ('S1', 'S2') for tid in disk(sim, name).engine.metadata_tids(
+        0, last(sim) + 1, 100)}) == before[-2:]
+
+
+@pytest.mark.parametrize('older', [False, True])
+def test_a_restart_keeps_the_base_unless_an_older_release_has_served(older):
+    sim = start(prunes=False)
+    packed(sim)
+    write(sim, [1], [1])
+    sim.run_for(2)
+    sim.kill()
+    if older:                           # it commits a table, and leaves `marked` behind
+        engine = disk(sim, 'S1').opened()
+        engine.put('marked', (0, 0))
+        engine.commit()
+    sim.restart()
+    caught_up(sim)
+    packed(sim)
+    assert sim.world.node('S1').packing._bases.stage == (SCAN if older else WRITTEN)
+    judged(sim)
