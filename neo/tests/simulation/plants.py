@@ -750,6 +750,7 @@ PRUNED = {'a transaction with a record is pruned'}
 # Seeds that have found those for which it takes many: they are tried first.  When the code changes,
 # it may take longer again.
 LIKELY = {
+    'a transaction with a record is pruned': 1,
     'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 13,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 3,
     'a reader ignores changes during its query': 21, 'a reader ignores hidden ranges': 13,
