@@ -138,8 +138,8 @@ FILL_SOURCES = 4
 # The log of packed deletions: its segments, and the ranges of oids in each, at 16 bytes per range.
 TOMBSTONE_SEGMENTS = 256
 TOMBSTONE_RANGES = 256
-# A sweep asks about so many records at once, each of which is one lookup.
-SWEEP_KEYS = 500
+# A purge asks about so many records at once, each of which is one lookup.
+PURGE_KEYS = 500
 # Parts of the history that a row lacks and that are copied one by one.  Who has missed more copies
 # what is between the last ones as well.
 FILL_PARTS = 100

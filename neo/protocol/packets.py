@@ -7,9 +7,9 @@ depend on this.
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDEX_KEPT,
                      INDEX_LOADED, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES, MAX_NOTES, MAX_OPEN,
-                     MAX_PARTITIONS, MAX_POLICIES, OUTVOTED_AT_ONCE, PRUNED_AT_ONCE,
-                     RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT, SWEEP_KEYS, TOMBSTONE_SEGMENTS,
-                     UNDO_OBJECTS, VOTE_TIMEOUT)
+                     MAX_PARTITIONS, MAX_POLICIES, OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, PURGE_KEYS,
+                     RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT, TOMBSTONE_SEGMENTS, UNDO_OBJECTS,
+                     VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, Candidates, CheckedRow, Checksum,
                     ClusterStateType, Collected, Conflicts, Copies, Count, Data, Database,
                     DiskShortage, DiskUse, Durations, EncodingType, Entry, ErrorCodeType, Filling,
@@ -1591,7 +1591,7 @@ class FindMissing:
     present.  Refused like `ListTombstones`."""
     rows: Rows
     packed: Pack
-    keys: List(ObjectSerial, SWEEP_KEYS)
+    keys: List(ObjectSerial, PURGE_KEYS)
 
     class Answer:
-        missing: List(Count, SWEEP_KEYS)
+        missing: List(Count, PURGE_KEYS)

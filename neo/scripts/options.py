@@ -268,7 +268,7 @@ OPTIONS = [
            ' no limit',
            'MB/s', [STORAGE], default=0),
     Option('background-share', None, integer(1, 100), 'share of time that a busy storage spends on'
-           ' background work, such as packs and checks', 'PERCENT', [STORAGE],
+           ' background work, such as packs, checks and catching up', 'PERCENT', [STORAGE],
            default=int(100 * limits.SLICE_SHARE)),
     Option('readers', None, integer(0, limits.MAX_READERS), 'number of processes that serve reads'
            ' in addition to the one that commits; 0 means none', 'N', [STORAGE], default=1),

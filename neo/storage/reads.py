@@ -231,7 +231,7 @@ def rows_told(node, peer, packet, request_id):
         [RowTid(*it) for it in node.engine.told() if it.row in rows]))
 
 
-def sweep_must_wait(node, peer, packet, request_id):
+def purge_must_wait(node, peer, packet, request_id):
     """Refuse unless the partitions are readable and packed; return whether the request waits."""
     if range_must_wait(node, peer, packet, packet.packed.tid + 1, request_id):
         return True
@@ -242,7 +242,7 @@ def sweep_must_wait(node, peer, packet, request_id):
 
 @handles(ListTombstones, sender=STORAGE, phase=RUNNING)
 def list_tombstones(node, peer, packet, request_id):
-    if not sweep_must_wait(node, peer, packet, request_id):
+    if not purge_must_wait(node, peer, packet, request_id):
         node.answer(peer, request_id, ListTombstones.Answer(
             node.tombstones.segments(packet.start - 1)))
 
@@ -251,7 +251,7 @@ def list_tombstones(node, peer, packet, request_id):
 def find_missing(node, peer, packet, request_id):
     if not node.placement.of_any([it.oid for it in packet.keys]).issubset(packet.rows):
         raise Refused(ErrorCode.REFUSED, 'these objects are in other partitions')
-    if not sweep_must_wait(node, peer, packet, request_id):
+    if not purge_must_wait(node, peer, packet, request_id):
         node.answer(peer, request_id, FindMissing.Answer(
             node.query(node.engine.missing, packet.keys)))
 

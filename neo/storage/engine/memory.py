@@ -421,7 +421,7 @@ class MemoryEngine(MemoryIndex, MemoryReads, MemoryPacks):
         for tid, ttid, *fields in wanted.values():
             self._write_metadata(ttid, tid, Metadata(None, *fields))
 
-    # -- sweeping -------------------------------------------------------------------------
+    # -- purging --------------------------------------------------------------------------
     def revisions(self, after, last_oid, limit):
         first = bisect_left(self._oids, after[0])
         return [(oid, tid) for oid in self._oids[first:first + limit + 1] if oid <= last_oid

@@ -108,7 +108,7 @@ class SqlCopies(Engine):
         return packing.read_metadata(
             self._execute(self._sql.transaction, (tid,)).fetchone()) is not None
 
-    # -- sweeping -------------------------------------------------------------------------
+    # -- purging --------------------------------------------------------------------------
     def revisions(self, after, last_oid, limit):
         return list(self._execute(self._sql.revisions, (*after, last_oid, limit)).fetchall())
 

@@ -2,7 +2,7 @@
 
 The primary requests replication up to a tid (`Fill`).  Later transactions are written here too, or
 follow in another request.  Partitions that lack the same range and have the same source are one
-transfer (transfer.py).  After a missed pack, they are then packed here, and swept (sweep.py).
+transfer (transfer.py).  After a missed pack, they are then packed here, and purged (purge.py).
 
 Several sources work at once, with one job each.  Their pages are written one per turn, followed by
 a pause if clients are active or a rate is set.
@@ -27,7 +27,7 @@ from .origins import Origins
 from .repair import Repair
 from .reports import Progress, Stall
 from .sources import Sources
-from .sweep import Sweep
+from .purge import Purge
 from .throttle import pause_after
 from .tombstones import Tombstones
 from .transfer import Job, NoSpace, Transfer
@@ -169,8 +169,8 @@ class Filling:
             self.go_on(node)
 
     def _start(self, node: StorageBase) -> None:
-        unswept = self.cells.copied.keys() & self.cells.behind.keys()
-        rows = self._left().union([row for row in unswept if not self._packing.lacks([row])])
+        unpurged = self.cells.copied.keys() & self.cells.behind.keys()
+        rows = self._left().union([row for row in unpurged if not self._packing.lacks([row])])
         self._start_jobs(node, rows, False)
         if not self.jobs and self._stall.is_long():
             # What is corrupt in all sources must not be in the way of everything else.
@@ -192,7 +192,7 @@ class Filling:
                                 if row in cells.behind and not source.knows(FindMissing)])
         positions = cells.positions()
         for row, source in sources.items():
-            part = None                 # a sweep
+            part = None                 # a purge
             if row not in cells.copied:
                 since, upto = cells.orders[row][0]
                 part = max(since, positions[row] + 1), upto
@@ -201,14 +201,15 @@ class Filling:
             if len(self.jobs) < limits.FILL_SOURCES and all(
                     job.source is not source for job in self.jobs):
                 if part is None:
-                    self._start_sweep(node, tuple(group), source)
+                    self._start_purge(node, tuple(group), source)
                 else:
                     # What was committed before this part, and after the last one, was written here.
                     cells.raise_to(group, part[0] - 1)
-                    self.jobs.append(Transfer(node, self, tuple(group), source, *part, around))
+                    self.jobs.append(
+                        Transfer(node, self, tuple(group), source, part[0], part[1], around))
 
     def _start_over(self, node: StorageBase, rows: list[int]) -> None:
-        """Replicate these from scratch, because their source cannot help with a sweep."""
+        """Replicate these from scratch, because their source cannot help with a purge."""
         if not rows:
             return
         node.log('replicating %s from scratch: this storage has missed a pack, and the source runs'
@@ -221,9 +222,9 @@ class Filling:
         for upto, group in by_tid.items():
             self._request(node, group, 0, upto)
 
-    def _start_sweep(self, node: StorageBase, rows: tuple[int, ...], source: Peer) -> None:
+    def _start_purge(self, node: StorageBase, rows: tuple[int, ...], source: Peer) -> None:
         since = min(self.cells.behind[row].since for row in rows)
-        self.jobs.append(Sweep(node, self, rows, source, self.tombstones.ranges(since)))
+        self.jobs.append(Purge(node, self, rows, source, self.tombstones.ranges(since)))
 
     # -- running them ---------------------------------------------------------------------------
     def advance(self, node: StorageBase) -> None:
@@ -236,15 +237,15 @@ class Filling:
         if failed:
             self._start(node)
         asked = [job for job in self.jobs if job.ask(node)]
-        job = next((job for job in self.jobs if job.pages), None)
-        if job is None or self._written_at is not None:
+        ready = [job for job in self.jobs if job.pages]
+        if not ready or self._written_at is not None:
             return
         if node.engine.needs_cleaning:
             node.tidy()         # in slices; to make room for a page, it would have to go at once
         elif asked or self._until > node.now:
             node.set_timer(FILL, max(node.now, self._until))    # requests leave when the turn ends
         else:
-            self._write(node, job)
+            self._write(node, ready[0])
 
     def timer(self, node: StorageBase) -> None:
         if self._written_at is None:
@@ -322,8 +323,8 @@ class Filling:
     # -- their end ------------------------------------------------------------------------------
     def _end(self, node: StorageBase, job: Any) -> None:
         self.succeeded(job.source)
-        if type(job) is Sweep:
-            self.cells.swept(job.rows)
+        if type(job) is Purge:
+            self.cells.purged(job.rows)
             if job.removed:
                 node.log('removed %d revisions of deleted objects from %s, as packs did on %s',
                          job.removed, rows_text(job.rows), job.source.id)

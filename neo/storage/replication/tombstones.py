@@ -1,7 +1,7 @@
 """A bounded, durable log of the objects whose deletions packs have removed.
 
 A pack leaves no trace of a deleted object, so a storage that missed both the deletion and the pack
-needs this log to find it (sweep.py).  The log may name too many oids, but never too few: when it is
+needs this log to find it (purge.py).  The log may name too many oids, but never too few: when it is
 full, its oldest segments are merged into wider ranges.  A storage that replicates packed history
 inherits the segments of its source.
 """

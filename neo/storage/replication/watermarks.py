@@ -10,7 +10,7 @@ IsPacked = Callable[[int, Pack], bool]          # is this partition packed by th
 
 
 class Behind(NamedTuple):
-    """A partition that has missed a pack, and is not swept yet."""
+    """A partition that has missed a pack, and is not purged yet."""
     since: int                  # it may have objects that were deleted above this tid
     position: int               # it lacks nothing up to this tid
 
@@ -114,7 +114,7 @@ class Cells:
 
     def _as_packed(self, before: PartitionTable | None, table: PartitionTable,
                    complete: dict[int, int], is_packed: IsPacked) -> dict[int, int]:
-        """Reset watermarks below the pack: until it is swept, such a partition may have objects
+        """Reset watermarks below the pack: until it is purged, such a partition may have objects
         that other copies have removed.  Replicate unpacked partitions from scratch if the records
         that mark objects as collected may have been truncated."""
         pack = table.last_pack
@@ -201,7 +201,7 @@ class Cells:
                 self.complete[it] = tid
         self._save()
 
-    def swept(self, partitions: Iterable[int]) -> None:
+    def purged(self, partitions: Iterable[int]) -> None:
         self.complete |= {it: self.behind.pop(it).position for it in partitions
                           if it in self.behind}
         self._save()

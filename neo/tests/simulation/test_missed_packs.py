@@ -46,8 +46,8 @@ def catch_up(sim, name='S2'):
     return min(starts)
 
 
-def until_sweep(sim):
-    """Start S2, and run until it has replicated everything, and has not been swept."""
+def until_purge(sim):
+    """Start S2, and run until it has replicated everything, and has not been purged."""
     sim.restart('S2')
     cells = sim.world.node('S2').cells
     assert sim.run_for(30, lambda: cells.copied.keys() == cells.behind.keys() == {0, 1, 2, 3})
@@ -65,6 +65,17 @@ def test_only_what_was_missed_is_replicated(fill_rows):
     assert catch_up(sim) == last + 1
     assert content(sim, 'S2') == content(sim, 'S1') and len(content(sim, 'S2')) == OBJECTS - 5
     judged(sim)
+
+
+def test_the_oracles_find_a_copy_that_was_not_purged():
+    """The planted bug: this storage ignores its tombstones."""
+    sim = cluster()
+    sim.kill('S2')
+    delete_and_pack(sim, 5)
+    until_purge(sim).tombstones.ranges = lambda since: []
+    assert sim.run_for(60, lambda: is_complete(sim))
+    sim.run_for(5)
+    assert disk(sim, 'S2').current(5) and sim.judge()
 
 
 def test_a_record_that_the_source_has_lost_or_has_corrupt_is_kept():
@@ -98,7 +109,7 @@ def test_an_interrupted_catch_up_is_not_taken_for_a_copy(meanwhile):
     sim = cluster()
     sim.kill('S2')
     delete_and_pack(sim, 5)
-    node = until_sweep(sim)
+    node = until_purge(sim)
     node.engine.commit()
     assert {it.tid for it in node.cells.copies().filled} == {0}     # for a forced start
     assert node.engine.get('cells') == ((0, (0, 1, 2, 3)),)         # for NEO 2.1

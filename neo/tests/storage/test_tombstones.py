@@ -1,13 +1,13 @@
-"""The log of packed deletions, and the sweep that uses it."""
+"""The log of packed deletions, and the purge that uses it."""
 from random import Random
 
 import pytest
 
 from neo.protocol.limits import AMOUNTS
-from neo.protocol.packets import (Error, Filled, FillProgress, FindMissing, ListTombstones,
+from neo.protocol.packets import (Error, FillProgress, Filled, FindMissing, ListTombstones,
                                   NodesChanged)
-from neo.protocol.types import (MAX_ID, ErrorCode, NodeInfo, NodeKind, NodeState, ObjectSerial,
-                                OidRange, Pack, TombstoneSegment)
+from neo.protocol.types import (MAX_ID, Address, ErrorCode, NodeInfo, NodeKind, NodeState,
+                                ObjectSerial, OidRange, Pack, TombstoneSegment)
 from neo.storage.replication.tombstones import Tombstones
 
 from . import filled
@@ -71,7 +71,7 @@ def script():
     return script
 
 
-def sweep(script):
+def purge(script):
     script.slices()
     script.s2.serve()
     return [oid for oid in (0, 1, 4, 8, 12, 16) if script.engine.current(oid) is None]
@@ -79,23 +79,29 @@ def sweep(script):
 
 def test_only_named_objects_are_asked_for(script):
     script.s2.engine.discard([(8, 10)])
-    assert sweep(script) == [4] and script.m.take(Filled) == Filled((0,), 30)
+    assert purge(script) == [4] and script.m.take(Filled) == Filled((0,), 30)
     assert [it.keys for it in script.s2.asked if type(it) is FindMissing] == [((4, 10),)]
     assert complete(script)[0] == 30 and script.engine.measure()[0] == 5
     assert script.node.origins.of([0]) == [(0, 'S2', 10, 30)]
+
+
+def test_the_source_is_not_asked_about_objects_that_are_not_here(script):
+    script.engine.discard([(4, 10)])
+    assert purge(script) == [4] and script.m.hears(Filled)
+    assert FindMissing not in map(type, script.s2.asked)
 
 
 def test_wide_tombstones_remove_only_what_the_pack_is_about(script):
     script.node.tombstones.unknown(30)
     script.s2.engine.discard([(1, 10)])                     # in another partition
     script.commit(script.a, script.m, TTID + 1, 40, record(12, 10))     # not in the source yet
-    assert sweep(script) == [4] and script.engine.current(12) == 40
+    assert purge(script) == [4] and script.engine.current(12) == 40
     assert script.m.hears(Filled)
 
 
 def test_writes_are_not_checked_against_an_object_that_is_gone(script):
     script.a.voted(TTID + 1, record(4, 0))
-    assert script.a.quiet() and sweep(script) == [4] and not script.m.hears(Filled)
+    assert script.a.quiet() and purge(script) == [4] and not script.m.hears(Filled)
     script.a.abort(TTID + 1)
     assert script.m.hears(Filled)
 
@@ -110,14 +116,14 @@ def test_nothing_is_removed_without_a_valid_answer(script, answer):
     script.wait(1)
     assert script.engine.current(4) == 10 and not script.m.hears(Filled)
     script.wait(31)
-    assert sweep(script) == [4] and script.m.hears(Filled)
+    assert purge(script) == [4] and script.m.hears(Filled)
 
 
 def test_the_next_pack_waits_for_the_local_one(script):
     script.m.heard.clear()
     script.wait(11)
     assert [type(packet) for packet, _ in script.m.heard].count(FillProgress) >= 1
-    sweep(script)
+    purge(script)
     script.m.heard.clear()
     script.wait(11)
     assert not script.m.hears(FillProgress)
@@ -156,8 +162,8 @@ def test_a_source_answers_once_it_has_packed():
     client = script.client('C1')
     script.commit(client, script.m, TTID, 10, record(0), record(4))
     script.commit(client, script.m, TTID + 1, 20, record(4, 10, None))
-    script.m.say(NodesChanged([NodeInfo(
-        'S3', NodeKind.STORAGE, ('10.0.0.3', 1), NodeState.RUNNING, '', '', '', '')], ()))
+    script.m.say(NodesChanged((NodeInfo(
+        'S3', NodeKind.STORAGE, Address('10.0.0.3', 1), NodeState.RUNNING, '', '', '', ''),), ()))
     client.leave()
     other = script.knock('S3', kind=NodeKind.STORAGE)
     put_in_force(script, cells(1, 2, 'UUUO')._replace(packed=30, last_pack=PACK))

@@ -1,13 +1,13 @@
 """Remove from replicated partitions the objects whose deletions packs have removed elsewhere.
 
-The sweep follows the replication and the local pack, which removes each revision that a later one
+The purge follows the replication and the local pack, which removes each revision that a later one
 supersedes.  A revision goes only if a tombstone names its object *and* the source lacks it.  The
 first alone may be too wide (tombstones.py), and the second alone may be a loss in the source.
 """
 from typing import TYPE_CHECKING, Any
 
 from ...cluster.node import Peer
-from ...protocol.limits import SWEEP_KEYS
+from ...protocol.limits import PURGE_KEYS
 from ...protocol.packets import FindMissing
 from ...protocol.types import ObjectSerial
 from ..base import StorageBase
@@ -21,7 +21,7 @@ SEARCH = None, None             # a page without an answer: look for the next ca
 RANGES = 100                    # that are searched in one turn
 
 
-class Sweep(Job):
+class Purge(Job):
     """`ranges` are the oids that the tombstones name."""
 
     def __init__(self, node: StorageBase, filling: 'Filling', rows: tuple[int, ...], source: Peer,
@@ -45,7 +45,7 @@ class Sweep(Job):
 
     def _search(self, node: StorageBase) -> list[ObjectSerial]:
         """Return the next revisions that a pack may have removed.  BrokenData loses none."""
-        most, found, searched = min(SWEEP_KEYS, node.amounts.fill_rows), list[tuple[int, int]](), 0
+        most, found, searched = min(PURGE_KEYS, node.amounts.fill_rows), list[tuple[int, int]](), 0
         for first, last in self._ranges[:-RANGES - 1:-1]:
             found += node.engine.revisions(max(self._after, (first, -1)), last, most - len(found))
             if len(found) == most:
