@@ -13,7 +13,8 @@ from ..protocol.types import CellState, ErrorCode, NodeKind
 
 # Why nodes close others who keep to the protocol.
 EXPECTED = ('no answer for', 'did not identify itself', 'does not answer', 'says nothing',
-            'obeys a later term')
+            'obeys a later term',
+            'it was not accepted')      # it was refused, and a cut link hides that it has left
 
 
 def closes(process, error):
