@@ -134,10 +134,11 @@ class Rebuilds:
             disk for hidden in self.swaps.hidden.values() for disk in hidden]]
             if not isinstance(disk, RealDisk)}
         others = [disks[other] for other in table.rows[row] if other in disks]
+        packed = max(table.packed, table.last_pack.collected)       # older records may be gone
         for attempt in self.sim.history.attempts if id in disks else ():
             for oid in (*attempt.writes, *attempt.chunks) if attempt.told is not None else ():
                 place = attempt.tid, oid
                 if (table.placement.of_oid(oid) == row and disks[id].can_break(*place)
-                        and attempt.tid > table.packed and not table.cuts
+                        and attempt.tid > packed and not table.cuts
                         and not any(disk.can_break(*place) for disk in others)):
                     yield 'the last intact copy of object %d of %d, on %s' % (oid, attempt.tid, id)
