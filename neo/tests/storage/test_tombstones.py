@@ -45,6 +45,8 @@ def test_wide_ranges_stay_old():
     log.unknown(2)
     log.inherit(3, [(8, 8)])
     log.packed(4, [9])
+    log.packed(5, [])
+    assert not log.ranges(4)
     assert log.ranges(0) == [(0, MAX_ID)] and log.ranges(3) == [(9, 9)]
 
 
