@@ -1,11 +1,13 @@
 """When the primary has garbage collected, and when it must not."""
 from collections.abc import Generator, Iterator
+from contextlib import closing
 from random import Random
 from typing import Any
 
 import pytest
 
 from neo.admin.node import Admin
+from neo.client.collecting.records import Opaque
 from neo.ctl.node import Ctl
 from neo.protocol.packets import SetPackGc, SetPolicy
 from neo.protocol.types import MAX_ID, HoldKind, PolicyStatus
@@ -22,10 +24,10 @@ LENGTH, GRACE, EVERY = 6, 100, 20
 class Scene:
     """A history-free cluster, in which a list of objects has just been unlinked."""
 
-    def __init__(self) -> None:
+    def __init__(self, **policies: Any) -> None:
         sim = self.sim = Simulation(storages=2, replicas=1, clients=1)
         keep_history(sim, Random(1))
-        sim.policies = sim.policies._replace(keep_history=0)
+        sim.policies = sim.policies._replace(keep_history=0, **policies)
         self.trees = Trees(Random(1))
         self.workers = Workers(sim, self.trees, [], LIMITS._replace(
             grace=GRACE, other_pack=60, longest_retry=1000))
@@ -203,3 +205,22 @@ def test_failures_are_retried_less_and_less_often(scene: Scene) -> None:
     status = scene.status()
     assert ('collect_failures', None, 9) in status.figures
     assert 'keep failing' in status.problem and 'cannot start' in status.text
+
+
+def test_unreadable_references_are_reported_and_not_retried_soon(scene: Scene) -> None:
+    def refuse(wait: Wait) -> None:
+        if scene.status().text.startswith('collecting garbage'):
+            raise Opaque
+    scene.workers.at_call = refuse
+    scene.collect_every(1)
+    scene.sim.run_for(GRACE)
+    assert sum(job.objects for job, _ in scene.workers.results) == 1
+    assert scene.status().problem.startswith('garbage cannot be collected: only the application')
+
+
+def test_a_suspended_policy_collects_nothing_until_it_is_set_again() -> None:
+    scene = Scene(collect_every=EVERY, suspended=('collect-every',))
+    with closing(scene.sim):
+        assert 'it is suspended' in scene.status().text and not scene.runs()
+        scene.collect_every()
+        assert scene.sim.run_for(5, lambda: scene.runs() == 1)
