@@ -3,7 +3,7 @@
 Invariant: it deletes no object earlier than the grace period after that was first unlinked,
 whatever the clocks say.  Those of collecting.py hold as well.
 """
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from random import Random
 from typing import Any
 
@@ -71,6 +71,18 @@ class Workers:
         """Return the number of garbage collections that have finished."""
         return sum(job.objects and result.outcome == Outcome.DONE and (
             job.are_ripe or not only_ripe) for job, result in self.results)
+
+    def goal(self) -> Callable[[], bool]:
+        """Return a condition: three more lists have been worked off, or the worker has had its time
+        and is giving way to an import or a pack, which some workloads never cease to start."""
+        done, world = self.completed(True), self.sim.world
+        late = world.now + 10 * self.sim.amounts.collect.grace
+
+        def is_reached() -> bool:
+            primary = self.sim.primary() if world.now > late else None
+            return self.completed(True) > done + 2 or primary is not None and (
+                primary.serving.collecting.status().text.startswith('a collection is due, but'))
+        return is_reached
 
     def status(self) -> Any:
         primary = self.sim.primary()

@@ -457,9 +457,8 @@ class Run:
         """Let three more lists of candidates ripen, if there are any.  Then no worker runs."""
         workers = self.sim.collectors
         if self.sim.policies.collect_every is not None:
-            done = workers.completed(True)
             with self._quiet():
-                self._require(lambda: workers.completed(True) > done + 2, COLLECT, lambda: (
+                self._require(workers.goal(), COLLECT, lambda: (
                     'garbage is collected automatically: %s' % (workers.status(),)))
         workers.end()
 
