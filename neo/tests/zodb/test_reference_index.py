@@ -194,6 +194,7 @@ def test_a_tid_that_returns_with_other_data(site: Site) -> None:
     index_without_packing(site, reused)
     site.truncate(first)
     site.write({0: [2]}, reused)
+    assert site.graph()[0] == [2]       # this also flushes the import
     assert site.pack().oids == [1]
 
 
