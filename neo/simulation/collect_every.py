@@ -179,7 +179,7 @@ class TreeJob(Job):
 
 class Restoring(Unattended, TreeCollector):
 
-    collects = False
+    collects, only_blobs = False, True
     _may_delete: Any = ChunkCollector._may_delete
     _begin_with_root: Any = ChunkCollector._begin_with_root
 

@@ -313,7 +313,7 @@ class Collector:
 
 class ChunkCollector(Collector):
     """Finds only the chunks that no blob refers to any more: all objects are kept, and those come
-    back that a collection has deleted which was cut off."""
+    back that an unfinished collection has deleted, even while this one runs."""
 
     WHAT = 'blob chunks'
     collects = False
@@ -323,6 +323,7 @@ class ChunkCollector(Collector):
         super().__init__(access, history, lambda data: (), say)
 
     def _may_delete(self):
+        self._marks.keep(CHUNKS)        # also objects of which it has only seen the deletion
         return True                     # only chunks, as all packs do
 
     def _begin_with_root(self, count):

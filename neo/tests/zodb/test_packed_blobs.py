@@ -7,13 +7,14 @@ from contextlib import closing
 import pytest
 import transaction
 import ZODB
+from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 from ZODB.POSException import POSKeyError
 from ZODB.serialize import referencesf
 from ZODB.utils import u64
 
 from ...client.exception import BrokenData
-from ...client.packing.collector import ChunkCollector
+from ...client.packing.collector import ChunkCollector, Collector
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import Encoding
 from ..daemons import Cluster, wait_for
@@ -106,6 +107,22 @@ def test_without_garbage_collection_no_other_record_is_sent(cluster, db, is_befo
         collector.find(u64(db.lastTransaction()) if is_before else 1)
         assert collector.garbage().objects == is_before
     assert received - {Encoding.CHUNK} == {Encoding.BLOB}
+
+
+def test_without_garbage_collection_what_another_pack_deletes_meanwhile_returns(cluster, db):
+    """This pack reads no references, so it cannot confirm the deletions of the other one."""
+    with db.transaction() as connection:
+        folder = connection.root()['folder'] = PersistentMapping()
+    with db.transaction() as connection:
+        del connection.root()['folder']
+    storage, tid = cluster.client(), u64(db.lastTransaction())
+    with (closing(ChunkCollector(storage._access, storage._history, print)) as chunks,
+          closing(Collector(storage._access, storage._history, referencesf, print)) as objects):
+        chunks.find(tid)
+        objects.find(tid)
+        assert objects.delete() == 1
+        chunks.bring_back()
+    assert cluster.client().load(folder._p_oid)
 
 
 def test_an_undone_change(cluster, db):
