@@ -232,7 +232,7 @@ class Copying:
             return None
         at_end = last == state.last
         if left_out:
-            holes.left_out(state)
+            holes.left_out(after)
         found = holes.end(after, at_end)
         return Summary(
             Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,

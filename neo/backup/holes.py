@@ -43,7 +43,8 @@ class Holes:
 
     def left_out(self, state: State) -> None:
         """Note that the file may lack emptied transactions.  The hole starts at 0, which marks the
-        branch as lacking them (`Branch.absent`)."""
+        branch as lacking them (`Branch.absent`).  `state` dates from after the read: a pack may
+        have emptied some meanwhile."""
         self._found.append(Hole(0, state.whole_from, True))
 
     def end(self, state: State, at_end: bool) -> tuple[Hole, ...]:

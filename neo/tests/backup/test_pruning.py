@@ -22,6 +22,7 @@ from ..daemons import Cluster
 from ..migrate.test_neomigrate import neomigrate
 from .sites import Site, address, contents, fails, succeeds
 from .test_facts import as_of_2_1, facts_of
+from .test_history import at_call
 from .test_losses import PICKLE, copies
 
 
@@ -115,6 +116,29 @@ def test_a_backup_is_overtaken_while_it_reads(site: Site) -> None:
             return False
         Copying(folder, source, site.said.append, overtake).catch_up()
     assert 'would miss deletions' in site.said[0] and site.restored() == site.contents()
+
+
+@pytest.mark.parametrize('pruned', [False, True])
+def test_a_pack_empties_a_transaction_while_a_full_backup_reads(site: Site, pruned: bool) -> None:
+    site.commit({0: b'root 1 2'})
+    if not pruned:
+        site.back_up()
+    site.commit({1: b'old'})
+    last = site.commit({2: b'live'})
+    if pruned:
+        site.back_up()
+    site.pack()
+
+    def pack() -> None:
+        site.commit({1: b'new'})
+        site.pack()
+    with Directory(str(site.folder)).writing() as folder, closing(
+            site.cluster.client(cache_size=0)) as storage:
+        copying = Copying(folder, Source('test', storage), site.said.append, at_call(0, pack))
+        while not copying.copy_all(30):
+            pass
+    assert site.restored() == site.contents()
+    assert 'does not have the state' in site.refused('--at', hex(last), '--branch', 2)
 
 
 def test_one_object_is_restored_although_its_history_is_pruned(site: Site) -> None:
