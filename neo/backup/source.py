@@ -88,7 +88,7 @@ class Source:
         history = self._history
         described = history.stored_metadata(start, stop)
         reader = HistoryReader(self.name, history.table(), history.stored_records, start, stop)
-        for metadata in described:
+        for metadata in reader.transactions(described):
             yield metadata, self._entries(metadata, reader.records_of(metadata))
         reader.check_end()
 

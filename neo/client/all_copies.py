@@ -27,9 +27,24 @@ class HistoryReader:
     def __init__(self, name: str, table: PartitionTable, scan: Scan, start: int, stop: int) -> None:
         self._name, self._stop, self._placement = name, stop, table.placement
         self._readable, self._packed, self._scan = table.readable, table.packed, scan
+        self._pruned = table.pruned
         self._is_replicated = any(len(storages) > 1 for storages in table.readable)
         self._records = self._range(start, stop)
         self._next: StoredRecord | None = None
+
+    def transactions(self, described: Iterable[StoredMetadata]) -> Iterator[StoredMetadata]:
+        """Yield the `described` transactions, and blank ones for records whose metadata was pruned.
+        Read the records of each one before asking for the next."""
+        last = 0
+        for metadata in described:
+            while last < self._pruned and (record := self._peek()) is not None and (
+                    last < record.tid < metadata.tid and record.tid <= self._pruned):
+                last = record.tid
+                found = self._union(range(len(self._readable)), last, last + 1)
+                oids = without_chunks(tuple([it.oid for it in found]))
+                yield StoredMetadata(last, 0, ' ', b'', b'', b'', oids)
+            last = metadata.tid
+            yield metadata
 
     def records_of(self, metadata: StoredMetadata,
                    with_chunks: bool = False) -> Iterator[StoredRecord]:
@@ -46,11 +61,13 @@ class HistoryReader:
         return BrokenData('cluster %s is missing %s: run `neoctl check` on that cluster'
                           % (self._name, what))
 
+    def _peek(self) -> StoredRecord | None:
+        self._next = self._next or next(self._records, None)
+        return self._next
+
     def _up_to(self, tid: int) -> Iterator[StoredRecord]:
-        while (record := self._next or next(self._records, None)) is not None:
-            self._next = record if record.tid > tid else None
-            if record.tid > tid:
-                break
+        while (record := self._peek()) is not None and record.tid <= tid:
+            self._next = None
             if record.tid < tid:
                 raise self.missing('the metadata of transaction %#018x' % record.tid)
             yield record

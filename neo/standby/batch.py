@@ -23,8 +23,8 @@ class Reading:
         self._whole_from = state.whole_from
         # An undo up to here may point to a deletion that a pack has removed.
         self._last_packed = state.table.last_pack.last
-        self.transactions = site.transactions(after, state.last)
         self.reader = HistoryReader(site.name, state.table, site.scan, after + 1, state.last + 1)
+        self.transactions = self.reader.transactions(site.transactions(after, state.last))
 
     def records_of(self, metadata: StoredMetadata) -> Iterator[Record]:
         """Yield the records of the next transaction.  A record that a pack has removed becomes a

@@ -21,6 +21,13 @@ def site() -> Iterator[Site]:
 
 
 @pytest.fixture
+def single(tmp_path: Path) -> Iterator[Site]:
+    with Cluster(admin=True, mysql=()) as cluster:
+        cluster.wait_running()
+        yield Site(cluster, tmp_path)
+
+
+@pytest.fixture
 def folder() -> Iterator[Directory]:
     """An empty backup directory, locked for writing."""
     with tempfile.TemporaryDirectory(dir=in_memory()) as path, Directory(path).writing() as folder:

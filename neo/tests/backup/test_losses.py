@@ -32,13 +32,6 @@ def replicated(tmp_path: Path) -> Iterator[Site]:
         yield Site(cluster, tmp_path)
 
 
-@pytest.fixture
-def single(tmp_path: Path) -> Iterator[Site]:
-    with Cluster(admin=True, mysql=()) as cluster:
-        cluster.wait_running()
-        yield Site(cluster, tmp_path)
-
-
 def lose(site: Site, *conditions: str, by: str = 'DELETE FROM obj') -> None:
     """Delete the records that match the n-th SQL condition from the n-th storage."""
     site.storage.close()

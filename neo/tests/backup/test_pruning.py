@@ -23,7 +23,7 @@ from ..migrate.test_neomigrate import neomigrate
 from .sites import Site, address, contents, fails, succeeds
 from .test_facts import as_of_2_1, facts_of
 from .test_history import at_call
-from .test_losses import PICKLE, copies
+from .test_losses import PICKLE, copies, lose, on_a_standby
 
 
 def tids(site: Site) -> list[int]:
@@ -139,6 +139,19 @@ def test_a_pack_empties_a_transaction_while_a_full_backup_reads(site: Site, prun
             pass
     assert site.restored() == site.contents()
     assert 'does not have the state' in site.refused('--at', hex(last), '--branch', 2)
+
+
+def test_a_record_whose_metadata_was_pruned_is_copied(single: Site) -> None:
+    """A forced start with an older copy can leave such records."""
+    site = single
+    site.commit({0: b'root 1 2 3'})
+    bare = site.commit({1: b'one', 2: b'two'})
+    site.commit({3: b'three'})
+    site.pack()
+    lose(site, 'tid = %d' % bare, by='DELETE FROM trans')
+    site.back_up()
+    assert site.restored() == site.contents() and site.contents()[2][0] == bare
+    assert on_a_standby(site) == site.contents()
 
 
 def test_one_object_is_restored_although_its_history_is_pruned(site: Site) -> None:
