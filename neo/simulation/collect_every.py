@@ -7,7 +7,7 @@ from collections.abc import Callable, Generator
 from random import Random
 from typing import Any
 
-from ..client.collecting.collectors import Sparing, Unattended
+from ..client.collecting.collectors import Chunks, Sparing, Unattended
 from ..client.collecting.job import Job
 from ..client.core.client import Client
 from ..client.packing.collector import ChunkCollector
@@ -180,6 +180,7 @@ class TreeJob(Job):
 class Restoring(Unattended, TreeCollector):
 
     collects, only_blobs = False, True
+    _scan_index: Any = Chunks._scan_index
     _may_delete: Any = ChunkCollector._may_delete
     _begin_with_root: Any = ChunkCollector._begin_with_root
 

@@ -5,7 +5,9 @@ from typing import Any
 
 from ...protocol.types import CHUNKS, MAX_ID, Candidates
 from ..core.holds import Snapshot
+from ..core.reads.reference_index import BlobsChunk
 from ..packing.collector import ChunkCollector, Collector
+from ..packing.index import every_copy
 from . import candidates
 
 GROUP = 10                      # Marks returns oids in order, but for these low bits
@@ -30,6 +32,15 @@ class Unattended(Collector):
 
 class Chunks(Unattended, ChunkCollector):
     """Removes the chunks of removed blob revisions, and completes an interrupted collection."""
+
+    def _scan_index(self, tid: int, dry_run: bool) -> tuple[int, int]:
+        """Mark the blobs of every copy: one that has lost a blob must not decide on its chunks."""
+        count = 0
+        for storage, partitions in every_copy(self._history):
+            def fetch(core: Any, group: tuple[int, ...], start: int, at: Any = storage) -> Any:
+                return core.attempt(BlobsChunk(group, start, tid + 1, at))
+            count = self._mark(fetch, [partitions], 0, count)
+        return CHUNKS, count
 
 
 class Sparing(Unattended):

@@ -81,17 +81,22 @@ class Collector:
         """Find what can't be reached from what was current at `tid`, or was written later.  A dry
         run leaves the reference index as it is."""
         start, count = self._scan_index(tid, dry_run)
-        for records in chunks(self._access, self._objects(tid + 1), self._groups(), start):
-            found = self._described(records)
-            self._marks.find(found)
-            self._collected(records)
-            count += len(found)
-            self._progress('%d objects were scanned', count)
+        count = self._mark(self._objects(tid + 1), self._groups(), start, count)
         self.known = tid
         while self._catch_up() > LITTLE:
             pass
         self._begin_with_root(count)
         self._marks.follow()
+
+    def _mark(self, fetch, groups, start, count):
+        """Mark the objects of a scan from oid `start` on, and return `count` plus their number."""
+        for records in chunks(self._access, fetch, groups, start):
+            found = self._described(records)
+            self._marks.find(found)
+            self._collected(records)
+            count += len(found)
+            self._progress('%d objects were scanned', count)
+        return count
 
     def _scan_index(self, tid, dry_run):
         """Mark objects with the help of the reference index.  Return the oid from which the scan

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from ...protocol.limits import INDEX_KEPT, INDEX_LOADED, INDEX_SPAN
 from ...protocol.packets import LoadIndex, StoreIndex, TrimIndex
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
+from ..all_copies import by_storage
 from ..core.reads.reference_index import BlockRequest, ObjectsLoad, SerialsChunk
 from ..core.reads.scans import Regroup
 from ..iteration import Asked, chunks
@@ -39,8 +40,15 @@ class Found(NamedTuple):
     older: list[tuple[int, int, int, bytes]]
 
 
+def every_copy(history: Any) -> list[tuple[str | None, tuple[int, ...]]]:
+    """Return each storage with its readable partitions."""
+    readable = history.table().readable
+    return list(by_storage(readable, range(len(readable))).items())
+
+
 class Index:
-    """`fingerprint` identifies the function with which `describe` reads references."""
+    """`fingerprint` identifies the function with which `describe` reads references.  A scan in
+    the `background` is unattended, so it lists the revisions of every copy."""
 
     def __init__(self, access: Any, history: Any, past: Any, fingerprint: bytes,
                  describe: Describe, *, updates: bool, background: bool) -> None:
@@ -77,21 +85,27 @@ class Index:
     # -- what is current ------------------------------------------------------------------------
     def _list(self, base: int) -> tuple[dict[int, int], int]:
         """Return the current tid of each slot, and the first oid of a later block."""
-        def fetch(core: Any, partitions: tuple[int, ...], start: int) -> Any:
-            return core.attempt(SerialsChunk(partitions, start, self._before, self._background))
+        def ask(storage: str | None, group: tuple[int, ...], start: int) -> None:
+            asked.append((storage, Asked(self._access, lambda core, *_: core.attempt(SerialsChunk(
+                group, start, self._before, self._background, storage)), group, start)))
+        asked: deque[tuple[str | None, Asked]] = deque()
         serials: dict[int, int] = {}
         following = CHUNKS
-        asked = deque([Asked(self._access, fetch, it, base) for it in self._history.groups()])
+        for storage, group in (every_copy(self._history) if self._background else
+                               zip(repeat(None), self._history.groups())):
+            ask(storage, group, base)
         while asked:
-            one = asked.popleft()
+            storage, one = asked.popleft()
             answer = one.answer()
             if type(answer) is Regroup:
-                asked.extend([Asked(self._access, fetch, it, one.position) for it in answer.groups])
+                for group in answer.groups:
+                    ask(storage, group, one.position)
                 continue
             (slots, tids), start = answer
-            serials.update(zip(slots, tids))
+            serials.update(zip(slots, map(max, tids, map(serials.get, slots, repeat(0)))
+                               if self._background else tids))
             if start is not None and start < base + INDEX_SPAN:
-                asked.append(Asked(self._access, fetch, one.rows, start))
+                ask(storage, one.rows, start)
             elif start is not None:
                 following = min(following, start)
         return serials, following

@@ -1,12 +1,13 @@
-"""The requests of a garbage collection that uses the reference index."""
+"""The requests of a garbage collection that avoids reading every record."""
 from array import array
 from typing import TYPE_CHECKING, Any
 
 from ....cluster import columns
 from ....protocol.limits import INDEX_LOADED, INDEX_SPAN
-from ....protocol.packets import ListCurrent, LoadObjects
+from ....protocol.packets import ListCurrent, ListObjects, LoadObjects
+from ....protocol.types import CHUNKS
 from ...exception import NEOStorageError
-from .scans import RowsRead
+from .scans import ObjectsChunk, RowsRead
 
 if TYPE_CHECKING:
     from ..client import Client
@@ -16,6 +17,20 @@ LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot excee
 
 class OlderStorage(NEOStorageError):
     """A storage of NEO 2.1 or older has no reference index."""
+
+
+class BlobsChunk(ObjectsChunk):
+    """A page of the blobs on `storage`, read in the background.  The scan ends before chunks."""
+
+    __slots__ = ()
+
+    def __init__(self, partitions: tuple[int, ...], start: int, before: int,
+                 storage: str | None) -> None:
+        super().__init__(ListObjects(start, before, partitions, True, True), storage)
+
+    def take(self, client: 'Client', answer: Any) -> None:
+        self.succeed(client, ([it for it in answer.records if it.oid < CHUNKS],
+                              answer.next if answer.next and answer.next < CHUNKS else None))
 
 
 class IndexRead(RowsRead):
@@ -42,8 +57,8 @@ class SerialsChunk(IndexRead):
     __slots__ = '_serials',
 
     def __init__(self, partitions: tuple[int, ...], start: int, before: int,
-                 background: bool) -> None:
-        super().__init__(ListCurrent(start, before, partitions, background), partitions)
+                 background: bool, storage: str | None) -> None:
+        super().__init__(ListCurrent(start, before, partitions, background), partitions, storage)
         self._serials: list[array[int]] = []
 
     def makes_sense(self, answer: Any) -> bool:
