@@ -118,12 +118,20 @@ def small_chunk_for(node, peer):
     return [amount // 4 + 1 for amount in chunk_for(node, peer)]
 
 
-def check_packed(node, packet):
-    """Who copies one after the other, while some go, would not get what belongs together."""
-    pack = node.table.last_pack
-    if packet.start <= max(pack.tid, packet.packed.tid) and (
-            pack != packet.packed or node.packing.lacks(packet.rows)):
-        raise Refused(ErrorCode.NOT_READY, 'these partitions are being packed')
+def is_packed(node, packet):
+    """Return whether these partitions have finished the last pack that the sender knows of."""
+    return node.table.last_pack == packet.packed and not node.packing.lacks(packet.rows)
+
+
+def check_packed(node, packet, records=()):
+    """Refuse to replicate what a pack may still remove: revisions up to its tid, and back-pointers
+    up to its last transaction.  The destination may lack their targets, or purge them."""
+    if not is_packed(node, packet):
+        pack, packed = node.table.last_pack, packet.packed
+        if packet.start <= max(pack.tid, packed.tid) or any(
+                it.data_tid is not None and it.tid <= max(pack.last, packed.last)
+                for it in records):
+            raise Refused(ErrorCode.NOT_READY, 'these partitions are being packed')
 
 
 @handles(ListTransactions, sender=(CLIENT, STORAGE), phase=RUNNING)
@@ -179,6 +187,8 @@ def list_records(node, peer, packet, request_id):
     if len(records) > 1 and len(records[-1].data or b'') > chunk[1]:
         records = records[:-1]                              # the same
         next = RecordPosition(records[-1].tid, records[-1].oid)
+    if peer.kind == STORAGE:
+        check_packed(node, packet, records)
     if packet.blobs:
         records = blobs.among(records)
     node.answer(peer, request_id, ListRecords.Answer(records, next))
@@ -235,7 +245,7 @@ def purge_must_wait(node, peer, packet, request_id):
     """Refuse unless the partitions are readable and packed; return whether the request waits."""
     if range_must_wait(node, peer, packet, packet.packed.tid + 1, request_id):
         return True
-    if node.table.last_pack != packet.packed or node.packing.lacks(packet.rows):
+    if not is_packed(node, packet):
         raise Refused(ErrorCode.NOT_READY, 'these partitions are being packed')
     return node.throttle.must_wait(node, peer, packet, request_id)
 

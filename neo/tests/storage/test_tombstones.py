@@ -4,8 +4,8 @@ from random import Random
 import pytest
 
 from neo.protocol.limits import AMOUNTS
-from neo.protocol.packets import (Error, FillProgress, Filled, FindMissing, ListTombstones,
-                                  NodesChanged)
+from neo.protocol.packets import (Error, FillProgress, Filled, FindMissing, ListRecords,
+                                  ListTombstones, NodesChanged)
 from neo.protocol.types import (MAX_ID, Address, ErrorCode, NodeInfo, NodeKind, NodeState,
                                 ObjectSerial, OidRange, Pack, TombstoneSegment)
 from neo.storage.replication.tombstones import Tombstones
@@ -182,3 +182,31 @@ def test_a_source_answers_once_it_has_packed():
                           (ListTombstones(1, ROWS, PACK), ErrorCode.NOT_HERE),
                           (FindMissing((1,), PACK, find.keys), ErrorCode.REFUSED)):
         assert other.ask(packet).error == error
+
+
+def test_a_source_sends_no_back_pointer_that_its_pack_may_still_remove():
+    """The destination would keep it, or even purge the revision that has the data."""
+    script = Script()
+    script.m = script.join()
+    script.recover(script.m, cells=cells(1, 1, 'UUUO'))
+    client = script.client('C1')
+    script.commit(client, script.m, TTID, 10, record(4))
+    script.commit(client, script.m, TTID + 1, 20, record(4, 10, None))
+    script.commit(client, script.m, TTID + 2, 40, record(0))
+    script.commit(client, script.m, TTID + 3, 50, record(4, 20, None)._replace(data_tid=10))
+    script.commit(client, script.m, TTID + 4, 60, record(0, 40, None)._replace(data_tid=40))
+    script.m.say(NodesChanged((NodeInfo(
+        'S3', NodeKind.STORAGE, Address('10.0.0.3', 1), NodeState.RUNNING, '', '', '', ''),), ()))
+    client.leave()
+    other, pack = script.knock('S3', kind=NodeKind.STORAGE), Pack(30, 50, 0)
+    script.wait(1)
+
+    def pointers(start, stop):
+        answer = other.ask(ListRecords(start, None, stop, (0,), pack))
+        return answer.error if type(answer) is Error else [it.data_tid for it in answer.records]
+    assert pointers(31, 61) == ErrorCode.NOT_READY
+    put_in_force(script, cells(1, 2, 'UUUO')._replace(packed=30, last_pack=pack))
+    assert pointers(31, 61) == ErrorCode.NOT_READY
+    assert pointers(31, 50) == [None] and pointers(51, 61) == [40]
+    script.slices()
+    assert pointers(31, 61) == [None, None, 40]
