@@ -113,8 +113,10 @@ class PackSlices:
             self.resume()
 
     def _save(self) -> None:
-        self._node.state.put(packed=(self.pack, tuple(sorted(self._done))),
-                             packing=(self._active, self._after, self._removed))
+        """Store the progress, except that of incomplete partitions: they must be packed again."""
+        active = tuple([it for it in self._active if it not in self._early])
+        self._node.state.put(packed=(self.pack, tuple(sorted(self._done - self._early))),
+                             packing=(active, self._after, self._removed))
         self._node.lazily()
 
     def resume(self) -> None:

@@ -210,3 +210,33 @@ def test_a_source_sends_no_back_pointer_that_its_pack_may_still_remove():
     assert pointers(31, 50) == [None] and pointers(51, 61) == [40]
     script.slices()
     assert pointers(31, 61) == [None, None, 40]
+
+
+def test_a_pack_that_made_room_is_repeated_after_a_restart():
+    """What is replicated after that pack supersedes revisions that it has kept."""
+    script = filled.beginning()
+    script.commit(script.client('C1'), script.m, TTID, 10, record(0))
+    script.s2.add(TTID, 10, record(0))
+    script.s2.add(901, 20, record(0, data=b'later'))
+    script.s2.add(902, 40, record(4), record(8), record(12))
+    script.s2.pack(PACK)
+    script.engine.capacity, script.node.space.full = 1, True
+    table = cells(1, 2, 'OUOO')._replace(packed=30, last_pack=PACK)
+    put_in_force(script, table)
+    script.slices()
+    script.engine.capacity, script.node.space.full = None, False
+    fill(script, 40, 0)
+    script.s2.announced()
+    script.wait(1)
+    script.s2.connected()
+    while script.node.cells.positions()[0] < 30:
+        script.s2.serve(1)
+    script.node.durable()
+    script.act()
+    script.crash()
+    script.m = script.join(session=2)
+    script.recover(script.m, cells=table._replace(ptid=3))
+    script.s2.party = None
+    copied(script, 40, 0)
+    purge(script)
+    assert script.m.hears(Filled) and [it.tid for it in script.engine.history(0, FAR, 9)] == [20]
