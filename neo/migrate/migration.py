@@ -277,10 +277,10 @@ class Migration:
         if ours is not None and (
                 ours.tid == theirs.tid or self.last <= self.source.facts().pruned
                 or any(tid == self.last for tid in self.source.tids())):
-            if lacks_what_was_packed(ours, theirs):
-                return self.source
-            if lacks_what_was_packed(theirs, ours):
-                return self.destination
+            for side, one, other in (self.source, ours, theirs), (self.destination, theirs, ours):
+                if lacks_what_was_packed(one, other) or (
+                        other.tid < one.tid and other.tid <= side.facts().pruned):
+                    return side
         return None
 
     def _copy(self, transactions):

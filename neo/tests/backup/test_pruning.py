@@ -13,12 +13,16 @@ from neo.backup.directory import Directory
 from neo.backup.entries import TRANSACTION
 from neo.backup.source import Source
 from neo.local.process import Child
-from neo.migrate.migration import Interrupted
+from neo.migrate.cluster import NEOSide
+from neo.migrate.filestorage import NewFileSide
+from neo.migrate.following import Following
+from neo.migrate.migration import Interrupted, Migration
 from neo.protocol.packets import SetPackMetadata, SetPolicy, Truncate
 from neo.protocol.types import MAX_TID
 
 from .. import former
 from ..daemons import Cluster
+from ..migrate.copies import silence
 from ..migrate.test_neomigrate import neomigrate
 from .sites import Site, address, contents, fails, succeeds
 from .test_facts import as_of_2_1, facts_of
@@ -215,6 +219,48 @@ def test_a_migration_resumes_after_its_source_was_pruned(site: Site, tmp_path: P
     assert status == 0, said
     with closing(FileStorage(str(tmp_path / 'copy.fs'), read_only=True)) as copy:
         assert contents(copy, Site.OIDS) == site.contents()
+
+
+def test_an_export_of_a_packed_cluster_names_the_next_pack(site: Site, tmp_path: Path) -> None:
+    arguments = '-s', site.cluster.masters, '-c', site.cluster.name, '-d', tmp_path / 'copy.fs'
+    site.commit({1: b'old'})
+    site.commit({0: b'root 1'})
+    site.pack()
+    assert neomigrate(*arguments)[0] == 0
+    site.commit({1: b'new'})
+    site.pack()
+    status, *said = neomigrate(*arguments)
+    assert status and 'was packed after the copy was made' in str(said)
+
+
+@pytest.mark.parametrize('how', ['quick', 'resumed', 'running'])
+def test_an_export_continues_after_pruning_has_passed_it(site: Site, tmp_path: Path,
+                                                         how: str) -> None:
+    """As with a FileStorage, the copy keeps the garbage that the pack has removed."""
+    site.commit({1: b'deleted', 2: b'live', 3: b'old'})
+    site.commit({4: b'live'})
+    site.commit({5: b'live'} if how == 'quick' else {0: b'root 1 2 3 4 5'})
+    with closing(NewFileSide(str(tmp_path / 'copy.fs'))) as copy, closing(NEOSide(
+            'cluster', site.cluster.client(cache_size=0), pytest.fail)) as source:
+        migration = Migration(source, copy, silence(), tail=2)
+        following = Following(migration, pytest.fail)
+        following.catch_up()
+        Source('test', source.storage).hold(MAX_TID)        # as when its hold expires
+        site.commit({0: b'root 2 3 4 5', 1: None, 3: b'new', 6: b'collected'})
+        site.commit({0: b'root 2 3 4 5', 3: b'newer'} | ({} if how == 'quick' else {5: b'live'}))
+        site.pack()
+        assert facts_of(site.cluster).pruned > migration.last
+        assert (migration.last in tids(site)) == (how == 'quick')
+        source.sync()
+        if how == 'quick':
+            migration.carry_facts()
+            migration.run(quick=True)
+        else:
+            if how == 'resumed':
+                following.begin()
+            following.catch_up()
+        found = contents(copy.storage, Site.OIDS)
+        assert found.pop(1)[1] == b'deleted' and found == site.contents()
 
 
 @pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
