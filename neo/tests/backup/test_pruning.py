@@ -6,19 +6,23 @@ from pathlib import Path
 
 import pytest
 from ZODB.FileStorage import FileStorage
-from ZODB.utils import u64
+from ZODB.POSException import UndoError
+from ZODB.utils import u64, z64
 
 from neo.backup.copying import Copying
 from neo.backup.directory import Directory
 from neo.backup.entries import TRANSACTION
 from neo.backup.source import Source
+from neo.client.core.client import Client
+from neo.client.core.reads.scans import SerialsChunk
+from neo.client.undo import id_of
 from neo.local.process import Child
 from neo.migrate.cluster import NEOSide
 from neo.migrate.filestorage import NewFileSide
 from neo.migrate.following import Following
 from neo.migrate.migration import Interrupted, Migration
-from neo.protocol.packets import SetPackMetadata, SetPolicy, Truncate
-from neo.protocol.types import MAX_TID
+from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
+from neo.protocol.types import CHUNKS, MAX_TID
 
 from .. import former
 from ..daemons import Cluster
@@ -237,17 +241,21 @@ def test_an_export_of_a_packed_cluster_names_the_next_pack(site: Site, tmp_path:
 def test_an_export_continues_after_pruning_has_passed_it(site: Site, tmp_path: Path,
                                                          how: str) -> None:
     """As with a FileStorage, the copy keeps the garbage that the pack has removed."""
+    def fail(error: Exception) -> None:
+        raise error
     site.commit({1: b'deleted', 2: b'live', 3: b'old'})
     site.commit({4: b'live'})
     site.commit({5: b'live'} if how == 'quick' else {0: b'root 1 2 3 4 5'})
     with closing(NewFileSide(str(tmp_path / 'copy.fs'))) as copy, closing(NEOSide(
-            'cluster', site.cluster.client(cache_size=0), pytest.fail)) as source:
+            'cluster', site.cluster.client(cache_size=0), fail)) as source:
         migration = Migration(source, copy, silence(), tail=2)
-        following = Following(migration, pytest.fail)
+        following = Following(migration, fail)
         following.catch_up()
         Source('test', source.storage).hold(MAX_TID)        # as when its hold expires
         site.commit({0: b'root 2 3 4 5', 1: None, 3: b'new', 6: b'collected'})
-        site.commit({0: b'root 2 3 4 5', 3: b'newer'} | ({} if how == 'quick' else {5: b'live'}))
+        site.commit({0: b'root 2 3 4 5', 3: b'newer'})
+        if how != 'quick':
+            site.commit({5: b'live'})
         site.pack()
         assert facts_of(site.cluster).pruned > migration.last
         assert (migration.last in tids(site)) == (how == 'quick')
@@ -261,6 +269,41 @@ def test_an_export_continues_after_pruning_has_passed_it(site: Site, tmp_path: P
             following.catch_up()
         found = contents(copy.storage, Site.OIDS)
         assert found.pop(1)[1] == b'deleted' and found == site.contents()
+
+
+def test_readers_of_the_history_that_pruning_overtakes(site: Site) -> None:
+    live = site.commit({1: b'live'})
+    written = [site.commit({0: b'root 1'}) for _ in range(3)]
+    storage, iterator = site.storage, site.storage.iterator()
+    assert u64(next(iterator).tid) == live
+    site.pack()
+    later = site.commit({0: b'root 1'})
+    assert [u64(record.tid) for it in iterator for record in it] == written[-1:]
+    assert tids(site) == [live, written[-1], later]
+    assert [it['id'] for it in storage.undoLog()] == [id_of(later)]
+    assert [(u64(it['tid']), it['user_name']) for it in storage.history(z64, 9)] == [
+        (later, b'anna'), (written[-1], b'anna')]
+    with pytest.raises(UndoError, match='has been packed'):
+        site.commit({}, undo=written[0])
+
+
+def test_a_mysql_storage_prunes_and_lists_serials(tmp_path: Path) -> None:
+    with Cluster(admin=True, mysql=(1,)) as cluster:
+        site = Site(cluster, tmp_path)
+        site.commit({0: b'old'})
+        first = site.commit({0: b'root 1 2', 1: b'deleted'}, {2: b'blob'})
+        site.pack()
+        second = site.commit({1: None})
+        site.commit({0: b'root 2'})
+        partitions = tuple(range(site.storage._history.table().partitions))
+        found, start = [], 0
+        while start is not None:
+            some, start = site.storage._access.run(
+                Client.attempt, SerialsChunk(ListSerials(start, second + 1, partitions)))
+            found += some
+        *objects, chunk = map(tuple, found)
+        assert objects == [(0, first, True), (1, second, False), (2, first, True)]
+        assert chunk[0] >= CHUNKS and chunk[1:] == (first, True) and tids(site)[0] == first
 
 
 @pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
