@@ -212,15 +212,15 @@ class Decoder:
             self._start = 0
 
 
-def deflated(answer: Any) -> list[bytes]:
+def deflated(answer: Any, version: int) -> list[bytes]:
     """Compress the answer, for a slow link, into parts that fit in a field of another one."""
-    frame = encode(answer, 1)[HEADER_SIZE:]
+    frame = encode(answer, 1, version)[HEADER_SIZE:]
     data = zlib.compress(frame, 1 if len(frame) <= limits.MAX_DEFLATED else 0)
     return [data[start:start + limits.MAX_OBJECT]
             for start in range(0, len(data), limits.MAX_OBJECT)]
 
 
-def inflated(parts: Sequence[bytes]) -> Any:
+def inflated(parts: Sequence[bytes], version: int) -> Any:
     """Decompress and validate an answer.  Raise ProtocolError if it is invalid."""
     reader = zlib.decompressobj()
     try:
@@ -229,4 +229,4 @@ def inflated(parts: Sequence[bytes]) -> Any:
         raise ProtocolError('a compressed answer is corrupt: %s' % error) from None
     if not reader.eof:
         raise ProtocolError('a compressed answer is incomplete, or too long')
-    return decode(frame)[0]
+    return decode(frame, version=version)[0]

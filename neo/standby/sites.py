@@ -125,7 +125,7 @@ class Deflated(Chunk):
 
     def answered(self, client: Client, peer: Peer, answer: Any) -> None:
         try:
-            inner = inflated(answer.parts)
+            inner = inflated(answer.parts, peer.version)
             wanted = ListTransactions.Answer if self.packet.metadata else ListRecords.Answer
             if type(inner) is not wanted:
                 raise ProtocolError('unexpected answer %s' % type(inner).__qualname__)

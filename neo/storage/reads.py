@@ -204,7 +204,7 @@ def copy_history(node, peer, packet, request_id):
     else:
         answer = ListRecords.Answer(*node.query(
             node.engine.records, packet.start, packet.after_oid, *part))
-    node.answer(peer, request_id, CopyHistory.Answer(deflated(answer)))
+    node.answer(peer, request_id, CopyHistory.Answer(deflated(answer, peer.version)))
 
 
 @handles(ListObjects, sender=CLIENT, phase=RUNNING)
