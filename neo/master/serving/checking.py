@@ -21,7 +21,7 @@ from ...protocol.packets import DigestRows
 from ...protocol.types import MAX_TID, ClusterState, Dispute, TableKey
 from ..members import Members
 from ..tables import Tables
-from .checks.comparison import Comparison, Task
+from .checks.comparison import Comparison, RepairingComparison, Task
 from .checks.findings import Findings
 from .checks.reports import Order, percent
 from .checks.sweep import AGAIN, ATTEMPTS, Sweep
@@ -116,8 +116,10 @@ class Checking:
         if self._node.now >= self._rests_until:
             queued = {task.row for task in self._all_tasks() if task.is_whole}
             readable, storages = self._tables.in_force.readable, self._members.storages
-            self._tasks.extend([Task(row, ordered=False) for row in rows if row not in queued
-                                and not storages.keys().isdisjoint(readable[row])])
+            self._tasks.extend([
+                Task(row, ordered=False, by_policy=row in self._departures.by_policy)
+                for row in rows
+                if row not in queued and not storages.keys().isdisjoint(readable[row])])
             if self._tasks:
                 self._begin()
 
@@ -159,8 +161,8 @@ class Checking:
         """Return the task's comparison, or end the task if nothing can be compared."""
         if task.reference not in self._tables.in_force.rows[task.row]:
             task.reference = None
-        comparison = Comparison(self._node, self._members, self._tables, task,
-                                self._said.get(task.row, 0))
+        comparison = (RepairingComparison if task.by_policy else Comparison)(
+            self._node, self._members, self._tables, task, self._said.get(task.row, 0))
         if task.reference not in (None, *comparison.peers):
             self._put_off(task, 'the copy of %s is currently unreadable' % task.reference)
         elif comparison.peers and task.start <= self._last(task):
@@ -352,11 +354,12 @@ class Checking:
             self._tables.when_in_force(lambda: findings.condemn(row, bad, good))
             if not task.is_whole:       # others may have copied from it what is wrong elsewhere
                 self._tasks.append(Task(row, ordered=False))
-        if task.is_whole and not (doubtful or bad) and (
+        if task.is_whole and not (doubtful or bad or task.by_policy and comparison.broken) and (
                 comparison.peers.keys() == self._tables.in_force.rows[row].keys()):
             findings.equal(comparison.peers.values(), row, end)
         if not doubtful:
-            self._watch(task, ids - bad)
+            if not task.by_policy:
+                self._watch(task, ids - bad)
             for id in ids - bad - comparison.broken:
                 findings.forget_broken(comparison.peers[id], row, task.start, task.last)
         self._done(task)

@@ -3,7 +3,7 @@
     take       a tweak or a drop removes a cell that was complete: it may have the last intact copy
                of a record whose corruption elsewhere is still undetected
     read       corruption is known once a new copy has replicated the whole partition, or once the
-               copies were compared, if none is made
+               copies were compared, if none is made or `rebuild-after` removes the cell
     go         the next table is without it, unless it is needed (last_copies.py), or all that were
                read go as well
 
@@ -32,7 +32,9 @@ class Departures:
         self._taken: set[Cell] = set()      # unreadable, and no longer wanted
         # {partition that is losing a cell: the storages whose copies were verified}
         self._read: dict[int, set[str]] = {}
-        self.replaced: set[str] = set()     # storages that lose all their cells at once, later
+        self._replaced: set[str] = set()    # storages that lose all their cells at once, later
+        self.by_policy: set[int] = set()    # partitions with their cells, or with stand-ins
+        self.table_changed()
 
     def tweaked(self, taken: set[Cell]) -> None:
         """Mark exactly these cells for removal."""
@@ -44,6 +46,9 @@ class Departures:
 
     def table_changed(self) -> None:
         table = self._tables.in_force
+        self._replaced = {it.old for it in table.rebuild.replacements}
+        self.by_policy = {it.row for it in table.rebuild.stand_ins}.union(
+            *map(table.rows_of, self._replaced))
         self._taken = {(row, id) for row, id in self._taken
                        if table.rows[row].get(id, CellState.UP_TO_DATE) not in READABLE}
         self._read = {row: ids for row, ids in self._read.items() if self.is_left(table, row)}
@@ -56,12 +61,12 @@ class Departures:
     def is_left(self, table: PartitionTable, row: int) -> bool:
         """Return whether a cell of this partition is to be removed."""
         return any(state == CellState.FEEDING or id in table.leaving or (row, id) in self._taken
-                   or id in self.replaced for id, state in table.rows[row].items())
+                   or id in self._replaced for id, state in table.rows[row].items())
 
     def filled(self, cells: Iterable[Cell]) -> None:
         """Count new cells as verified: each has all that others have, or lists what is corrupt."""
         for row, id in cells:
-            if self._tables.past.is_copied(row, id):
+            if self._tables.past.is_copied(row, id) and row not in self.by_policy:
                 self.compared(row, [id])
 
     def compared(self, row: int, ids: Iterable[str]) -> None:

@@ -111,8 +111,8 @@ class Serving:
         self.rebuilding = Rebuilding(
             node, members, tables, storages, master.notes, self.kept_cells, self.departures,
             MaintenanceWindows(node, tables, master.notes),
-            Replacing(node, members, tables, storages, announcements, self.departures,
-                      self.last_copies, self.checking.read),
+            Replacing(node, members, tables, storages, announcements, self.last_copies,
+                      self.checking.read),
             self.reachability.bars, self.replication.settle)
         self.policies.append(self.rebuilding)
         self.policies.append(ContinuousCheck(node, members, tables, transactions, master.notes,

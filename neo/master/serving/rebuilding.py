@@ -58,7 +58,6 @@ class Rebuilding:
     # -- as a PolicyPart ------------------------------------------------------------------------
     def table_changed(self) -> None:
         self._maintenance.table_changed()
-        self._replacing.table_changed()
         self.review_soon()
 
     def status(self) -> PolicyStatus | None:

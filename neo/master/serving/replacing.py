@@ -17,7 +17,6 @@ from ..announcements import Announcements
 from ..members import Members
 from ..storages import Storages
 from ..tables import Tables
-from .departing_cells import Departures
 from .last_copies import LastCopies
 
 
@@ -25,14 +24,11 @@ class Replacing:
     """`verify(partitions)` has the copies of these partitions compared."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, storages: Storages,
-                 announcements: Announcements, departures: Departures, last_copies: LastCopies,
+                 announcements: Announcements, last_copies: LastCopies,
                  verify: Callable[[list[int]], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._storages, self._announcements = storages, announcements
-        self._departures, self._last_copies, self._verify = departures, last_copies, verify
-
-    def table_changed(self) -> None:
-        self._departures.replaced = set(rebuilds.replaced(self._tables.in_force))
+        self._last_copies, self._verify = last_copies, verify
 
     def pending(self) -> list[str]:
         """Return the connected storages that do not belong to the cluster."""

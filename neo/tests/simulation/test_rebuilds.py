@@ -15,7 +15,7 @@ from neo.simulation.rebuilds import Rebuilds
 from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, TwoSites
 
-from .clusters import FEW, Neoctl, content, cut_off, disk
+from .clusters import FEW, Neoctl, content, cut_off, disk, plant
 from .test_following import write
 from .test_reachability import CLIENTS, cut
 
@@ -326,6 +326,31 @@ def test_a_record_is_repaired_from_a_rebuilt_copy_before_that_goes() -> None:
     site.sim.restart('S2')
     site.assert_is_as_before()
     assert not disk(site.sim, 'S1').is_broken(site.tids[1], 2)
+
+
+def test_a_majority_that_lacks_a_record_does_not_erase_it() -> None:
+    site = Site(4, 2, partitions=1)
+    expected = content(site.sim, 'S2')
+    site.lose('S2')
+    site.until_redundant()
+    for name in 'S1', 'S3', 'S4':
+        plant(site.sim, name, 2, site.tids[1], partitions=1)
+    site.sim.restart('S2')
+    site.run_for(60)
+    assert content(site.sim, 'S2') == expected and site.table.disputes
+
+
+def test_no_copy_is_discarded_before_a_rebuilt_one_goes() -> None:
+    site = Site(4, 2, partitions=1)
+    expected = content(site.sim, 'S2')
+    site.lose('S2')
+    site.until_redundant()
+    for name, oid in ('S2', 2), ('S3', 3):
+        plant(site.sim, name, oid, site.tids[oid - 2], partitions=1)
+    site.sim.restart('S2')
+    assert not site.run_for(60, lambda: site.table.corrupted)
+    site.assert_is_as_before()
+    assert all(content(site.sim, name) == expected for name in ('S1', 'S2', 'S3'))
 
 
 def test_the_oracle_notices_a_removal() -> None:

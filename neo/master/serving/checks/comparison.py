@@ -18,15 +18,16 @@ PATIENCE = 5.0                  # seconds that a check waits for the repair of a
 class Task:
     """A partition to compare, from tid `start` to `last` inclusive, or to the last acknowledged
     one.  `reference` is the storage with the correct copy, or None.  `ordered` is true for an
-    operator's command, and false if, for example, a client found corruption there."""
+    operator's command, and false if, for example, a client found corruption there.
+    `by_policy` is true if `rebuild-after` is to remove a copy afterwards."""
 
-    __slots__ = 'row', 'reference', 'start', 'last', 'ordered', 'attempts'
+    __slots__ = 'row', 'reference', 'start', 'last', 'ordered', 'by_policy', 'attempts'
 
     def __init__(self, row: int, reference: str | None = None, start: int = 0, last: int = MAX_TID,
-                 ordered: bool = True) -> None:
+                 ordered: bool = True, by_policy: bool = False) -> None:
         self.row, self.reference = row, reference
         self.start, self.last, self.ordered = start, last, ordered
-        self.attempts = 0
+        self.by_policy, self.attempts = by_policy, 0
 
     @property
     def is_whole(self) -> bool:
@@ -179,7 +180,7 @@ class RepairingComparison(Comparison):
             # A pack leaves records near a corrupt one, so the copies are bound to differ.
             corrupt = {id for id, peer in self.peers.items() if self.task.row in peer.data.lacks}
             self.broken |= corrupt
-            self.unclear |= not corrupt
+            self.unclear |= not corrupt or self.task.by_policy
         self._outvoted = None
         self._advance()
 
