@@ -171,11 +171,12 @@ def put_in_force(node, written):
     node.use_table(PartitionTable.unpack(table))
     if before is not None:
         tell_changes(node, before, node.table)
-    node.filling.table_in_force(node, before, node.table)
+    is_replaced = any(member.id == node.id and member.left == Departure.REPLACED
+                      for member in written.members)
+    node.filling.table_in_force(node, before, node.table, is_replaced)
     node.packing.table_committed(node.table)
     node.pruner.table_committed(before, node.table)
-    node.cleanup.table_committed(before, node.table, any(
-        member.id == node.id and member.left == Departure.REPLACED for member in written.members))
+    node.cleanup.table_committed(before, node.table, is_replaced)
 
 
 def tell_changes(node, before, after):

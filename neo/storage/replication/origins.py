@@ -47,7 +47,7 @@ class Origins:
 
     def table_committed(self, complete: dict[int, int]) -> None:
         """Forget the partitions that are gone, or are replicated from scratch."""
-        here = self._node.writable
+        here = self._node.writable.union(complete)
         self.forget([it for it in self._spans if it not in here or complete.get(it) == 0])
 
     def of(self, partitions: Collection[int]) -> list[Origin]:

@@ -58,10 +58,10 @@ class Filling:
 
     # -- what the primary says ------------------------------------------------------------------
     def table_in_force(self, node: StorageBase, before: PartitionTable | None,
-                       table: PartitionTable) -> None:
+                       table: PartitionTable, is_replaced: bool) -> None:
         self._gone = self._gone.union(_rows_of(node.id, before)) - _rows_of(node.id, table)
         filled = self.cells.complete.keys() & node.readable
-        self.cells.table_committed(before, table, lambda row, pack: (
+        self.cells.table_committed(before, table, is_replaced, lambda row, pack: (
             self._packing.pack == pack and not self._packing.lacks([row])))
         rows = self.cells.positions()
         self.origins.table_committed(rows)

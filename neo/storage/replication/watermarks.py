@@ -51,10 +51,16 @@ class Cells:
             self._state.put(corrupted=tuple(sorted(corrupted.union(self._state.corrupted))))
 
     def table_committed(self, before: PartitionTable | None, table: PartitionTable,
-                        is_packed: IsPacked) -> None:
+                        is_replaced: bool, is_packed: IsPacked) -> None:
         """Set the watermarks.  A partition that was readable in the previous table, and no longer
-        is, is complete up to what this storage had when the cluster continued without it."""
+        is, is complete up to what this storage had when the cluster continued without it.
+
+        A storage that `is_replaced` keeps its watermarks with its data, since it may take its place
+        back: replicating from scratch would remove a record that the source has lost."""
         node, id = self._node, self._node.id
+        out_of_date = table.out_of_date.get(id, ())
+        if is_replaced and before is not None and id not in table.storages():
+            out_of_date = sorted({*self.complete, *before.rows_of(id)})
         # Forced starts since the previous table have removed everything above this tid.
         removed = min([cut.tid for cut in table.cuts if cut.kept and (
             before is None or cut not in before.cuts)], default=MAX_TID)
@@ -68,9 +74,9 @@ class Cells:
                 if id in storages and it not in complete])
         corrupted = set(self._state.corrupted)
         was_behind = bool(self.behind)
-        self.behind = {it: self.behind[it] for it in table.out_of_date.get(id, ())
+        self.behind = {it: self.behind[it] for it in out_of_date
                        if it in self.behind and it not in corrupted}
-        for partition in table.out_of_date.get(id, ()):
+        for partition in out_of_date:
             if partition in corrupted:
                 complete[partition] = 0
                 corrupted.discard(partition)
@@ -81,7 +87,7 @@ class Cells:
                 complete[partition] = self._last_known(before)
             else:
                 complete[partition] = 0
-        complete = self._as_packed(before, table, complete, is_packed)
+        complete = self._as_packed(before, table, out_of_date, complete, is_packed)
         if complete != self.complete:
             self.complete = complete
             self._save()
@@ -113,7 +119,8 @@ class Cells:
             self._state.put(doubted=tuple(sorted(doubted.items())))
 
     def _as_packed(self, before: PartitionTable | None, table: PartitionTable,
-                   complete: dict[int, int], is_packed: IsPacked) -> dict[int, int]:
+                   out_of_date: Collection[int], complete: dict[int, int],
+                   is_packed: IsPacked) -> dict[int, int]:
         """Reset watermarks below the pack: until it is purged, such a partition may have objects
         that other copies have removed.  Replicate unpacked partitions from scratch if the records
         that mark objects as collected may have been truncated."""
@@ -122,8 +129,7 @@ class Cells:
         if pack != self._state.cells_packed or any(
                 it.first <= pack.tid for it in self._node.engine.locked()):
             self.behind |= {it: Behind(complete[it], complete[it])
-                            for it in table.out_of_date.get(self._node.id, ())
-                            if 0 < complete[it] < pack.tid}
+                            for it in out_of_date if 0 < complete[it] < pack.tid}
             complete = {it: tid if tid >= pack.tid else 0 for it, tid in complete.items()}
             self._state.put(cells_packed=pack)
         if pack != NO_PACK and any(cut.tid < cut.last and (

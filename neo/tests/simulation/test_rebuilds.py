@@ -8,7 +8,7 @@ import pytest
 from neo.cluster import health, summary
 from neo.cluster.disks import low_space
 from neo.protocol.packets import (AddStorages, DescribeCluster, DropStorage, ForceStart, Retire,
-                                  SetMaintenance, SetPolicy, SetReplicas, Tweak)
+                                  SetMaintenance, SetPolicy, SetReplicas, Truncate, Tweak)
 from neo.protocol.types import Member
 from neo.protocol.versions import NEO_2_0, NEO_2_1
 from neo.simulation.rebuilds import Rebuilds
@@ -16,6 +16,7 @@ from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, TwoSites
 
 from .clusters import FEW, Neoctl, content, cut_off, disk, plant
+from .test_check_every import pack
 from .test_following import write
 from .test_reachability import CLIENTS, cut
 
@@ -420,6 +421,41 @@ def test_a_replaced_database_is_not_erased_and_can_take_its_place_back() -> None
     site.run_for(120)
     site.assert_is_as_before()
     assert content(site.sim, 'S1') == expected
+
+
+def returned(site: Site) -> Site:
+    """Have the database of S2 replaced, and mount it again after a commit."""
+    site.swap('S2')
+    site.until(lambda: site.table.storages() == ('S1', 'S3'))
+    site.tids.append(site.commit())
+    site.swap('S2', back=True)
+    return site
+
+
+def test_a_replaced_database_keeps_a_record_that_the_source_has_lost() -> None:
+    site = Site(2, partitions=1)
+    expected = content(site.sim, 'S2')
+    plant(site.sim, 'S1', 2, site.tids[1], partitions=1)
+    returned(site).lose('S2')
+    site.sim.restart('S2')
+    site.until(lambda: site.table.letters('S2') == 'U', 3 * PERIOD)
+    site.run_for(10)
+    assert set(content(site.sim, 'S2')) == {*expected, *content(site.sim, 'S1')}
+    assert site.table.disputes
+
+
+@pytest.mark.parametrize('packed, truncated', [(0, None), (3, None), (None, 0), (0, 1)])
+def test_a_replaced_database_catches_up_with_packs_and_truncations(
+        packed: int | None, truncated: int | None) -> None:
+    site = returned(Site(2, partitions=1))
+    if packed is not None:
+        site.sim.wait(pack(site.sim, site.tids[packed]))
+    if truncated is not None:
+        site.ask(Truncate(site.tids[truncated]))
+        site.run_for(3)
+    site.commit()
+    site.until(lambda: site.table.rows == site.placement, 3 * PERIOD)
+    assert content(site.sim, 'S2') == content(site.sim, 'S1') and not site.sim.judge()
 
 
 def test_a_storage_that_had_only_rebuilt_copies_is_replaced_too() -> None:
