@@ -38,10 +38,14 @@ def unreachable(description: DescribeCluster.Answer) -> dict[str, str]:
 
 def in_maintenance(description: DescribeCluster.Answer) -> list[str]:
     """Return the nodes whose problems are not reported: those in maintenance, unless they have
-    corrupt records or block commits."""
-    ids = {it.node for it in description.table.maintenance} if description.table else ()
+    corrupt records, block commits, or are in trouble with the only readable copy of a partition."""
+    if not (description.table and description.table.maintenance):
+        return []
+    table = PartitionTable.unpack(description.table)
+    ids = {it.node for it in table.maintenance}
     return [node.id for node in description.nodes
-            if node.id in ids and not node.broken and node.reach != Reach.BLOCKING]
+            if node.id in ids and not node.broken and node.reach != Reach.BLOCKING
+            and not (node.condition and (node.id,) in table.readable)]
 
 
 def problems(description: DescribeCluster.Answer, silences: bool = True) -> list[tuple[str, str]]:

@@ -556,6 +556,19 @@ def test_maintenance_ends_by_command_and_holds_back_a_replacement() -> None:
     site.assert_is_as_before(S2='S3')
 
 
+def test_maintenance_does_not_hide_that_commits_fail() -> None:
+    site = Site(2)
+    for id in 'S1', 'S2':
+        site.ask(SetMaintenance(id, 3600))
+    site.lose('S2')
+    assert site.health()[0] == health.OK
+    disk(site.sim, 'S1').engine.capacity = 0
+    done = site.sim.commit('C1', o1=1)
+    site.run_for(10)
+    assert not done.done or done.error
+    assert 'S1: disk full' in site.health()[1] and 'S2' not in site.health()[1]
+
+
 def test_what_maintenance_can_name() -> None:
     site = Site(labels='east/one east/two eastern/three', **MASTERS)
     site.ask(SetPolicy('rebuild-after', None))
