@@ -1,7 +1,8 @@
-"""neomaster, for which the day that garbage is spared lasts a second."""
+"""neomaster, for which the day that garbage is spared, and the minute between packs, last a second.
+"""
 from typing import Any
 
-from ..protocol.limits import CollectLimits
+from ..protocol.limits import CollectLimits, HoldLimits, PackCadence
 from ..scripts import neomaster
 from ..scripts.daemon.lifecycle import run_daemon
 from ..scripts.options import MASTER
@@ -21,6 +22,7 @@ def spawn(module: str, arguments: list[str], directory: str, output: str) -> For
 def main() -> Any:
     def make(options: Any, address: Any) -> Any:
         master = neomaster.make(options, address)
-        master.amounts = master.amounts._replace(collect=LIMITS)
+        master.amounts = master.amounts._replace(
+            collect=LIMITS, packs=PackCadence(shortest=1, tick=.2), holds=HoldLimits(reconnect=2))
         return master
     return run_daemon(MASTER, __doc__, None, neomaster.check, make)
