@@ -1,7 +1,8 @@
 """When the background work of a node has its turn, and how much of it is done in one.
 
 A slice is given when nothing has come for a moment; while there is always something, so often that
-slices get their share of the time.  The amount in one is adapted until it takes SLICE_TIME.
+slices get their share of the time.  The amount in one is adapted until it takes SLICE_TIME, not
+counting an overhead that even a single unit has, such as round trips to a database server.
 """
 from ..protocol import limits
 
@@ -10,6 +11,7 @@ class Slices:
 
     def __init__(self):
         self._amounts = {}          # name of a work -> units for its next slice
+        self._overheads = {}        # name -> the shortest slice since one had a single unit
         self._quiet_at = 0.0        # nothing has come for long enough then
         self._share_at = 0.0        # its share is due then, whatever comes
 
@@ -32,7 +34,11 @@ class Slices:
         if not goes_on:
             # The last slice of a work says nothing about how much fits in one.
             self._amounts.pop(name, None)
+            self._overheads.pop(name, None)
             return
+        amount = self.amount(name)
+        overhead = took if amount == 1 else min(took, self._overheads.get(name, 0.0))
+        self._overheads[name] = overhead
         # Neither one lucky slice nor one fsync that took long decides alone.
-        factor = min(2.0, max(0.25, limits.SLICE_TIME / max(took, 1e-6)))
-        self._amounts[name] = min(limits.SLICE_MOST, max(1, int(self.amount(name) * factor)))
+        factor = min(2.0, max(0.25, limits.SLICE_TIME / max(took - overhead, 1e-6)))
+        self._amounts[name] = min(limits.SLICE_MOST, max(1, int(amount * factor)))

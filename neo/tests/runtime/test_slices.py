@@ -88,6 +88,24 @@ def test_the_amount_becomes_what_takes_the_time_of_a_slice(cost):
     assert amount * cost == pytest.approx(limits.SLICE_TIME, rel=.1)
 
 
+@pytest.mark.parametrize('overhead', [.01, .03, .5])
+def test_an_overhead_does_not_reduce_slices_to_one_unit(overhead):
+    """Such as that of a few statements to a distant database server."""
+    slices, cost = Slices(), 1e-4
+    for _ in range(80):
+        amount = slices.amount('work')
+        slices.took('work', 0, overhead + amount * cost, True)
+    assert amount * cost == pytest.approx(limits.SLICE_TIME, rel=.1)
+
+
+def test_slow_units_are_not_taken_for_an_overhead():
+    slices, amounts = Slices(), []
+    for _ in range(30):
+        amounts.append(slices.amount('work'))
+        slices.took('work', 0, amounts[-1] * .05, True)
+    assert max(amounts[5:]) <= 2
+
+
 def test_one_slow_slice_does_not_decide_alone_and_the_last_one_not_at_all():
     slices = Slices()
     slices.took('work', 0, limits.SLICE_TIME, True)
