@@ -41,7 +41,7 @@ def test_mariadb_and_tls(tmp_path: Path) -> None:
             return said
 
         for storage in cluster.storages:
-            storage.arguments += ['--topology', storage.name]
+            storage.arguments += ['--topology', storage.name, '--background-share', 90]
         cluster.start()
         cluster.options = files(tmp_path, 'zope')
         db = ZODB.DB(cluster.client())
@@ -85,5 +85,5 @@ def test_mariadb_and_tls(tmp_path: Path) -> None:
             assert verify(restored) == verify(ZODB.DB(cluster.client())) == shop.sold
         policies = json.loads(ctl('print', 'summary', '--json'))['policies']
         assert not any([it['problem'] for it in policies.values()])
-        assert 'worker:' not in cluster.admin.log()
+        assert 'Traceback' not in cluster.admin.log()
         cluster.check()
