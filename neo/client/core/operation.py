@@ -50,6 +50,10 @@ class Operation(Context):
         """What is not there that it needs, in words; false if it has only to be answered."""
         return client.missing()
 
+    def is_routine(self, client):
+        """Return whether a long wait is expected, and needs no warning."""
+        return False
+
     def counts(self, client):
         """Does time count against its patience?  Not what others may rightly take."""
         return True

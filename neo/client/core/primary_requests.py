@@ -2,6 +2,7 @@
 import logging
 from typing import TYPE_CHECKING, Any
 
+from ...cluster.collecting import WORKER
 from ...cluster.facts import Facts
 from ...cluster.ids import tid_text
 from ...cluster.node import Peer, handles
@@ -89,6 +90,9 @@ class PackRequest(PrimaryRequest):
 
     def lacks(self, client: 'Client') -> str | None:
         return client.missing()
+
+    def is_routine(self, client: 'Client') -> bool:
+        return client.name == WORKER and not self.lacks(client)
 
     def counts(self, client: 'Client') -> bool:
         return client.phase != ClusterState.RUNNING

@@ -75,6 +75,7 @@ class Operations:
                 if left is not None and left <= 0:
                     operation.expired(client)
                 elif (client.now - operation.since >= limits.WAITING_SAID
+                      and not operation.is_routine(client)
                       or left is not None and operation.lacks(client)):
                     waiting[operation] = left
         self._log_waiting(client, waiting)

@@ -4,6 +4,7 @@ import pytest
 from ...client.core.node import NO_PRIMARY
 from ...client.exception import ClusterUnavailable, OutcomeUnknown
 from ...cluster import events
+from ...cluster.collecting import WORKER
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged, Identify, OrderPack, Sync
 from ...protocol.types import ClusterState, ErrorCode
@@ -144,6 +145,15 @@ def test_a_pack_that_can_not_begin_yet_is_ordered_again():
     _, answer = c.master.hears(OrderPack, tid=10)
     answer(OrderPack.Answer(3))
     assert packing.result == 3
+
+
+@pytest.mark.parametrize('name', ['zope', WORKER])
+def test_an_automatic_collection_does_not_warn_that_storages_are_packing(name):
+    c = Conversation(name=name)
+    c.up(last_tid=10)
+    c.do('order_pack', 10)
+    c.wait(limits.WAITING_SAID + 2)
+    assert bool(waiting(c)) == (name != WORKER)
 
 
 def test_a_finish_of_unknown_outcome():
