@@ -68,7 +68,11 @@ class Shop(Thread):
 
     def wait(self, changes: int = SHELVES) -> None:
         goal = self.sold + changes
-        wait_for(lambda: self.check() or self.sold >= goal, 'the application commits')
+
+        def is_reached() -> bool:
+            self.check()
+            return self.sold >= goal
+        wait_for(is_reached, 'the application commits')
 
 
 @contextmanager
