@@ -402,7 +402,7 @@ class Engine(ABC):
     def possible_blobs(self, start, placement, rows, max_rows):
         """Return `(sorted oids, next)`: the objects of these partitions, from oid `start` on, with
         a revision that is a blob, a deletion or an undo, hidden or not.  Chunks do not count.
-        `next` is the oid at which to resume, or None."""
+        A few other objects may be among them.  `next` is the oid at which to resume, or None."""
 
     @abstractmethod
     def tid_of(self, ttid):

@@ -14,12 +14,12 @@ class SqlBlobs:
 
     def possible_blobs(self, start: int, placement: Placement, rows: tuple[int, ...],
                        max_rows: int) -> tuple[list[int], int | None]:
-        first, = self._execute(self._sql.first_oid, (start,)).fetchone()
-        if first is None or first >= CHUNKS:
-            return [], None
-        stop = CHUNKS if self._indexes_blobs else min(first + SCAN_ROWS, CHUNKS)
-        statement = self._sql.indexed_blobs if self._indexes_blobs else self._sql.blobs
-        oids = [oid for oid, in self._execute(statement, (first, stop, max_rows)).fetchall()]
-        if len(oids) == max_rows:
-            stop = oids[-1] + 1
-        return placement.within(oids, set(rows)), stop if stop < CHUNKS else None
+        sql, stop = self._sql, CHUNKS
+        if not self._indexes_blobs:
+            stop, = self._execute(sql.serials_end, (start, stop, SCAN_ROWS)).fetchone() or (stop,)
+        oids = [oid for oid, in self._execute(sql.indexed_blobs if self._indexes_blobs else
+                                              sql.blobs, (start, stop, max_rows)).fetchall()]
+        if len(oids) < max_rows and stop < CHUNKS:
+            oids.append(stop)           # not searched: it may have any number of revisions
+        has_more = stop < CHUNKS or len(oids) == max_rows
+        return placement.within(oids, set(rows)), oids[-1] + 1 if has_more else None

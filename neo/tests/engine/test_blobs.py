@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.placement import UNPARTITIONED, Placement
+from neo.protocol.limits import SCAN_ROWS
 from neo.protocol.types import CHUNKS, Encoding
 from neo.storage import blobs
 from neo.storage.engine.interface import BrokenData
@@ -57,14 +58,30 @@ def test_it_equals_a_filtered_scan(engine: Any) -> None:
     compare(engine)
 
 
-def test_a_database_without_the_sql_index(tmp_path: Path) -> None:
+def without_the_sql_index(tmp_path: Path) -> Any:
     path = str(tmp_path / 'db')
     SqliteEngine(path).close()
     with closing(sqlite3.connect(path)) as connection:
         connection.execute('DROP INDEX obj_blobs')
-    with closing(SqliteEngine(path)) as engine:
+    return closing(SqliteEngine(path))
+
+
+def test_a_database_without_the_sql_index(tmp_path: Path) -> None:
+    with without_the_sql_index(tmp_path) as engine:
         fill(engine)
         compare(engine)
+
+
+def test_a_long_history_does_not_make_a_request_long(tmp_path: Path) -> None:
+    with without_the_sql_index(tmp_path) as engine:
+        add(engine, 1, 1, records=[record(oid, b'blob', encoding=BLOB) for oid in (1, 2, 3)])
+        engine._connection.executemany(
+            "INSERT INTO obj (oid, tid, encoding, checksum, data) VALUES (2, ?, 0, x'', x'')",
+            [(tid,) for tid in range(10, 3 * SCAN_ROWS)])
+        steps: list[None] = []
+        engine._connection.set_progress_handler(lambda: steps.append(None), SCAN_ROWS)
+        found = scan(partial(blobs.objects, engine), 9, UNPARTITIONED, (0,), 100, 100)
+        assert [it.oid for it in found] == [1, 2, 3] and len(steps) < 10
 
 
 def test_an_undo_with_a_lost_target_may_be_a_blob(engine: Any) -> None:
