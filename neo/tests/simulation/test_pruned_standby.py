@@ -145,6 +145,23 @@ def test_policies_follow_the_upstream_and_apply_after_a_promotion(sites: TwoSite
     assert (policies.keep_history, policies.check_every, policies.suspended) == (9000, None, ())
 
 
+def test_a_standby_starts_no_worker_until_it_is_promoted(sites: TwoSites) -> None:
+    jobs: list[Any] = []
+    admin = sites.b.world.machines['A1b'].process
+    admin.node.worker.is_available, admin.on_worker = True, jobs.append
+    sites.b.order(START)
+    sites.a.order(SetPolicy('keep-history', 7200))
+    sites.a.order(SetPolicy('collect-every', 1))
+    sites.a.do(sites.a.pack(sites.a.tids[-1]))
+    sites.run_for(10)
+    assert described(sites.b).table.packed and not jobs
+    status = sites.b.sim.primary().serving.collecting.status()
+    assert status.text.endswith('this cluster is a standby') and not status.problem
+    sites.b.order(STOP)
+    sites.run_for(1)
+    assert [(job.objects, job.candidates) for job in jobs] == [(True, 0)]
+
+
 def test_an_older_storage_keeps_policies_out_but_not_transactions() -> None:
     with closing(TwoSites(1, storages=1, replicas=0, masters=1, stateful=())) as sites:
         sites.b.order(START)
