@@ -5,6 +5,7 @@ The index is a cache.  A block that cannot be read or written is not an error.
 """
 import logging
 from array import array
+from bisect import bisect_left
 from collections.abc import Callable
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
@@ -55,14 +56,31 @@ def load_objects(node: 'Storage', peer: Peer, packet: LoadObjects, request_id: i
         raise not_readable(node, partition)
     if not _must_wait(node, peer, packet, request_id):
         node.answer(peer, request_id, LoadObjects.Answer(*node.query(
-            _load, node, packet.oids, packet.before, small_chunk_for(node, peer)[1])))
+            _scan if _is_dense(node, packet) else _load, node, packet,
+            small_chunk_for(node, peer)[1])))
 
 
-def _load(node: 'Storage', oids: tuple[int, ...], before: int,
-          room: int) -> tuple[list[StoredRecord], int]:
+def _is_dense(node: 'Storage', packet: LoadObjects) -> bool:
+    """Return whether most objects of a range are wanted, as by a first pack.  A scan is then a
+    third faster."""
+    oids = packet.oids
+    return len(oids) >= LOOKED_UP and 0 < (oids[-1] - oids[0]) * len(packet.rows) < (
+        1.5 * len(oids) * node.placement.partitions)
+
+
+def _scan(node: 'Storage', packet: LoadObjects, room: int) -> tuple[list[StoredRecord], int]:
+    """Like `_load`, by one scan."""
+    oids, wanted = packet.oids, set(packet.oids)
+    records, following = node.engine.objects(oids[0], packet.before, node.placement, packet.rows,
+                                             len(oids), room)
+    return ([it for it in records if it.oid in wanted],
+            len(oids) if following is None else bisect_left(oids, following))
+
+
+def _load(node: 'Storage', packet: LoadObjects, room: int) -> tuple[list[StoredRecord], int]:
     """Return the records of the first oids, about `room` bytes, and how many oids they cover."""
     records: list[StoredRecord] = []
-    engine = node.engine
+    engine, oids, before = node.engine, packet.oids, packet.before
     for first in range(0, len(oids), LOOKED_UP):
         part = oids[first:first + LOOKED_UP]
         small = {it.oid: it for it in engine.small(part, before)}

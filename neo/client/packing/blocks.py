@@ -53,6 +53,8 @@ class Block:
         """Return a block in which these slots have another entry, or none."""
         if not changes:
             return self
+        if not self:
+            return _block_of({slot: it for slot, it in sorted(changes.items()) if it is not None})
         new, done, slots = Block(), 0, self.slots
         for slot in sorted(changes):
             i = bisect_left(slots, slot, done)
@@ -96,6 +98,14 @@ class Block:
             limit = max(block.counts) * 3 // 4
             block = block.changed({slot: None for slot, count in zip(block.slots, block.counts)
                                    if count > limit})
+
+
+def _block_of(entries: Mapping[int, Entry]) -> Block:
+    """Build a block column by column, which is several times faster than entry by entry."""
+    tids, kinds, sizes, references = zip(*entries.values()) if entries else ((),) * 4
+    counts = [len(it) >> 3 for it in references]
+    return Block([*map(array, TYPES, (entries, tids, kinds, sizes, counts)),
+                  _swapped(array('Q', b''.join(references)))])
 
 
 def unsealed(stored: bytes, label: bytes) -> Block:

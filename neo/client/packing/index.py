@@ -23,6 +23,7 @@ from .blocks import COLLECTED, DELETED, LIVE, Block, Entry, unsealed
 from .fingerprint import STANDARD
 
 SAMPLES = 8                     # entries of a block that are verified, unless ZODB reads them
+_new = tuple.__new__            # takes half the time of a NamedTuple's constructor
 
 # Returns `(oid, tid, size, references)` for the records that have data.
 Describe = Callable[[list[StoredRecord]], list[tuple[int, int, int, bytes]]]
@@ -168,7 +169,7 @@ class Index:
         groups = [tuple(it for it in group if it in needed) for group in groups]
         for records in chunks(self._access, fetch, filter(None, groups), base):
             self.loaded += len(records)
-            described = {oid: Entry(tid, LIVE, size, references)
+            described = {oid: _new(Entry, (tid, LIVE, size, references))
                          for oid, tid, size, references in self._describe(records)}
             for record in records:
                 known = entries[record.oid - base]

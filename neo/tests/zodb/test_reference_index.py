@@ -188,6 +188,19 @@ def test_only_changed_records_are_read(site: Site) -> None:
     assert size < 2100
 
 
+def test_most_objects_of_a_range_have_changed(caplog: Any) -> None:
+    """Storages then scan the range, in which some objects are not wanted."""
+    with Cluster(storages=3, replicas=1, mysql=(1,)) as cluster:
+        site = Site(cluster, caplog)
+        tid = site.write({0: []})
+        tid = site.write({oid: [oid + 1] for oid in range(1500)}, p64(u64(tid) + 1))
+        site.graph()                    # this flushes the import
+        index_without_packing(site, tid)
+        site.write({oid: [oid + 2] for oid in range(1500) if oid % 6 != 4}, p64(u64(tid) + 1))
+        site.pack_exactly()
+        assert site.read == 1250
+
+
 def test_a_tid_that_returns_with_other_data(site: Site) -> None:
     first = site.write({0: [1, 2], 1: [], 2: []})
     reused = site.write({0: [1]})
