@@ -18,7 +18,7 @@ from . import schema
 from .free_space import Reserve
 from .guard import guard
 from .interface import LARGE_COMMIT, EngineError
-from .sql import SqlEngine
+from .sqlite_compaction import SqliteCompaction
 from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
 from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, create_file, ids_of,
                              is_busy, is_full, renew_log, uri_of, version_of)
@@ -115,7 +115,7 @@ def _explain(path, error):
 
 
 @guard
-class SqliteEngine(SqlEngine):
+class SqliteEngine(SqliteCompaction):
     """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not.
     If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
 

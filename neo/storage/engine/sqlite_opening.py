@@ -32,6 +32,12 @@ class SqliteDialect(schema.Dialect):
             'SELECT oid FROM obj INDEXED BY obj_%s WHERE %s AND oid >= ?1 AND oid < ?2' % index
             for index in (('blobs', schema.BLOB), ('pointing', schema.POINTING))
         ]) + ' ORDER BY oid LIMIT ?3',
+        row_range='SELECT COUNT(*), MIN(id), MAX(id) FROM'
+                  ' (SELECT rowid AS id FROM obj WHERE rowid > ? ORDER BY rowid LIMIT ?)',
+        rows_between='SELECT rowid, LENGTH(data) FROM obj WHERE rowid >= ? AND rowid <= ?'
+                     ' ORDER BY rowid',
+        last_row='SELECT MAX(rowid) FROM obj',
+        move_row='UPDATE obj SET rowid = ? WHERE rowid = ?',
         unindexed='SELECT tid, oid FROM obj AS found INDEXED BY obj_tid_oid'
                   f' WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?) AND {schema.OID_WANTED}'
                   ' AND NOT EXISTS (SELECT 1 FROM obj INDEXED BY sqlite_autoindex_obj_1'
