@@ -1,9 +1,11 @@
 """`Storage.pack`."""
 import logging
 import threading
+import time
 from contextlib import closing, suppress
 
-from ...cluster.ids import tid_at, tid_text
+from ...cluster.ids import tid_at, tid_text, time_of, utc
+from ...protocol.limits import CLOCK_TOLERANCE
 from ...runtime.locks import reentrant_lock
 from ..core.client import Client
 from ..core.primary_requests import KeepGarbage
@@ -11,6 +13,10 @@ from ..exception import BrokenData, NEOStorageError, RequestRefused
 from ..iteration import chunks
 from .collector import SAID, ChunkCollector, Collector
 from .deletions import is_of_pack
+
+UNKNOWN_AGE = ('pack: unreferenced objects are kept: keep-history has removed the history up to %s,'
+               ' so this pack cannot spare those that were unlinked after the requested time. To'
+               ' remove them, pack with no more days than keep-history, or set collect-every')
 
 
 class Packer:
@@ -60,6 +66,9 @@ class Packer:
         if gc and not dry_run and keeps:
             self._say('unreferenced objects are kept (pack-gc false)')
             gc = False
+        if gc and self._lacks_history(seconds):
+            self._log(logging.WARNING, UNKNOWN_AGE % utc(time_of(packed)))
+            gc = dry_run
         garbage = None
         if gc:
             garbage = self._collect(tid, dry_run, Collector, referencesf)
@@ -73,6 +82,13 @@ class Packer:
         if not dry_run:
             self._access.call(_forget_past)
         return garbage
+
+    def _lacks_history(self, seconds):
+        """Return whether automatic packs have removed history that this pack is asked to keep.  It
+        then cannot tell which objects were still referenced at that time."""
+        table = self._history.table()
+        return table.policies.keep_history is not None and (
+            seconds + CLOCK_TOLERANCE < min(time_of(table.packed), time.time()))
 
     def _pack_revisions(self, tid):
         """Without a look at objects, unless a collection was cut off: what that has deleted comes

@@ -66,6 +66,11 @@ class Packing:
     # -- the command ----------------------------------------------------------------------------
     def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
         table = self._tables.newest
+        if peer.version < NEO_2_2 and self._is_automatic and 0 < packet.tid <= table.packed:
+            # It has replaced the requested time by that of the automatic pack.
+            raise refused('keep-history has already packed up to %s, so this client of an older'
+                          ' release could remove objects that it was asked to spare: upgrade it, or'
+                          ' use neoctl pack', tid_text(table.packed))
         if packet.tid > table.packed:
             self.wait_for_automatic()
             if not self.is_over():

@@ -9,7 +9,7 @@ from BTrees.Length import Length
 from persistent.mapping import PersistentMapping
 from transaction import TransactionManager
 from ZODB.blob import Blob
-from ZODB.POSException import ReadConflictError
+from ZODB.POSException import POSKeyError, ReadConflictError
 from ZODB.utils import u64
 
 from ..daemons import Cluster, wait_for
@@ -76,3 +76,20 @@ def test_a_history_free_site() -> None:
         db.storage.sync()
         manager.abort()
         assert slow.root()['page']['value'] == 6
+
+
+def test_a_pack_that_is_to_spare_more_than_the_history_keeps_garbage(
+        caplog: pytest.LogCaptureFixture) -> None:
+    with Cluster(admin=True) as cluster, closing(ZODB.DB(cluster.client(cache_size=0))) as db:
+        with db.transaction() as connection:
+            page = connection.root()['page'] = PersistentMapping()
+        with db.transaction() as connection:
+            del connection.root()['page']
+        assert not cluster.ctl('set', 'keep-history', '0')[1]
+        wait_for(lambda: cluster.describe().table.last_pack.tid == u64(db.lastTransaction()),
+                 'a pack')
+        db.pack(days=7)
+        assert db.storage.load(page._p_oid) and 'unreferenced objects are kept' in caplog.text
+        db.pack()
+        with pytest.raises(POSKeyError):
+            db.storage.load(page._p_oid)

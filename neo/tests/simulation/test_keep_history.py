@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from neo.client.core.holds import Snapshot
+from neo.client.exception import RequestRefused
 from neo.cluster import summary
 from neo.cluster.ids import time_of
 from neo.protocol.limits import AMOUNTS, HoldLimits, PackCadence
@@ -45,7 +46,8 @@ class Site(Simulation):
             yield getattr(self.applications['C2'].client, method)(*arguments)
         done = self.do('C2', thread())
         self.wait(done)
-        assert done.error is None
+        if done.error is not None:
+            raise done.error
 
     def packed(self, seconds: float = 0) -> int:
         self.run_for(seconds)
@@ -156,6 +158,18 @@ def test_an_older_client_holds_a_fixed_time() -> None:
     assert not site.packed(10) and 'older than' in site.report()['status']
     assert site.packed(HOLDS.older_client - 12) < last
     assert site.packed(8) == last
+
+
+def test_an_older_client_cannot_collect_as_of_an_automatic_pack() -> None:
+    site = Site()
+    site.world.machines['C2'].versions = NEO_2_0, NEO_2_1
+    assert site.begin().packed(2 * HOLDS.older_client) == site.first
+    with pytest.raises(RequestRefused, match='asked to spare'):
+        site.call('order_pack', site.first)
+    last = site.write()
+    site.call('sync')
+    site.call('order_pack', last)
+    site.call('order_pack', last, last)
 
 
 def test_an_import_stops_the_packs() -> None:
