@@ -4,6 +4,7 @@ ZODB tells a storage nothing about connections, so this module watches its MVCC 
 snapshots.py.  A connection calls `afterCompletion` of its adapter instance, if there is one, when
 it is closed or its transaction ends, and gets a new `_start` when the next one begins.
 """
+import sys
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -57,8 +58,13 @@ class OpenConnections:
         def began() -> list[bytes]:
             self._historical[key] = weak
             return []
-        instance.poll_invalidations = began
-        instance.afterCompletion = partial(self._historical.pop, key, None)
+
+        def ended() -> None:
+            # The snapshot outlives its transactions.  Only the caller tells their end from `close`.
+            if sys._getframe(1).f_code.co_name != 'afterCompletion':
+                self._historical.pop(key, None)
+        began()
+        instance.poll_invalidations, instance.afterCompletion = began, ended
         self._guard_blobs(instance, lambda: before)
 
     def _guard_blobs(self, instance: Any, start: Callable[[], bytes]) -> None:

@@ -9,9 +9,9 @@ from ..cluster.ids import LETTERS
 from ..cluster.policies import period_text
 from ..cluster.roles import NODES
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
-                                KillNode, Retire, SetClusterState, SetMaintenance, SetPackGc,
-                                SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Shrink,
-                                Truncate, Tweak)
+                                KillNode, ReleaseHold, Retire, SetClusterState, SetMaintenance,
+                                SetPackGc, SetPackMetadata, SetPolicy, SetPrimary, SetReplicas,
+                                Shrink, Truncate, Tweak)
 from ..protocol.limits import MAINTENANCE, MAX_NAME, TOP_ROWS
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
 from . import awaited, policies, show
@@ -254,6 +254,10 @@ def _maintenance(options):
     return message(SetMaintenance(options.target, 0 if options.end else options.seconds))
 
 
+def _release(options):
+    return message(ReleaseHold(options.holder))
+
+
 def _kill(options):
     return message(KillNode(options.node))
 
@@ -444,6 +448,10 @@ def _add_changes(commands, add):
     _add_care(sub, 'only show how many transactions would be removed')
     sub.add_argument('tid', nargs='+', metavar='TID', help='0x…, tid:N, a UNIX timestamp or a date:'
                      ' "2026-12-31 14:30" (UTC), "2026-12-31 14:30 +01:00"; 0x0 removes everything')
+    sub = add(commands, 'release', _release, 'let automatic packs pass a backup or a standby that'
+              ' is no longer used')
+    sub.add_argument('holder', type=node, metavar='backup|STANDBY',
+                     help='`backup`, or the 8 digits by which the summary names a standby')
     add(commands, 'shrink', _shrink, 'return unused space of the databases to the file systems,'
         ' in the background. Useful after a pack')
     sub = add(commands, 'kill', _kill, 'stop a storage or an admin node, or disconnect a client to'

@@ -1337,6 +1337,15 @@ class PlanHistory:
         copies: List(Text)          # the effect on each backup and standby
 
 
+@request(code=284, route='ctl -> admin, admin -> master', since=3)
+class ReleaseHold:
+    """End the hold of the last backup, or of a standby, until that reports again."""
+    holder: Name                    # `backup`, or the key of a standby as 8 hexadecimal digits
+
+    class Answer:
+        message: Text
+
+
 # -- space usage ----------------------------------------------------------------------------
 @request(code=290, route='client -> storage', since=3)
 class SumObjects:

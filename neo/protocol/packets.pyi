@@ -767,6 +767,11 @@ class PlanHistory(_Packet):
         upto: int
         copies: tuple[str, ...]
 
+class ReleaseHold(_Packet):
+    holder: str
+    class Answer(_Packet):
+        message: str
+
 class SumObjects(_Packet):
     start: int
     before: int

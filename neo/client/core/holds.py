@@ -43,6 +43,10 @@ class Holds:
         self._since: dict[tuple[int, Any], float] = {}  # when each first held a pack back
         self._expired: set[tuple[int, Any]] = set()
 
+    def inherit(self, parent: 'Holds') -> None:
+        """After a fork: the inherited connections must not start a new limit in each child."""
+        self._since, self._expired = parent._since, parent._expired
+
     def add(self, snapshot: Snapshot) -> None:
         self._snapshots = [*[ref(it) for it in self._open()], ref(snapshot)]
 

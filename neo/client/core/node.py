@@ -112,6 +112,8 @@ class ClientNode(Node):
         self.outcomes.inherit(legacy)
         if unsettled:
             self.holds = former.holds
+        else:
+            self.holds.inherit(former.holds)
         if legacy.keeps_garbage:
             self.keeping = primary_requests.KeepGarbage(False)
 

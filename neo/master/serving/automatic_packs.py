@@ -55,7 +55,8 @@ class AutomaticPacks:
         table = self._tables.in_force
         kept = None if table.follows else POLICY.active(table.policies)
         if kept != self._kept:
-            self._kept, self._holding = kept, None
+            self._kept = kept
+            self._held_by(None)
             self._due_at = self._retry_at = self._log_at = 0.0
             if kept is not None:
                 self._node.set_timer(TICK, self._node.now, self._tick)
@@ -172,7 +173,7 @@ class AutomaticPacks:
 
     def _held_by(self, hold: Hold | None, snapshots: list[Hold] | None = None) -> None:
         self._holding = hold
-        self._limited.snapshots = snapshots or []
+        self._limited.stopped_by(snapshots or [])
 
     # -- reports --------------------------------------------------------------------------------
     def status(self) -> PolicyStatus | None:

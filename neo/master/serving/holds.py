@@ -3,7 +3,7 @@
 A hold at a tid keeps everything that is needed to read the database at that tid or later.  Backups
 and standbys report theirs.  Clients are asked for their snapshots just before a pack.
 """
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -14,8 +14,9 @@ from ...cluster.node import Node, Peer, Refused, handles, refused
 from ...cluster.policies import KEEP_HISTORY, POLICIES
 from ...cluster.roles import READER
 from ...protocol.limits import MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
-from ...protocol.packets import HoldHistory, Identify, OldestSnapshot
-from ...protocol.types import MAX_TID, ErrorCode, HoldKind, NodeKind
+from ...protocol.packets import HoldHistory, Identify, OldestSnapshot, ReleaseHold
+from ...protocol.types import MAX_TID, Backup, ErrorCode, HoldKind, NodeKind
+from ..announcements import ordered
 from ..backups import Backups
 from ..members import Members
 from ..notes import Notes
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
 NOTE = 'standbys'               # key, tid and time of each
 NOTE_EVERY = 60.0               # seconds; an older note holds more
+RELEASED = 'released backup'    # note: its tid and time
 AWAY = 16                       # holds of disconnected clients that are kept apart
 
 
@@ -73,7 +75,7 @@ class Holds:
     def copies(self, kept: int) -> list[Hold]:
         """Return the holds of backups and standbys, including those beyond their limit, which comes
         on top of the `kept` seconds of keep-history."""
-        limits, last, table = self._limits, self._backups.last, self._tables.in_force
+        limits, last, table = self._limits, self._last_backup(), self._tables.in_force
         self._running = {peer: self._advanced(it, it.tid) for peer, it in self._running.items()}
         upstream = standby_key(table.upstream.cluster_id) if table.follows else None
 
@@ -86,19 +88,23 @@ class Holds:
             *[hold('standby %08x' % key, *it, limits.standby)
               for key, it in self._standbys.items() if key != upstream]]
 
+    def _last_backup(self) -> Backup | None:
+        last = self._backups.last
+        return last if last and (last.tid, int(last.time)) != self._notes.get(RELEASED) else None
+
     def of_clients(self) -> list[Hold]:
-        """Return the holds of the clients that cannot be asked for their snapshots."""
-        return [*[it for it in self._away if it.until > self.now()],
-                *[Hold('the import by ' + self._members.describe(peer.id), 0)
+        """Return the holds of importers and of older clients, which no `poll` changes."""
+        return [*[Hold('the import by ' + self._members.describe(peer.id), 0)
                   for peer in self._importers],
                 *[self._of_client(peer) for peer in self._members.clients.values()
                   if not peer.knows(OldestSnapshot)]]
 
     def snapshots(self) -> list[Hold]:
-        """Return the holds of all other clients, as of the last `poll`."""
+        """Return the holds of all other clients, as of the last `poll` or their disconnection."""
         overdue = self.now() - self._limits.snapshot
-        return [self._of_client(peer) for peer in self._members.clients.values()
-                if peer.knows(OldestSnapshot) and self._asked.get(peer, inf) > overdue]
+        return [*[it for it in self._away if it.until > self.now()],
+                *[self._of_client(peer) for peer in self._members.clients.values()
+                  if peer.knows(OldestSnapshot) and self._asked.get(peer, inf) > overdue]]
 
     def _of_client(self, peer: Peer) -> Hold:
         name = self._members.describe(peer.id)
@@ -112,11 +118,6 @@ class Holds:
         now, kept = self.now(), POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
         return min([it.tid for it in self.copies(kept) if it.until > now], default=MAX_TID)
 
-    def horizon(self) -> int:
-        """Return the highest tid up to which an automatic pack may remove history.  Without a
-        recent `poll` it is lower than necessary, but still safe."""
-        return min([self.for_copies(), *[it.tid for it in self.of_clients() + self.snapshots()]])
-
     def poll(self, wanted: int, then: Callable[[], None]) -> None:
         """Ask all clients for their snapshots below `wanted`, and call `then` once: when all have
         answered, or after a timeout.  The term may have ended by then."""
@@ -127,14 +128,18 @@ class Holds:
             if asking.waiting:
                 asking.cancel()
                 then()
-        question = OldestSnapshot(wanted, int(self._limits.snapshot))
-        asking = Asking(self._node, {
-            peer: question for peer in self._members.clients.values()
-            if peer.knows(question) and peer not in self._asked}, done, self._answered)
-        self._asked.update(dict.fromkeys(asking.waiting, self.now()))
+        asking = self._ask(self._members.clients.values(), wanted, done)
         if asking.waiting:      # one timer for each caller
             self._node.set_timer('snapshots for ' + then.__qualname__,
                                  self._node.now + PEER_TIMEOUT / 4, expired)
+
+    def _ask(self, clients: Iterable[Peer], wanted: int, done: Callable[..., None]) -> 'Asking':
+        question = OldestSnapshot(wanted, int(self._limits.snapshot))
+        asking = Asking(self._node, {
+            peer: question for peer in clients
+            if peer.knows(question) and peer not in self._asked}, done, self._answered)
+        self._asked.update(dict.fromkeys(asking.waiting, self.now()))
+        return asking
 
     def _answered(self, peer: Peer, answer: OldestSnapshot.Answer) -> None:
         self._asked.pop(peer, None)
@@ -146,9 +151,13 @@ class Holds:
 
     # -- clients --------------------------------------------------------------------------------
     def joined(self, peer: Peer, packet: Identify, last_shown: int) -> None:
-        """A client that has been connected before may have snapshots of any age."""
+        """A client that has been connected before may have snapshots of any age.  It is asked at
+        once, because a forked process may exit before the next `poll`, and leave its hold."""
         self._snapshots[peer] = Hold('a snapshot of ' + self._members.describe(peer.id),
                                      last_shown if packet.cluster_id is None else 0)
+        if (packet.cluster_id is not None
+                and self._tables.in_force.policies.keep_history is not None):
+            self._ask([peer], 0, lambda node, answers: None)
 
     def lost(self, peer: Peer) -> None:
         """Keep a client's holds while it may reconnect, and ask for the outcome of its commits."""
@@ -199,6 +208,19 @@ class Holds:
         else:
             self._importers[peer] = None
 
+    def release(self, holder: str) -> str:
+        """End the hold of a retired copy, and return its description.  Raises Refused."""
+        last, standbys = self._last_backup(), {'%08x' % key: key for key in self._standbys}
+        if holder == 'backup' and last:
+            self._notes.put(RELEASED, last.tid, int(last.time))
+            return 'the last backup'
+        if holder in standbys:
+            self._hold_for_standby(standbys[holder], None)
+            return 'standby ' + holder
+        known = ['backup'] * bool(last) + sorted(standbys)
+        raise refused('%s', 'there is no such hold: use one of ' + ', '.join(known) if known
+                      else 'there is no hold of a backup or a standby')
+
     def _advanced(self, before: Progress | None, tid: int) -> Progress:
         if before is not None and before.tid == tid < self._transactions.last_told:
             return before
@@ -244,3 +266,12 @@ class Asking(Gathering):
 def hold_history(master: 'Master', peer: Peer, packet: HoldHistory, request_id: int) -> None:
     master.serving.holds.hold(peer, packet)
     master.answer(peer, request_id, HoldHistory.Answer())
+
+
+@handles(ReleaseHold, sender=NodeKind.ADMIN)
+def release_hold(master: 'Master', peer: Peer, packet: ReleaseHold, request_id: int) -> None:
+    master.status.check_runs()
+    text = ('%s no longer holds packs back, unless it is brought up to date again'
+            % master.serving.holds.release(packet.holder))
+    ordered(master, peer, '%s', text)
+    master.answer(peer, request_id, ReleaseHold.Answer(text))

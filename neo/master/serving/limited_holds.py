@@ -16,15 +16,16 @@ SLOW_CLOCK = 'slow clock'       # note: the last tid before, and when a right cl
 
 
 class LimitedHolds:
-    """Adds the cluster's own holds to those of `holds`.  `snapshots` are the ones that have held
-    back the last attempt to pack.  In all methods, `kept` is the value of keep-history."""
+    """Adds the cluster's own holds to those of `holds`.  In all methods, `kept` is the value of
+    keep-history."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, clock: Clock, holds: Holds,
                  notes: Notes, limits: HoldLimits, last_told: int) -> None:
         self._node, self._members, self._tables, self._clock = node, members, tables, clock
         self._holds, self._notes, self._limits = holds, notes, limits
         self._first_tid = last_told     # of the term
-        self.snapshots: list[Hold] = []
+        self._snapshots: list[Hold] = []
+        self._stopped_at = 0.0          # since when there have been such snapshots
         self._warned: dict[str, float] = {}             # by holder: since when
         self._behind: dict[str, Progress] = {}          # storages with out-of-date copies
         self._is_new = True
@@ -73,6 +74,12 @@ class LimitedHolds:
     def without_snapshots(self, kept: int) -> list[Hold]:
         return [*self._limited(kept), *self._of_clock(kept), *self._holds.of_clients()]
 
+    def stopped_by(self, snapshots: list[Hold]) -> None:
+        """Record the clients' holds if they have prevented the last attempt to pack, else []."""
+        if not self._snapshots:
+            self._stopped_at = self._holds.now()
+        self._snapshots = snapshots
+
     def _expiring(self, holds: list[Hold]) -> list[Hold]:
         now = self._holds.now()
         return [it for it in holds if it.limit and it.until - now <= it.limit / 4]
@@ -81,20 +88,24 @@ class LimitedHolds:
         """Log each hold that has used up three quarters of its limit, once."""
         self._of_clock(kept)
         now = self._holds.now()
-        for hold in self._expiring([*self._limited(kept), *self.snapshots]):
+        for hold in self._expiring([*self._limited(kept), *self._snapshots]):
             if hold.holder not in self._warned:
                 self._warned[hold.holder] = now
                 self._node.log('%s', _warning(hold), level=logging.WARNING)
         if self._warned:
             self._warned = {it.holder: self._warned[it.holder] for it in self._expiring([
-                *self._holds.copies(kept), *self._of_storages(kept), *self.snapshots])
+                *self._holds.copies(kept), *self._of_storages(kept), *self._snapshots])
                 if it.holder in self._warned}
 
     def problem(self, kept: int) -> str:
         if kept and self._clock.is_behind:
             return ("the primary's clock is behind those of the storages, so newer revisions are"
                     ' not removed: correct the clock, and restart that master')
-        expiring = self._expiring([*self._limited(kept), *self.snapshots])
+        endless = 1.5 * self._limits.snapshot   # each client applies the limit by itself
+        if self._snapshots and self._holds.now() - self._stopped_at > endless:
+            return ('clients have prevented every pack for more than %s: end the one that `neoctl'
+                    ' print summary` names, or run `neoctl pack`' % duration(endless))
+        expiring = self._expiring([*self._limited(kept), *self._snapshots])
         return _warning(min(expiring, key=lambda it: it.holder)) if expiring else ''
 
     # -- in words -------------------------------------------------------------------------------
@@ -123,5 +134,6 @@ class LimitedHolds:
 
 def _warning(hold: Hold) -> str:
     return ('%s is close to the limit of %s for which it can hold back packs; then revisions that'
-            ' it needs are removed. Bring it up to date or end it, or raise keep-history'
+            ' it needs are removed. Bring it up to date or end it, or raise keep-history. For a'
+            ' retired backup or standby, run `neoctl release`'
             % (hold.holder, duration(hold.limit)))

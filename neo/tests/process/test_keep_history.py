@@ -1,5 +1,6 @@
 """A history-free cluster, with real processes and ZODB."""
 import json
+import os
 from contextlib import closing
 from typing import Any
 
@@ -43,10 +44,24 @@ def test_a_history_free_site() -> None:
             return int(db.storage._access.call(
                 lambda core: core.holds.oldest(core, 0, 1000).tid))
         assert oldest() == u64(past.before) - 1
+        past.transaction_manager.explicit = past.explicit_transactions = True
+        past.transaction_manager.begin().abort()
+        assert oldest() == u64(past.before) - 1     # it can never take a later snapshot
         past.close()
         assert u64(past.before) <= oldest() < u64(held)
         iterator.close()
         assert oldest() == u64(held)
+
+        def beyond_limit(wanted: int, limit: float) -> int:
+            return int(db.storage._access.call(
+                lambda core: core.holds.oldest(core, wanted, limit).tid))
+        wait_for(lambda: beyond_limit(u64(held) + 1, .05) > u64(held), 'the limit')
+        if not (child := os.fork()):    # the age of an inherited snapshot must not start again
+            try:
+                os._exit(beyond_limit(0, .05) == u64(held))
+            finally:
+                os._exit(2)
+        assert not os.waitpid(child, 0)[1]
 
         said, status = cluster.ctl('--json', 'set', 'keep-history', '-n', '0')
         assert json.loads(said)['transactions'] == 6 and not status

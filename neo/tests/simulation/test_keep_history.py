@@ -10,7 +10,7 @@ from neo.client.exception import RequestRefused
 from neo.cluster import summary
 from neo.cluster.ids import time_of
 from neo.protocol.limits import AMOUNTS, HoldLimits, PackCadence
-from neo.protocol.packets import DescribeCluster, PlanHistory, SetPolicy, Truncate
+from neo.protocol.packets import DescribeCluster, PlanHistory, ReleaseHold, SetPolicy, Truncate
 from neo.protocol.types import MAX_TID, HoldKind
 from neo.protocol.versions import NEO_2_0, NEO_2_1
 from neo.simulation.simulation import Simulation
@@ -138,6 +138,53 @@ def test_a_client_that_is_cut_off_during_a_failover_keeps_its_snapshot() -> None
     assert site.packed(15) == site.first
     snapshot.release()
     assert site.packed(5) == last
+
+
+@pytest.mark.parametrize('is_forgotten', [False, True])
+def test_a_client_that_keeps_reconnecting_does_not_stop_the_packs(is_forgotten: bool) -> None:
+    site = Site().begin()
+    network, snapshot = site.world.network, Snapshot(site.first)
+    if is_forgotten:
+        site.call('hold_snapshot', snapshot)
+    for _ in range(18 if is_forgotten else 6):
+        site.write()
+        for end in [it for it in network.ends if it.process is site.applications['C2'].process]:
+            network.reset(end)
+        site.run_for(4)
+    assert site.packed() > site.first
+
+
+def test_holds_that_succeed_each_other_without_end_are_reported() -> None:
+    site = Site().begin()
+    for turn in range(6):
+        snapshot = Snapshot(0)
+        site.call('hold_snapshot', snapshot)
+        site.write()
+        assert turn > 3 or not site.report()['problem']
+        site.run_for(HOLDS.snapshot / 3)
+    assert 'clients have prevented every pack' in site.report()['problem']
+    snapshot.release()
+    assert site.packed(5) > site.first and not site.report()['problem']
+
+
+def test_the_operator_releases_a_retired_backup_and_standby() -> None:
+    site = Site(amounts=SHORT._replace(holds=HoldLimits(reconnect=1))).begin()
+    site.call('report_backup', site.first, 0)
+    site.call('hold_history', HoldKind.STANDBY, (second := site.write()), 0xa7)
+    site.kill('C2')
+    last = site.write()
+    assert 'backup, 000000a7' in site.ctl.refused(ReleaseHold('a8'))
+    assert 'the last backup no longer' in site.ctl.ask(ReleaseHold('backup')).message
+    assert site.packed(5) == second
+    site.ctl.ask(ReleaseHold('000000a7'))
+    assert site.packed(5) == last
+    last = site.write()
+    site.fail_over()
+    assert site.packed(10) == last and 'no hold' in site.ctl.refused(ReleaseHold('backup'))
+    site.restart('C2')
+    site.call('report_backup', last, 0)
+    site.write()
+    assert site.packed(10) == last
 
 
 def test_standbys_are_remembered_after_a_failover() -> None:
