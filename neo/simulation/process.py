@@ -47,7 +47,7 @@ class Process:
         self._effects = {
             events.Send: self._send, events.Connect: self._connect, events.Close: self._close,
             events.Raise: self._raise, events.Later: lambda effect: self._comes(effect.event),
-            events.SetTimer: self._set_timer, events.Log: self._log, events.Exit: self._exit,
+            events.SetTimer: self.set_timer, events.Log: self._log, events.Exit: self._exit,
             events.Broadcast: self._broadcast,
             events.RunWorker: lambda effect: self.on_worker(effect.job),
             events.Publish: lambda effect: self.readers.publish(effect.change)}
@@ -248,7 +248,7 @@ class Process:
         if end is not None:
             end.decoder.trust(effect.limit)
 
-    def _set_timer(self, effect):
+    def set_timer(self, effect):
         entry = self._timers.pop(effect.name, None)
         if entry is not None:
             self.world.scheduler.cancel(entry)
@@ -256,6 +256,10 @@ class Process:
             entry = self.world.scheduler.at(effect.at - EPOCH - self.offset, None)
             entry[2:] = self._fire, (effect.name, entry)
             self._timers[effect.name] = entry
+
+    def timer_due(self, name):
+        """Return the virtual time for which this timer is set, or None."""
+        return self._timers[name][0] if name in self._timers else None
 
     def _log(self, effect):
         self.world.logged(self, effect.level, effect.message)

@@ -27,6 +27,13 @@ class Scheduler:
     def cancel(entry):
         entry[2] = None
 
+    def next_time(self):
+        """Return the time of the next call; infinity if there is none."""
+        heap = self._heap
+        while heap and heap[0][2] is None:
+            heappop(heap)
+        return heap[0][0] if heap else float('inf')
+
     def run(self, until, stop=None):
         """Go on until the time `until`, or until `stop()` is true: then return True."""
         heap = self._heap

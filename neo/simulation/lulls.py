@@ -1,0 +1,40 @@
+"""Skips heartbeats while nothing else happens: they are nearly all the events of an idle cluster.
+
+Three timers poll every second: for silent peers, for a missing primary, and for unreachable
+addresses.  They are postponed on all nodes at once, and only while there is a primary, every
+connection is intact, and no ping is unanswered.  A node takes that for a stall of its own process,
+for which it blames no peer.  Every other timer fires on time.
+"""
+from typing import Any
+
+from ..cluster.events import SetTimer
+from ..master.leading.election import CANVASS
+from ..master.serving.reachability import REACH
+from ..protocol.limits import WATCH_INTERVAL
+from .process import EPOCH
+
+PEERS = 'peers'
+LEAD = 1.5 * WATCH_INTERVAL     # heartbeats resume so long before the next other event
+
+
+def skip_heartbeats(sim: Any, until: float) -> float:
+    """Let time pass up to shortly before the next other event, or `until`; return the seconds."""
+    world = sim.world
+    processes = world.processes()
+    if world.network.cuts or not sim.running() or not all(map(_is_at_rest, processes)):
+        return 0.0
+    polls = [(process, name, due) for process in processes for name in (PEERS, CANVASS, REACH)
+             if (due := process.timer_due(name)) is not None]
+    for process, name, _ in polls:
+        process.set_timer(SetTimer(name, None))
+    seconds: float = max(0.0, min(until, world.scheduler.next_time()) - world.now - LEAD)
+    for process, name, due in polls:
+        process.set_timer(SetTimer(name, EPOCH + process.offset + due + seconds))
+    world.run_for(seconds)
+    return seconds
+
+
+def _is_at_rest(process: Any) -> bool:
+    return (not (process.frozen or process.inbox)
+            and all(end.other.open and not end.flight for end in process.ends.values())
+            and all(peer.identified and not peer.pinged for peer in process.node.peers.values()))
