@@ -151,11 +151,15 @@ class Announcements:
         """Everything that is told of changes later: to who joins, or when the cluster starts."""
         node, members, ids = self._node, self._members, self._storages.all()
         info = self._info
+        removed: list[str] = []
         if peer.kind == NodeKind.STORAGE:
             ids, info = [*members.clients, *ids], self._info_for_storages
         elif peer.kind != NodeKind.CLIENT:
+            # An admin node that joined before the election has the storages of an older table.
+            removed = [id for id in members.known
+                       if KINDS[id[0]] == NodeKind.STORAGE and id not in ids]
             ids = [*members.admins, *members.clients, *self._master_ids(), *ids]
-        node.send(peer, NodesChanged(tuple([info(id) for id in ids]), ()))
+        node.send(peer, NodesChanged(tuple([info(id) for id in ids]), tuple(removed)))
         if self._is_served():
             node.send(peer, self._tables.changed())
         if peer.kind != NodeKind.CLIENT:

@@ -607,3 +607,17 @@ def test_an_older_release_may_return_during_maintenance_but_prevents_another() -
     site.until_redundant()
     assert 'upgrade S2 first' in site.neoctl.refused(SetMaintenance('S1', 60))
     site.ask(SetMaintenance('S2', 0))
+
+
+def test_a_replaced_storage_is_not_reported_as_down_after_a_failover() -> None:
+    """The admin node joins the successor while that still has a table from before."""
+    site = Site(**MASTERS)
+    site.sim.kill()
+    site.sim.restart()
+    site.until_redundant()
+    site.swap('S2')
+    site.until(lambda: 'S2' not in site.table.storages() and not any(site.table.rebuild))
+    site.lose(site.sim.primary().name)
+    site.until_redundant()
+    site.run_for(5)
+    assert 'S2' not in [node.id for node in site.ask(DescribeCluster()).nodes]
