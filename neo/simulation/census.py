@@ -13,9 +13,13 @@ Key = tuple[int, int | None]    # tid and oid of a record; no oid: a transaction
 
 
 def intact(disk: Any) -> set[Key]:
+    """Return what is readable there.  A transaction in doubt is no copy yet: a storage that has
+    been left behind drops it, and replicates it if it was committed."""
     engine = disk.engine
-    return {*[(tid, oid) for (oid, tid), it in engine._data.items() if it[1] != WRONG],
-            *[(tid, None) for tid in engine._transactions]} - engine.broken
+    in_doubt = {it.tid for it in engine._locked.values()}
+    keys = [*[(tid, oid) for (oid, tid), it in engine._data.items() if it[1] != WRONG],
+            *[(tid, None) for tid in engine._transactions]]
+    return {key for key in keys if key[0] not in in_doubt and key not in engine.broken}
 
 
 def rot(disk: Any, key: Key) -> None:

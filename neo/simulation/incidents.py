@@ -118,6 +118,10 @@ class Incidents:
     def _periods(self, least: float, most: float) -> float:
         return self.period * self.rnd.uniform(least, most)
 
+    def _long(self) -> float:
+        """Return an outage that outlasts the rebuild, mostly not by much: its heartbeats cost."""
+        return self._periods(1, 8 if self.rnd.random() < .1 else 2)
+
     def _kill(self, names: list[str], silently: bool = False) -> None:
         self.harmed = self.world.now
         for name in names:
@@ -135,7 +139,7 @@ class Incidents:
     def lost_disk(self, name: str) -> Steps:
         self._kill([name])
         self._mount(name)
-        yield self._periods(0, 2)
+        yield self._periods(0, 1.5)
         self.sim.restart(name)
 
     def lost_machine(self, name: str) -> Steps:
@@ -144,7 +148,7 @@ class Incidents:
         self._mount(name)
         for master in names[1:]:
             self.world.machines[master].store.lose()
-        yield self._periods(2, 8)
+        yield self._long()
         self.sim.restart(*names)
 
     def _outage(self, name: str, seconds: float) -> Steps:
@@ -156,7 +160,7 @@ class Incidents:
         return self._outage(name, self._periods(0, 1.05))
 
     def long_outage(self, name: str) -> Steps:
-        return self._outage(name, self._periods(1, 6))
+        return self._outage(name, self._long())
 
     def unmounted_disk(self, name: str) -> Steps:
         disk = self.world.machines[name].disk
@@ -165,7 +169,7 @@ class Incidents:
         self._mount(name)
         self.sim.restart(name)
         yield self.rnd.choice([self._periods(.1, 1), self.period + self.rnd.random(),
-                               self._periods(1, 3)])
+                               self._periods(1, 2)])
         self._kill([name])
         self._mount(name, disk)
         self.census.unmounted.remove(disk)
@@ -178,7 +182,7 @@ class Incidents:
         self.harmed = self.world.now
         for way in ways:
             self.world.network.cut(*way)
-        yield self._periods(.1, 2)
+        yield self._periods(.1, 1.5)
         for way in ways:
             self.world.network.mend(*way)
 

@@ -90,11 +90,11 @@ class Client:
         self.log.write('%d %d\n' % (me['transfers'], int.from_bytes(me._p_serial)))
 
 
-def main():
+def main(kind=Client):
     masters, name, number, seed, log = sys.argv[1:]
     with open(log, 'a', buffering=1) as log:
         storage = Storage(master_nodes=masters, name=name)
-        client = Client(storage, int(number), seed, log)
+        client = kind(storage, int(number), seed, log)
         signal.signal(signal.SIGTERM, client.stop)
         client.work()
         storage.close()

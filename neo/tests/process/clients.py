@@ -10,16 +10,16 @@ from . import bank
 
 
 class Bank:
-    """Clients of a cluster, each of which is `bank.main()`."""
+    """Clients of a cluster, each of which is `bank.main()`, or that of another `module`."""
 
-    def __init__(self, cluster, seed):
+    def __init__(self, cluster, seed, module=bank):
         self.cluster = cluster
         bank.create(cluster.client())
         self.logs = [cluster.directory / ('transfers%d' % i) for i in range(bank.CLIENTS)]
         for log in self.logs:
             log.touch()
         self.clients = [
-            cluster.process('client%d' % i, 'neo.tests.process.bank', cluster.masters, cluster.name,
+            cluster.process('client%d' % i, module.__name__, cluster.masters, cluster.name,
                             i, seed, log, machine=cluster.machine(i + 1))
             for i, log in enumerate(self.logs)]
 
@@ -62,12 +62,15 @@ class Bank:
                 '--- %s\n%s' % (process, process.log()[-3000:])
                 for process in (*self.cluster.daemons, *self.clients))))
 
-    def finish(self):
-        """End the clients, and compare what they were told with what is there."""
+    def stop(self):
         for client in self.clients:
             client.signal(signal.SIGTERM)
         for client in self.clients:
             assert client.wait() == 0, client.log()
+
+    def finish(self):
+        """End the clients, and compare what they were told with what is there."""
+        self.stop()
         storage = self.cluster.client()
         db = ZODB.DB(storage)
         with db.transaction() as connection:
