@@ -19,7 +19,7 @@ import ZODB
 from ...cluster import health
 from ...cluster.ids import time_of
 from ...cluster.partition_table import PartitionTable
-from ...cluster.summary import pack as pack_state, summary
+from ...cluster.summary import pack as pack_state
 from ...local.process import poll
 from ...protocol.types import NodeKind, NodeState
 from ...runtime.ask import NoAnswer
@@ -264,8 +264,7 @@ class UnattendedStress:
             assert all(one[0] < other[0] for one, other in zip(log, log[1:])), log
         last, transfers = max(log[-1][1] for log in logs), [log[-1][0] for log in logs]
         self._verify(cluster, transfers)
-        self._require('the backup has the last transfer', lambda: int(
-            summary(cluster.describe())['backup']['tid'] or '0', 16) < last)
+        self._require('the backup has the last transfer', lambda: self._backed_up() < last)
         self.backup.kill()
         with Cluster(admin=True, mysql=()) as restored:
             restore = self._neobackup(restored, 'restore', '--restore')
@@ -279,6 +278,10 @@ class UnattendedStress:
         cluster.terminate()
         check_copies(cluster)
         self._report()
+
+    def _backed_up(self) -> int:
+        backup = self.cluster.describe().backup
+        return int(backup.last.tid) if backup and backup.last else 0
 
     @staticmethod
     def _verify(cluster: Any, transfers: list[int]) -> None:
