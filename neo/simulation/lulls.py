@@ -3,12 +3,15 @@
 Three timers poll every second: for silent peers, for a missing primary, and for unreachable
 addresses.  They are postponed on all nodes at once, and only while there is a primary, every
 connection is intact, and no ping is unanswered.  A node takes that for a stall of its own process,
-for which it blames no peer.  Every other timer fires on time.
+for which it blames no peer.  The poll of `keep-history` is postponed with them, but only up to the
+time when a pack can be due.  Every other timer fires on time.
 """
+from math import inf
 from typing import Any
 
 from ..cluster.events import SetTimer
 from ..master.leading.election import CANVASS
+from ..master.serving.automatic_packs import TICK
 from ..master.serving.reachability import REACH
 from ..protocol.limits import WATCH_INTERVAL
 from .process import EPOCH
@@ -25,6 +28,11 @@ def skip_heartbeats(sim: Any, until: float) -> float:
         return 0.0
     polls = [(process, name, due) for process in processes for name in (PEERS, CANVASS, REACH)
              if (due := process.timer_due(name)) is not None]
+    primary = world.machines[sim.primary().name].process
+    tick, pack = primary.timer_due(TICK), _next_pack(primary.node) - EPOCH - primary.offset
+    if tick is not None and tick < world.now + LEAD < pack:
+        polls.append((primary, TICK, tick))
+        until = min(until, pack)
     for process, name, _ in polls:
         process.set_timer(SetTimer(name, None))
     seconds: float = max(0.0, min(until, world.scheduler.next_time()) - world.now - LEAD)
@@ -32,6 +40,16 @@ def skip_heartbeats(sim: Any, until: float) -> float:
         process.set_timer(SetTimer(name, EPOCH + process.offset + due + seconds))
     world.run_for(seconds)
     return seconds
+
+
+def _next_pack(master: Any) -> float:
+    """Return the time before which the primary considers no pack, unless somebody commits."""
+    packs, last = master.serving.automatic_packs, master.serving.transactions.last_told
+    if packs._settled != last:
+        return 0.0
+    if last <= master.tables.in_force.packed:
+        return inf
+    return float(max(packs._retry_at, packs._due_at if packs._measured == last else 0))
 
 
 def _is_at_rest(process: Any) -> bool:

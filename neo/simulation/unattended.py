@@ -183,7 +183,7 @@ class Unattended:
     def _incident(self) -> None:
         longest, self.longest = self.longest, 0.0
         self.say(self.incidents.strike())
-        self._require(lambda: self.incidents.running, 10 * self.period + NOTICE, 'the incident ends')
+        self._require(lambda: self.incidents.running, 10 * self.period + NOTICE, 'the fault ends')
         self._require(self._unsettled, self.limit + NOTICE, 'the cluster settles')
         self._require_ok()
         commits = self.sim.history.commits.copy()
@@ -308,7 +308,8 @@ class Unattended:
         """Every linked object exists.  Garbage stays for the history and two lists of candidates,
         and for what snapshots and incidents add to that."""
         trees, grace = self.workers.trees, self.sim.amounts.collect.grace
-        root, linked = trees.oids[0], {}        # head of a list -> tid up to which it was linked
+        root = trees.oids[0]
+        linked: dict[int, Any] = {}     # head of a list -> tid up to which it was linked
         tids = past.revisions[root]
         for tid, following in zip(tids, [*tids[1:], None]):
             linked.update(dict.fromkeys(unpack(past.data[root, tid]), following))
@@ -323,7 +324,7 @@ class Unattended:
                         oid, duration(self._age(linked[head])))
 
     def _piled_up(self, description: Any) -> Iterator[str]:
-        sim, table = self.sim, self.world.in_force
+        sim, table = self.sim, self.sim.primary().tables.in_force
         ids = [it.id for it in description.nodes if it.kind in (NodeKind.MASTER, NodeKind.STORAGE)]
         daemons = len(sim.master_names) + len(sim.storage_names)
         if len(ids) != daemons or len(table.voters()) > daemons:
@@ -345,5 +346,5 @@ class Unattended:
         return [*['%10d  %s' % (n, what) for what, n in figures.items()],
                 'longest time without full redundancy: %.0f s (limit: %.0f s after the last loss)'
                 % (self.longest, self.limit),
-                'seed %d: %.0f virtual s, %d events; idle heartbeats skipped for %.0f %% of the time'
+                'seed %d: %.0f virtual s, %d events; heartbeats skipped for %.0f %% of the time'
                 % (self.seed, world.now, world.scheduler.count, 100 * self.skipped / world.now)]
