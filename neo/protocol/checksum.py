@@ -12,15 +12,15 @@ def checksum(data):
     return sum.digest()
 
 
-def checksums(values):
-    """Return the checksum of each, without a call for each."""
-    new, found = _of_nothing.copy, []
-    for data in values:
+def checksums(data, sizes):
+    """Return the concatenated checksums of the consecutive parts of `data` with these sizes."""
+    new, found, start = _of_nothing.copy, [], 0
+    for size in sizes:
         sum = new()
-        if data:
-            sum.update(data)
+        sum.update(data[start:start + size])
         found.append(sum.digest())
-    return found
+        start += size
+    return b''.join(found)
 
 
 NO_DATA = checksum(None)

@@ -11,7 +11,7 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDE
                      RECORDS_AT_ONCE, SLOW_OF_ALL, SLOW_OF_CLIENT, TOMBSTONE_SEGMENTS, UNDO_OBJECTS,
                      VOTE_TIMEOUT)
 from .types import (Address, Backup, BackupAge, Ballot, Bool, Candidates, CheckedRow, Checksum,
-                    ClusterStateType, Collected, Conflicts, Copies, Count, Data, Database,
+                    ClusterStateType, Collected, Columns, Conflicts, Copies, Count, Data, Database,
                     DiskShortage, DiskUse, Durations, EncodingType, Entry, ErrorCodeType, Filling,
                     Found, HoldKindType, Imported, IndexData, Label, Lag, LastRevision, List,
                     Loaded, Machine, MasterId, Member, Metadata, Name, New, NodeId, NodeInfo,
@@ -663,7 +663,10 @@ class ListRecords:
     A storage replicates what remains after the pack `packed`; a source that has not reached that
     point, or knows of a different pack, refuses.  Clients receive whatever is present.  If the
     first record is unreadable, the answer is BROKEN_DATA; with `around`, it only reports `broken`,
-    so that the sender can skip it."""
+    so that the sender can skip it.
+
+    With `columns`, small records are returned in `columns` instead of `records`, and unverified.  A
+    storage that finds a mismatch asks again without it, so that the source learns of its damage."""
     start: Tid
     after_oid: Optional(Oid)
     stop: Tid
@@ -672,11 +675,13 @@ class ListRecords:
     around: New(Bool, False)
     background: New(Bool, False)    # for a client: wait while other clients need the time
     blobs: New(Bool, False, since=3)    # return only blobs, chunks, and deletions made by a pack
+    columns: New(Bool, False, since=3)  # for a storage
 
     class Answer:
         records: List(StoredRecord)
         next: Optional(RecordPosition)
         broken: New(Bool, False)    # the record at `next` is corrupt; nothing else is returned
+        columns: New(Optional(Columns), None, since=3)
 
 
 @request(code=50, route='storage -> storage')

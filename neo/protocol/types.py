@@ -529,6 +529,10 @@ tid.  Without data, it is a deletion or a back-pointer to `data_tid` (undo).""",
 StoredRecord = Struct('StoredRecord', """A stored revision.""",
                       oid=Oid, tid=Tid, encoding=EncodingType, checksum=Checksum,
                       data=Optional(Data), data_tid=Optional(Tid))
+Columns = Struct('Columns', """Stored revisions that have their own data, one column per field.
+`checksums` and `data` are concatenated; `sizes` are those of the data.""",
+                 oids=List(Oid), tids=List(Tid), encodings=List(EncodingType), checksums=Data,
+                 sizes=List(Count), data=Data)
 LastRevision = Struct('LastRevision', """An object's last revision, which may be a deletion.""",
                       oid=Oid, tid=Tid, exists=Bool)
 Metadata = Struct('Metadata', """Transaction metadata sent to a storage; `tid` is as in Record.

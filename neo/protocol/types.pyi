@@ -642,6 +642,20 @@ class StoredRecord(NamedTuple):
     @staticmethod
     def as_version(version: int, value: StoredRecord) -> Any: ...
 
+class Columns(NamedTuple):
+    oids: tuple[int, ...]
+    tids: tuple[int, ...]
+    encodings: tuple[int, ...]
+    checksums: bytes
+    sizes: tuple[int, ...]
+    data: bytes
+    @staticmethod
+    def of(value: Any) -> Columns: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Columns: ...
+    @staticmethod
+    def as_version(version: int, value: Columns) -> Any: ...
+
 class LastRevision(NamedTuple):
     oid: int
     tid: int

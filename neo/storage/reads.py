@@ -11,6 +11,7 @@ from ..protocol.packets import (CopyHistory, FindMissing, ListObjects, ListRecor
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, LastRevision, NodeKind,
                               RecordPosition, RowTid)
 from . import blobs
+from .engine.columns import split
 from .engine.interface import BrokenData
 from .serve_clients import available, park
 
@@ -174,10 +175,11 @@ def list_records(node, peer, packet, request_id):
     if range_must_wait(node, peer, packet, packet.stop, request_id):
         return
     chunk = (small_chunk_for if packet.background else chunk_for)(node, peer)
+    by_columns = packet.columns and peer.kind == STORAGE
     try:
         records, next = node.engine.records(
             packet.start, packet.after_oid, packet.stop, node.placement, packet.rows,
-            *chunk, MAX_ID if peer.kind == STORAGE else MAX_OID)
+            *chunk, MAX_ID if peer.kind == STORAGE else MAX_OID, not by_columns)
     except BrokenData as error:
         refusal = node.conditions.broken(error)
         if not packet.around or error.position is None:
@@ -191,7 +193,8 @@ def list_records(node, peer, packet, request_id):
         check_packed(node, packet, records)
     if packet.blobs:
         records = blobs.among(records)
-    node.answer(peer, request_id, ListRecords.Answer(records, next))
+    records, columns = split(records) if by_columns else (records, None)
+    node.answer(peer, request_id, ListRecords.Answer(records, next, False, columns))
 
 
 @handles(CopyHistory, sender=CLIENT, phase=RUNNING)

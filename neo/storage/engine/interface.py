@@ -223,11 +223,11 @@ class Engine(ABC):
 
     # -- copying --------------------------------------------------------------------------
     @abstractmethod
-    def replace_records(self, after, last, placement, rows, records):
-        """Make what these rows have with after < (tid, oid) <= last be these StoredRecords: what is
-        missing is added, what differs or is broken replaced, what is too much removed.  One with a
-        data_tid points to the data there.  Nothing in that range may be locked.  Space for it was
-        promised to COPIED.  BrokenData: nothing was changed."""
+    def replace_records(self, after, last, placement, rows, records, columns=None):
+        """Make what these rows have with after < (tid, oid) <= last be these StoredRecords and
+        Columns: what is missing is added, what differs or is broken replaced, what is too much
+        removed.  One with a data_tid points to the data there.  Nothing in that range may be
+        locked.  Space for it was promised to COPIED.  BrokenData: nothing was changed."""
 
     @abstractmethod
     def replace_transactions(self, start, stop, placement, rows, transactions):
@@ -374,12 +374,13 @@ class Engine(ABC):
         given."""
 
     @abstractmethod
-    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID):
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID,
+                verify=True):
         """`(StoredRecords by (tid, oid), next)`, from the first with (tid, oid) > (start,
         after_oid), or tid >= start if after_oid is None; tid < stop.  Data that are at another tid
         are given too, as `load` does, with `data_tid`.  Of oids above `top` only deletions are.
         `next` is a RecordPosition or None.  What is broken raises BrokenData once all before it was
-        given."""
+        given.  Without `verify`, SMALL data of a record's own may not match their checksum."""
 
     @abstractmethod
     def unindexed(self, after, last, placement, rows):

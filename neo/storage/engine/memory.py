@@ -10,6 +10,7 @@ from functools import partial, wraps
 from ...protocol.checksum import NO_DATA
 from ...protocol.limits import FREE_SPACE_RESERVE
 from ...protocol.types import MAX_ID, Metadata, Record, RowTid, StoredMetadata, Unfinished
+from .columns import merge
 from .hidden import Hidden
 from .interface import COPIED, METHODS, BrokenData, EngineError, Space
 from .memory_packs import MemoryPacks
@@ -372,10 +373,10 @@ class MemoryEngine(MemoryIndex, MemoryReads, MemoryPacks):
                 self._set(self._told, row, tid)
 
     # -- copying --------------------------------------------------------------------------
-    def replace_records(self, after, last, placement, rows, records):
+    def replace_records(self, after, last, placement, rows, records, columns=None):
         self._due += self._promised.pop(COPIED, 0)
         self._make_room(after[0], last[0])
-        wanted = {(record.tid, record.oid): record for record in records}
+        wanted = {(record.tid, record.oid): record for record in merge(records, columns)}
         first, end = bisect_right(self._order, tuple(after)), bisect_right(self._order, tuple(last))
         for at in self._order[first:end]:
             if placement.of_oid(at[1]) in rows:

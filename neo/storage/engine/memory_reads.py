@@ -110,7 +110,8 @@ class MemoryReads(Engine):
                     break
         return found, tid + 1 if tid is not None and tid != self._tids[end - 1] else after
 
-    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID):
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID,
+                verify=True):
         first, stop, after = self._hidden.part(start, stop)
         after = after and RecordPosition(after, None)
         after_oid = -1 if after_oid is None or first > start else after_oid

@@ -223,9 +223,9 @@ class MysqlEngine(SqlEngine):
                 break
         return max(1, self._fitted) if max_bytes <= 0 or len(sizes) == look else max_rows
 
-    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, *top):
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, *more):
         found, next = super().records(start, after_oid, stop, placement, rows,
-                                      self._enough(max_rows, max_bytes), max_bytes, *top)
+                                      self._enough(max_rows, max_bytes), max_bytes, *more)
         self._learn(found)
         return found, next
 

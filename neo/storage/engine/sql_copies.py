@@ -3,6 +3,7 @@ rows that are not needed here any more."""
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import MAX_ID
 from . import rows as packing
+from .columns import cut, cut_sums, merge, split
 from .interface import COPIED, UNREADABLE_TTID, BrokenData, Engine
 from .schema import INLINE
 from .sql_reads import map_of, oids_in
@@ -16,37 +17,27 @@ class SqlCopies(Engine):
     def replace_records(self, *args):
         self._carefully(self._replace_records, *args)
 
-    def _replace_records(self, after, last, placement, rows, records):
+    def _replace_records(self, after, last, placement, rows, records, columns=None):
         self._space.locked(COPIED)
         self._make_room(after[0], last[0])
         span = *after, *last, *oids_in(placement, rows)
         found = self._execute(self._sql.keys, span).fetchall()
         if found:
-            records = self._missing_of(records, found)
-        if not records:
-            return
-        # Most pages have only small records with their own data: they need no work per record.
-        *columns, data, data_tids = zip(*records)
-        self._count(set(columns[0]))
-        if data_tids.count(None) == len(data) and all(data) and max(map(len, data)) <= INLINE:
-            self._write_columns(self._sql.add_inline, [*columns, data])
-            return
-        inline, others, pointers = [], [], []
+            records, columns = self._missing_of(merge(records, columns), found), None
+        if columns is None:
+            records, columns = split(records)
+        self._count({record.oid for record in records}.union(columns.oids if columns else ()))
+        if columns:
+            self._add_columns(*columns)
+        self._write_many(self._sql.add_record,
+                         [self._row(record) for record in records if record.data_tid is None])
         for record in records:
-            oid, tid, encoding, sum, data, data_tid = record
-            if data_tid is not None:
-                pointers.append(record)
-            elif data is not None and len(data) <= INLINE:
-                inline.append((oid, tid, encoding, sum, data))
-            else:
-                others.append(self._row(record))
-        self._write_many(self._sql.add_inline, inline)
-        self._write_many(self._sql.add_record, others)
-        for record in pointers:
-            self._write(self._sql.add_record, self._row(self._pointer(record)))
+            if record.data_tid is not None:
+                self._write(self._sql.add_record, self._row(self._pointer(record)))
 
-    def _write_columns(self, statement, columns):
-        self._write_many(statement, list(zip(*columns)))
+    def _add_columns(self, oids, tids, encodings, sums, sizes, data):
+        self._write_many(self._sql.add_inline,
+                         list(zip(oids, tids, encodings, cut_sums(sums), cut(data, sizes))))
 
     def _missing_of(self, records, found):
         """Those that are not among what is here, with these keys; what else is here is removed."""

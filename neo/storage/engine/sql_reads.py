@@ -8,6 +8,7 @@ from json import dumps
 from ...protocol.checksum import NO_DATA, checksum
 from ...protocol.limits import SCAN_ROWS
 from ...protocol.types import MAX_ID, Encoding, Loaded, RecordPosition, Revision, StoredRecord
+from .columns import SUM
 from .interface import SMALL, BrokenData, Engine, Outline
 from .rows import KEYS, as_json, parts, read_metadata
 
@@ -229,7 +230,8 @@ class SqlReads(Engine):
         at."""
         return max_rows
 
-    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID):
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, top=MAX_ID,
+                verify=True):
         first, stop, after = self._hidden.part(start, stop)
         after = after and RecordPosition(after, None)
         if first >= stop:
@@ -238,10 +240,10 @@ class SqlReads(Engine):
             after_oid = None
         span = first, -1 if after_oid is None else after_oid, stop - 1, MAX_ID
         found, next = self._records(span, *map_of(placement, rows), placement,
-                                    max_rows, max_bytes, top)
+                                    max_rows, max_bytes, top, verify)
         return found, after if next is None else next
 
-    def _records(self, span, wanted, everything, placement, max_rows, max_bytes, top):
+    def _records(self, span, wanted, everything, placement, max_rows, max_bytes, top, verify):
         sql = self._sql
         end = None
         found, size, left = [], 0, max_rows
@@ -260,8 +262,9 @@ class SqlReads(Engine):
                             continue
                         return found, RecordPosition(tid, oid)
                     # Nearly all have their data with them, and are whole.
-                    if (type(data) is not bytes or checksum(data) != sum
-                            or type(encoding) is not int or data_tid is not None):
+                    if (type(data) is not bytes or type(encoding) is not int or data_tid is not None
+                            or (checksum(data) != sum if verify or len(data) > SMALL else
+                                type(sum) is not bytes or len(sum) != SUM)):
                         encoding, sum, data, data_tid = self._whole(
                             oid, tid, encoding, sum, data, data_tid, large)
                     found.append(_new(StoredRecord, (oid, tid, encoding, sum, data, data_tid)))

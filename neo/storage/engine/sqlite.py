@@ -15,6 +15,7 @@ import msgpack
 
 from ...protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from . import schema
+from .columns import cut, cut_sums
 from .free_space import Reserve
 from .guard import guard
 from .interface import LARGE_COMMIT, EngineError
@@ -314,14 +315,17 @@ class SqliteEngine(SqliteCompaction):
             rows = rows[rest:]
         self._connection.executemany(statement, rows)
 
-    def _write_columns(self, statement, columns):
-        width, together = len(columns), len(columns[0]) // TOGETHER * TOGETHER
+    def _add_columns(self, oids, tids, encodings, sums, sizes, data):
+        """Pass bytearrays, for which sqlite3 looks up no adapter: that halves the time."""
+        columns = oids, tids, encodings, cut_sums(bytearray(sums)), cut(bytearray(data), sizes)
+        statement, width = self._sql.add_inline, len(columns)
+        together = len(oids) // TOGETHER * TOGETHER
         values = [None] * (together * width)
         for place, column in enumerate(columns):
             values[place::width] = column[:together]
         for start in range(0, len(values), TOGETHER * width):
             self._write(self._together[statement], values[start:start + TOGETHER * width])
-        super()._write_columns(statement, [column[together:] for column in columns])
+        self._write_many(statement, list(zip(*[column[together:] for column in columns])))
 
     def _undo(self):
         if self._connection.in_transaction:

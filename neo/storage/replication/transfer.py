@@ -8,6 +8,7 @@
 The source reads the next page while this storage writes the previous one.
 """
 from collections import deque
+from copy import copy
 from typing import TYPE_CHECKING, Any
 
 from ...cluster.context import Context
@@ -16,7 +17,7 @@ from ...protocol.packets import ListRecords, ListTombstones, ListTransactions, R
 from ...protocol.types import MAX_ID, ErrorCode
 from ..base import StorageBase
 from ..engine.interface import COPIED
-from .validation import before, wrong_with
+from .validation import MISMATCH, before, wrong_with
 
 if TYPE_CHECKING:
     from .replicator import Filling
@@ -70,6 +71,10 @@ class Job(Context):
         if wrong is None:
             self.pages.append((self._asked, answer))
             self._received(node, self._asked, answer)
+        elif wrong is MISMATCH:
+            node.log('requesting a page from %s again: %s', peer.id, wrong)
+            self.request = copy(self._asked)
+            self.request.columns = False    # the source verifies these, and learns of its damage
         else:
             self.failure = wrong, True
         self._filling.advance(node)
@@ -123,11 +128,12 @@ class Transfer(Job):
         if type(asked) is ListTransactions:
             if answer.next is not None:
                 return ListTransactions(answer.next, stop, rows, around)
-            return ListRecords(self.start, None, stop, rows, self.packed, around)
-        if answer.next is not None:
-            return ListRecords(answer.next.tid, answer.next.after_oid, stop, rows, self.packed,
-                               around)
-        return RowsTold(stop, rows)
+            return self._records_from(self.start, None)
+        return RowsTold(stop, rows) if answer.next is None else self._records_from(*answer.next)
+
+    def _records_from(self, tid: int, after_oid: int | None) -> ListRecords:
+        return ListRecords(tid, after_oid, self.upto + 1, self.rows, self.packed, self.around,
+                           columns=not self.around)
 
     def _write(self, node: StorageBase, asked: Any, answer: Any) -> int:
         filling = self._filling
@@ -159,16 +165,17 @@ class Transfer(Job):
 
     def _write_records(self, node: StorageBase, asked: Any, answer: Any) -> int:
         filling, records, next = self._filling, answer.records, answer.next
-        size = sum([len(it[4]) for it in records if it[4]])
-        _promise(node, size, len(records) + answer.broken)
+        tids, data = (answer.columns.tids, answer.columns.data) if answer.columns else ((), b'')
+        size = len(data) + sum([len(it.data) for it in records if it.data])
+        _promise(node, size, len(tids) + len(records) + answer.broken)
         node.engine.replace_records(
             before(asked.start, asked.after_oid), before(*next) if next else (self.upto, MAX_ID),
             node.placement, self.rows,
-            [filling.repair.stand_in(*next)] if answer.broken else records)
+            [filling.repair.stand_in(*next)] if answer.broken else records, answer.columns)
         if _is_huge(node, records):
             self.request = self._following(asked, answer)
-        if self._oldest is None and records:
-            self._oldest = records[0].tid
+        if self._oldest is None:
+            self._oldest = min([*tids[:1], *[it.tid for it in records[:1]]], default=None)
         self._complete = self.upto if next is None else next.tid - 1
         filling.cells.raise_to(self.rows, self._complete)
         if self._complete >= self.start:

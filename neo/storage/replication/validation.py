@@ -5,6 +5,9 @@ from operator import lt
 from ...protocol.checksum import checksum, checksums
 from ...protocol.packets import FindMissing, ListRecords, ListTombstones, ListTransactions
 from ...protocol.types import MAX_ID
+from ..engine.columns import is_well_formed
+
+MISMATCH = 'a record does not match its checksum'       # in columns, which no source verifies
 
 
 def before(tid, after_oid):
@@ -48,25 +51,26 @@ def _wrong_with_transactions(answer, packet, rows, placement):
 
 def _wrong_with_records(answer, packet, rows, placement):
     first, last = before(packet.start, packet.after_oid), (packet.stop, -1)
-    records, next = answer.records, answer.next
-    # By columns, so that little Python code runs for each record.
-    oids, tids, _, sums, data, _ = zip(*records) if records else [()] * 6
-    keys = [(it.tid, it.oid) for it in (*records[:1], *records[1:][-1:])]
-    if not (_grow(first, keys, last) and all(map(lt, zip(tids, oids), zip(tids[1:], oids[1:])))
-            ) or (next is not None and not _goes_on(before(*next), first, keys, last)) or (
-            not rows.issuperset(placement.of_any(oids))):
+    records, columns, next = answer.records, answer.columns, answer.next
+    if columns and not (packet.columns and is_well_formed(columns)):
+        return 'it sent invalid columns'
+    oids, tids = columns[:2] if columns else ((), ())
+    keys, small = [(it.tid, it.oid) for it in records], list(zip(tids, oids))
+    ends = sorted(keys[-1:] + small[-1:])
+    if not (_grow(first, keys, last) and _grow(first, small, last)) or (
+            keys and not set(keys).isdisjoint(small)) or (
+            next is not None and not _goes_on(before(*next), first, ends, last)) or (
+            not rows.issuperset(placement.of_any([*oids, *[it.oid for it in records]]))):
         return 'it sent records that were not requested'
-    if answer.broken and (keys or not packet.around or next is None or next.after_oid is None
+    if answer.broken and (ends or not packet.around or next is None or next.after_oid is None
                           or placement.of_oid(next.after_oid) not in rows):
         return 'it reported corrupt data that was not requested'
-    if checksums(data) != list(sums):
-        return _mismatch(records)
+    for record in records:
+        if checksum(record.data) != record.checksum:
+            return 'object %#x at %#x does not match its checksum' % (record.oid, record.tid)
+    if columns and checksums(columns.data, columns.sizes) != columns.checksums:
+        return MISMATCH
     return None
-
-
-def _mismatch(records):
-    record = next(it for it in records if checksum(it.data) != it.checksum)
-    return 'object %#x at %#x does not match its checksum' % (record.oid, record.tid)
 
 
 def _goes_on(next, first, keys, last):

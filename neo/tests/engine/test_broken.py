@@ -8,10 +8,13 @@ import pytest
 
 from neo.cluster.placement import Placement
 from neo.protocol.checksum import checksum
-from neo.protocol.types import MAX_ID, Pack
+from neo.protocol.packets import ListRecords
+from neo.protocol.types import MAX_ID, NO_PACK, Pack
+from neo.storage.engine.columns import split
 from neo.storage.engine.interface import BrokenData, EngineError
 from neo.storage.engine.sqlite import SqliteEngine
 from neo.storage.engine.sqlite_opening import PAGE_SIZE
+from neo.storage.replication.validation import MISMATCH, wrong_with
 
 from .samples import (add, all_records, break_page, clean, everything, lock, metadata, pack_all,
                       record)
@@ -72,6 +75,21 @@ def test_a_broken_record(path, oid, column, value):
         engine.load(oid, 31)
     assert path in str(caught.value)
     check_all_but(engine, record=(30, oid))
+    engine.close()
+
+
+@RECORDS
+def test_an_unverified_record_is_refused_here_or_by_its_destination(path, oid, column, value):
+    change(path, 'UPDATE obj SET %s = ? WHERE oid = ? AND tid = 30' % column, value, oid)
+    engine, packet = SqliteEngine(path), ListRecords(30, oid - 1, 31, (0,), NO_PACK, columns=True)
+    part = 30, oid - 1, 31, Placement(1), (0,), 1, 1, MAX_ID, False
+    if (column, value) in (('data', b'something else'), ('data', 'text'), ('checksum', b'?' * 16)):
+        records, columns = split(engine.records(*part)[0])
+        answer = ListRecords.Answer(records, None, False, columns)
+        assert wrong_with(answer, packet, Placement(1)) is MISMATCH
+    else:
+        with pytest.raises(BrokenData):
+            engine.records(*part)
     engine.close()
 
 

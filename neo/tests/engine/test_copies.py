@@ -6,6 +6,7 @@ import pytest
 from neo.cluster.placement import Placement
 from neo.protocol.checksum import checksum
 from neo.protocol.types import MAX_ID, Pack, StoredMetadata, StoredRecord
+from neo.storage.engine.columns import split
 from neo.storage.engine.interface import UNREADABLE_TTID, BrokenData
 
 from .samples import add, all_records, all_transactions, lock, metadata, pack_all, record
@@ -21,7 +22,7 @@ def copy(source, target, rows, start=0, stop=MAX_ID, max_rows=4):
     while after is not None:
         records, next = source.records(*after, stop, PLACEMENT, rows, max_rows, 1 << 20)
         before = after[0], -1 if after[1] is None else after[1]
-        target.replace_records(before, next or (stop - 1, MAX_ID), PLACEMENT, rows, records)
+        target.replace_records(before, next or (stop - 1, MAX_ID), PLACEMENT, rows, *split(records))
         after = next
     while start is not None:
         found, next = source.transactions(start, stop, PLACEMENT, rows, max_rows, 1 << 20)

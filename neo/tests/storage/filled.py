@@ -9,6 +9,7 @@ from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, Find
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, ErrorCode, Member, NodeInfo,
                                 NodeKind, NodeState, OidRange, RecordPosition, RowTid, Table,
                                 TableKey, TombstoneSegment)
+from neo.storage.engine.columns import split
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.memory import MemoryEngine
 from neo.storage.replication.replicator import FILL
@@ -95,9 +96,11 @@ class Source:
 
     def _records(self, packet, rows):
         try:
-            return ListRecords.Answer(*self.engine.records(
+            records, next = self.engine.records(
                 packet.start, packet.after_oid, packet.stop, Placement(PARTITIONS), packet.rows,
-                rows, 1 << 20))
+                rows, 1 << 20)
+            records, columns = split(records) if packet.columns else (records, None)
+            return ListRecords.Answer(records, next, False, columns)
         except BrokenData as error:
             if packet.around:
                 return ListRecords.Answer((), RecordPosition(*error.position), True)

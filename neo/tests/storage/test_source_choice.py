@@ -9,6 +9,7 @@ from neo.protocol.packets import (ConditionChanged, CopiedFrom, Error, Filled, F
                                   ListRecords, ListTransactions, RowsTold)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ErrorCode, Origin, RecordPosition,
                                 RowTid, StoredMetadata, StoredRecord, Table)
+from neo.storage.engine.columns import split
 from neo.storage.engine.interface import COPIED, BrokenData
 from neo.storage.replication.replicator import FILL
 
@@ -75,6 +76,12 @@ def stored(oid, tid, data=b'x', sum=None):
     return StoredRecord(oid, tid, 0, sum or checksum(data), data, None)
 
 
+def columns(*small, others=(), next=None, **changed):
+    _, found = split(small)
+    assert found
+    return ListRecords.Answer(others, next, False, found._replace(**changed))
+
+
 def described(tid):
     return StoredMetadata(tid, 800 + tid, ' ', b'', b'', b'', (0,))
 
@@ -97,6 +104,17 @@ def described(tid):
     ListRecords.Answer((stored(0, 12),), RecordPosition(14, 0)),
     ListRecords.Answer((), RecordPosition(1, None)),
     ListRecords.Answer((stored(0, 12, sum=checksum(b'y')),), None),
+    columns(stored(1, 12)),
+    columns(stored(0, 14)),
+    columns(stored(4, 12), stored(0, 12)),
+    columns(stored(0, 12), others=(stored(0, 12),)),
+    columns(stored(0, 12), others=(stored(0, 10),), next=RecordPosition(11, 0)),
+    columns(stored(0, 12), oids=(0, 4)),
+    columns(stored(0, 12), encodings=()),
+    columns(stored(0, 12), checksums=b''),
+    columns(stored(0, 12), sizes=(2,)),
+    columns(stored(0, 12), sizes=(5000,), data=bytes(5000), checksums=checksum(bytes(5000))),
+    columns(stored(0, 12), oids=(), tids=(), encodings=(), checksums=b'', sizes=(), data=b''),
     RowsTold.Answer((RowTid(1, 99),)),
 ])
 def test_one_that_refuses_or_sends_what_it_should_not_is_left_for_another(script, answer):
@@ -113,6 +131,19 @@ def test_one_that_refuses_or_sends_what_it_should_not_is_left_for_another(script
     assert samples.all_transactions(script.engine) == samples.all_transactions(
         script.s3.engine, placement=Placement(PARTITIONS), rows=(0,))
     assert script.s3.asked and party.open
+
+
+def test_columns_that_do_not_match_are_requested_again_as_verified_records(script):
+    both(script)
+    party = script.s2.party
+    script.s2.serve(1, rows=1000)
+    asked, request_id = party.pop(ListRecords)
+    party.say(columns(stored(0, 10, sum=checksum(b'y'))), request_id)
+    assert filled(script) and not script.s3.asked
+    again, following = [it for it in script.s2.asked if type(it) is ListRecords][:2]
+    assert again.values()[:2] == asked.values()[:2]
+    assert [it.columns for it in (asked, again, following)] == [True, False, True]
+    assert samples.all_records(script.engine) == samples.all_records(script.s2.engine)
 
 
 # -- nobody is of use -----------------------------------------------------------------------

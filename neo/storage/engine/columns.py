@@ -1,0 +1,51 @@
+"""Small records by columns, which are replicated with little Python code per record."""
+from collections.abc import Sequence
+from itertools import accumulate, pairwise, repeat
+from typing import TypeVar
+
+from ...protocol.checksum import NO_DATA
+from ...protocol.types import Columns, StoredRecord
+from .interface import SMALL
+
+SUM = len(NO_DATA)              # bytes
+Buffer = TypeVar('Buffer', bytes, bytearray)
+
+
+def split(records: Sequence[StoredRecord]) -> tuple[tuple[StoredRecord, ...], Columns | None]:
+    """Return the records that are large, deletions or undos, and the columns of the others."""
+    small: list[StoredRecord] = []
+    others: list[StoredRecord] = []
+    for record in records:
+        _, _, _, _, data, data_tid = record
+        if data is None or data_tid is not None or len(data) > SMALL:
+            others.append(record)
+        else:
+            small.append(record)
+    if not small:
+        return tuple(others), None
+    oids, tids, encodings, sums, values, _ = zip(*small)
+    return tuple(others), Columns(oids, tids, encodings, b''.join(sums), tuple(map(len, values)),
+                                  b''.join(values))
+
+
+def merge(records: Sequence[StoredRecord], columns: Columns | None) -> Sequence[StoredRecord]:
+    """Return all records by (tid, oid), as they were before `split`."""
+    if columns is None:
+        return records
+    oids, tids, encodings, sums, sizes, data = columns
+    small = map(StoredRecord, oids, tids, encodings, cut_sums(sums), cut(data, sizes), repeat(None))
+    return sorted([*records, *small], key=lambda it: (it.tid, it.oid))
+
+
+def is_well_formed(columns: Columns) -> bool:
+    oids, tids, encodings, sums, sizes, data = columns
+    return (0 < len(oids) == len(tids) == len(encodings) == len(sizes)
+            and len(sums) == SUM * len(oids) and max(sizes) <= SMALL and sum(sizes) == len(data))
+
+
+def cut(data: Buffer, sizes: Sequence[int]) -> list[Buffer]:
+    return [data[start:stop] for start, stop in pairwise(accumulate(sizes, initial=0))]
+
+
+def cut_sums(sums: Buffer) -> list[Buffer]:
+    return [sums[start:start + SUM] for start in range(0, len(sums), SUM)]
