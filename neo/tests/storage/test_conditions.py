@@ -1,6 +1,7 @@
 """What is wrong with a storage: a full disk, broken data.  It says so, and serves the rest."""
 import pytest
 
+from neo.cluster.disks import low_space
 from neo.cluster import events
 from neo.cluster.node import Refused
 from neo.cluster.wording_2_1 import disk_shortage
@@ -13,7 +14,6 @@ from neo.protocol.types import NO_PACK, Encoding, ErrorCode, Metadata, Record, S
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.memory import MemoryEngine
 from neo.storage.engine.sqlite import SqliteEngine
-from neo.storage.full_disk import low
 from neo.tests.engine import samples
 
 from .script import ROWS, TTID, Script, metadata, record
@@ -135,7 +135,7 @@ def test_the_operator_hears_of_a_disk_that_gets_full_and_of_space_again():
 
 def test_the_warning_comes_early_on_a_large_disk():
     GiB = 1024 * MiB
-    assert [low(size) // GiB for size in (0, 10 * GiB, 200 * GiB, 4000 * GiB)] == [1, 1, 4, 10]
+    assert [low_space(it) // GiB for it in (0, 10 * GiB, 200 * GiB, 4000 * GiB)] == [1, 1, 4, 10]
 
 
 def test_who_tries_again_at_once_is_not_worth_a_line(small):
