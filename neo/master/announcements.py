@@ -42,8 +42,10 @@ class Announcements:
         peer = self._members.joined.get(id)
         if peer is None:
             known = self._members.known.get(id)
-            name, address = (known.name, known.address) if known is not None else ('', None)
-            return NodeInfo(id, kind, address, NodeState.DOWN, name, '', '', '')
+            if known is None:
+                return NodeInfo(id, kind, None, NodeState.DOWN, '', '', '', '')
+            return NodeInfo(id, kind, known.address, NodeState.DOWN, known.name, known.topology,
+                            '', '')
         data = peer.data
         pending = kind == NodeKind.STORAGE and not self._storages.belongs(id)
         lacks = self._storages.lacks(peer) if kind == NodeKind.STORAGE and self._is_served() else ()

@@ -74,6 +74,7 @@ def test_what_a_browser_shows_while_a_storage_dies(pages: Pages, browser: Browse
                           'Longest wait commit ≤', 'Downtime 0 ms')
     assert re.search(r'Commits [\d.]+/s', shown) and re.search(r'99 % ≤ (–|[\d.]+ m?s)', shown)
     assert re.search(r'Start \S+ \(S\d\) again', shown)
+    assert all(it['topology'] for it in pages.status()['nodes'] if it['kind'] == 'storage')
     victim.start()
     browser.shows('The cluster is healthy')
 
@@ -91,6 +92,16 @@ def test_copies_and_packs_say_how_long_they_take(pages: Pages, browser: Browser)
     shown = browser.value('show(%s), document.body.innerText' % json.dumps(found))
     assert '3 partitions to go, about 1 h 6 min left' in shown
     assert '25 % done, about 2 min left' in shown
+
+
+def test_each_policy_has_a_line(pages: Pages, browser: Browser) -> None:
+    found = pages.status()
+    found['summary']['policies']['keep-history'].update(
+        value='7d', suspended=True, status='see `neoctl print pack`')
+    rows = browser.value('show(%s), [...$("policies").rows].map(it => it.innerText)'
+                         % json.dumps(found))
+    assert [' '.join(row.split()) for row in rows[2:]] == [
+        'keep-history 7d (suspended) see neoctl print pack', 'collect-every never']
 
 
 @pytest.mark.parametrize('width', [320, 800, 1400])
