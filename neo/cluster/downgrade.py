@@ -9,7 +9,7 @@ from typing import Any
 
 from ..protocol.types import Member, Table
 from ..protocol.versions import NEO_2_1, OLDER, OLDEST, PRESENT
-from .partition_table import newer_features
+from .partition_table import PERMANENT, newer_features
 
 
 def oldest_reader(obstacles: Mapping[str, int]) -> int:
@@ -50,8 +50,10 @@ def obstacles_in(*tables: Table | None) -> dict[str, int]:
 
 
 def downgrade_text(what: str, obstacles: Mapping[str, int]) -> str:
-    """Return a log line on whether a downgrade by one release can open this `what` (a file)."""
-    reasons = sorted(text for text, since in obstacles.items() if since == PRESENT)
+    """Return a log line on whether a downgrade by one release can open this `what` (a file).  If a
+    reason is permanent, the others do not matter."""
+    reasons = [text for text in PERMANENT if text in obstacles][:1] or sorted(
+        text for text, since in obstacles.items() if since == PRESENT)
     if reasons:
         return "the former release can't open this %s: %s" % (what, '; '.join(reasons))
     text = 'the former release can open this %s' % what

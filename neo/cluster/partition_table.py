@@ -35,6 +35,9 @@ PRUNED = ('packs of this cluster have removed transaction metadata, on which cli
 DISPUTED = 'copies differ, or are being compared with a designated reference copy'
 MAINTAINED = 'a node is in maintenance'
 TRANSIENT = DISPUTED, MAINTAINED
+HAS_RUNS = 'the cluster was created with --placement runs'
+HAS_PRUNED = 'packs have removed transaction metadata'
+PERMANENT = HAS_RUNS, HAS_PRUNED
 
 
 def newer_features(table):
@@ -49,8 +52,8 @@ def newer_features(table):
         (NEO_2_1, 'the cluster is or was a standby', table.upstream),
         (NEO_2_1, DISPUTED, table.disputes),
         (NEO_2_2, 'a restore has not finished', table.restoring),
-        (NEO_2_2, 'the cluster was created with --placement runs', table.run > 1),
-        (NEO_2_2, 'packs have removed transaction metadata', table.pruned),
+        (NEO_2_2, HAS_RUNS, table.run > 1),
+        (NEO_2_2, HAS_PRUNED, table.pruned),
         (NEO_2_2, MAINTAINED, table.maintenance),
         *[(NEO_2_2, text, True) for text in in_use(Policies(*table.policies))],
     ) if is_used}

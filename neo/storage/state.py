@@ -134,9 +134,10 @@ class State:
         self._write(**values)
         obstacles = self._obstacles()
         if obstacles != self.obstacles:
-            self.obstacles = obstacles
+            logged, self.obstacles = self.going_back, obstacles
             self._write(format=self._format())
-            self._log(self.going_back)
+            if self.going_back != logged:
+                self._log(self.going_back)
 
     def _write(self, **values):
         for name, value in values.items():

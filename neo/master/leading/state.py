@@ -106,8 +106,8 @@ class State:
         self._changed = True
         obstacles = obstacles_in(self.table, self.in_force)
         if obstacles != self.obstacles:
-            self.obstacles = obstacles
-            if self.is_durable:
+            logged, self.obstacles = self.going_back, obstacles
+            if self.is_durable and self.going_back != logged:
                 self._log(self.going_back)
 
     def commit(self) -> None:

@@ -299,7 +299,7 @@ class Checking:
     def _done(self, task: Task) -> None:
         order = self._order
         if order.compared(task, self._node.now):
-            self._node.log('the check of %d partitions has finished: %s', order.count, order.result)
+            self._node.log('the check of %s has finished: %s', order.scope, order.result)
 
     # -- for the operator -----------------------------------------------------------------------
     @property

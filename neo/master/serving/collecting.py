@@ -160,7 +160,7 @@ class Collecting:
         if table.restoring:
             return 'a restore is unfinished'
         if now < self._importing or self._holds.has_importers():
-            return 'an import is running'
+            return 'an import or a restore is running, or has just ended'
         if self._packers:
             return '%s is packing' % next(iter(self._packers)).id
         return '' if table.packed else 'no history has expired yet'

@@ -61,6 +61,7 @@ class Packing:
         self._orders: dict[tuple[Peer, int], None] = {}     # waiting clients, with request ids
         # The previous primary may have started one.
         self._is_automatic = table.policies.keep_history is not None
+        self._logged: Pack | None = None        # the last pack whose end was logged
         self._claimed_until = 0.0       # no automatic pack starts before then
 
     # -- the command ----------------------------------------------------------------------------
@@ -204,8 +205,11 @@ class Packing:
             orders, self._orders = self._orders, {}
             removed = _removed(self.progress())
             node = self._node
-            node.log('the pack up to %s has finished: %d revisions were removed',
-                     tid_text(packed_so_far(self._tables.in_force.last_pack)), removed)
+            pack = self._tables.in_force.last_pack
+            if pack != self._logged:    # an order that finds nothing to do starts no pack
+                self._logged = pack
+                node.log('the pack up to %s has finished: %d revisions were removed',
+                         tid_text(packed_so_far(pack)), removed)
             for peer, request_id in orders:
                 if peer.connection in node.peers:
                     node.answer(peer, request_id, OrderPack.Answer(removed))

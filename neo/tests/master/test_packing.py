@@ -52,6 +52,7 @@ def test_it_begins_when_all_clients_know_and_ends_when_all_storages_have_done_it
     assert desk.client.take(OrderPack.Answer)[0].removed == 10
     desk.order()                                        # it is done
     assert desk.client.take(OrderPack.Answer)[0].removed == 10
+    assert sum('has finished: 10 revisions' in line for line in desk.talk.logged) == 1
 
 
 def test_it_does_not_wait_for_what_was_dropped():

@@ -67,7 +67,7 @@ def test_check(kind):
         said, status = cluster.ctl('check', ':')
         assert status == 0 and said.startswith('partitions 0-11: comparing the copies')
         cluster.wait_log(cluster.master, 'the check of 12 partitions has finished')
-        assert 'copies are wrong or in doubt' in cluster.master.log()
+        assert 'wrong or in doubt' in cluster.master.log()
         wait_for(lambda: equal(cluster), 'all is repaired')
         # Copies may be equal before the last row is known to be.
         wait_for(lambda: 'trouble' not in cluster.ctl('print', 'summary')[0], 'no trouble')

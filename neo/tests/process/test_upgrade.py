@@ -153,7 +153,7 @@ def test_an_undo_that_points_to_a_packed_deletion(releases: Releases, replicated
     with Cluster(storages=2, replicas=1, partitions=1, admin=True, spawn=releases) as cluster:
         def verify(times: int) -> None:
             assert cluster.ctl('check', ':')[1] == 0
-            cluster.wait_log(cluster.master, 'the check of 1 partitions has finished', times)
+            cluster.wait_log(cluster.master, 'the check of 1 partition has finished', times)
             assert cluster.master.log().count('all copies are equal') == times
             with pytest.raises(POSKeyError):
                 storage.load(p64(1))

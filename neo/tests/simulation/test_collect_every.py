@@ -174,7 +174,8 @@ def test_nothing_is_collected_during_an_import(scene: Scene) -> None:
     scene.do(hold(0))
     scene.collect_every()
     scene.sim.run_for(EVERY)
-    assert scene.status().text == 'a collection is due, but an import is running'
+    assert scene.status().text == (
+        'a collection is due, but an import or a restore is running, or has just ended')
     scene.do(hold(None))
     assert scene.sim.run_for(5, lambda: scene.runs() == 1)
 

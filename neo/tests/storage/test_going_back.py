@@ -93,6 +93,16 @@ def test_to_have_caught_up_is_no_obstacle() -> None:
     assert is_former(engine)
 
 
+def test_a_permanent_obstacle_is_logged_once_and_alone() -> None:
+    said: list[str] = []
+    _, state = member(said)
+    said.clear()
+    for changes in {}, {'collects': False}, {'restoring': True}:
+        state.put(table=TABLE._replace(pruned=5, **changes))
+    assert said == ["the former release can't open this database: packs have removed transaction"
+                    " metadata"]
+
+
 def test_a_broken_record_and_the_format_are_durable_together() -> None:
     script: Any = Script()
     master = script.serve()

@@ -22,13 +22,18 @@ class Order:
         return task.ordered and not self.left
 
     @property
+    def scope(self) -> str:
+        return '%d partition%s' % (self.count, 's' * (self.count != 1))
+
+    @property
     def progress(self) -> str:
         return '%d of %d partitions have been compared' % (self.count - self.left, self.count)
 
     @property
     def result(self) -> str:
         if self.found:
-            text = '%d copies are wrong or in doubt' % self.found
+            text = '%d %s wrong or in doubt' % (
+                self.found, 'copy was' if self.found == 1 else 'copies were')
         else:
             text = 'nothing wrong was found' if self.alone else 'all copies are equal'
         if self.alone:
@@ -37,8 +42,8 @@ class Order:
         return text
 
     def finished_text(self) -> str:
-        return '`neoctl check` of %d partitions finished at %s: %s' % (
-            self.count, utc(self.ended), self.result)
+        return '`neoctl check` of %s finished at %s: %s' % (
+            self.scope, utc(self.ended), self.result)
 
 
 def percent(read: int, size: int | None) -> int:
