@@ -12,6 +12,7 @@ from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
 from .. import __version__
+from ..cluster.policies import KEEP_HISTORY, POLICIES
 from ..migrate.filestorage import FileSide, NewFileSide
 from ..migrate.following import Following
 from ..migrate.migration import Interrupted, Migration, survey
@@ -188,6 +189,12 @@ def migrate(options, progress, stop):
         sides.enter_context(writing(options.destination))
         destination = open_destination(options, unavailable)
         sides.callback(destination.close)
+        policies = destination.facts().policies
+        if policies and POLICIES[KEEP_HISTORY].active(policies) is not None:
+            print('neomigrate: keep-history is set in %s, which will pack this copy a minute after'
+                  ' this command ends. A later run may then be unable to continue it: run `neoctl'
+                  ' set keep-history all` until the migration is complete' % destination.name,
+                  file=sys.stderr)
         stop.listen()           # before this, there is nothing to be ended in good order
         migration = Migration(source, destination, progress, stop,
                               to_check=not (options.no_check or options.verify))

@@ -2,6 +2,7 @@
 import json
 import os
 from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,6 +13,8 @@ from transaction import TransactionManager
 from ZODB.blob import Blob
 from ZODB.POSException import POSKeyError, ReadConflictError
 from ZODB.utils import u64
+
+from neo.protocol.packets import SetPolicy
 
 from ..daemons import Cluster, wait_for
 from .test_truncate import on_a_terminal
@@ -100,7 +103,7 @@ def test_a_pack_that_is_to_spare_more_than_the_history_keeps_garbage(
             page = connection.root()['page'] = PersistentMapping()
         with db.transaction() as connection:
             del connection.root()['page']
-        assert not cluster.ctl('set', 'keep-history', '0')[1]
+        cluster.ask(SetPolicy('keep-history', 0))
         wait_for(lambda: cluster.describe().table.last_pack.tid == u64(db.lastTransaction()),
                  'a pack')
         db.pack(days=7)
@@ -108,3 +111,13 @@ def test_a_pack_that_is_to_spare_more_than_the_history_keeps_garbage(
         db.pack()
         with pytest.raises(POSKeyError):
             db.storage.load(page._p_oid)
+
+
+def test_a_migration_warns_that_its_copy_will_be_packed(tmp_path: Path) -> None:
+    ZODB.DB(source := str(tmp_path / 'Data.fs')).close()
+    with Cluster(admin=True) as cluster:
+        cluster.wait_state('RUNNING')
+        cluster.ask(SetPolicy('keep-history', 0))
+        process = cluster.process('migrate', 'neo.scripts.neomigrate', '-s', source,
+                                  '-d', cluster.masters, '-c', cluster.name)
+        assert not process.wait() and 'set keep-history all' in process.log()
