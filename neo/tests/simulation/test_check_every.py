@@ -262,6 +262,17 @@ def test_only_the_partition_that_differs_is_narrowed_down() -> None:
     assert sim.world.counts['Digest'] == 3
 
 
+def test_the_log_says_how_two_copies_differ() -> None:
+    lines: list[str] = []
+    sim = cluster(storages=2, replicas=1, show=lines.append)
+    plant(sim, 'S2', 5, sim.tids[2])
+    plant(sim, 'S1', 6, sim.tids[3], another(6, sim.tids[3]))
+    one_pass(sim)
+    logged = '\n'.join([line for line in lines if 'logs: ' in line and 'first difference' in line])
+    assert 'S2 lacks object 0x5 of transaction 0x%016x' % sim.tids[2] in logged
+    assert 'the contents of object 0x6 of transaction' in logged
+
+
 def test_a_storage_of_the_previous_release_is_compared_too() -> None:
     sim = cluster(older='S3')
     assert sim.primary().members.storages['S3'].version == NEO_2_1

@@ -1,4 +1,5 @@
 """The comparison of one partition, in ranges that end at each corrupt record."""
+import logging
 from collections.abc import Callable
 
 from ....cluster.node import Node, Peer
@@ -159,9 +160,10 @@ class RepairingComparison(Comparison):
     the rest to the operator.  So it never takes a copy, or any record, away."""
 
     _outvoted: int | None = None        # entries in the range that are left to fetch
+    _explained = False                  # the log names a difference between the copies
 
     def _needs_entries(self) -> bool:
-        return super()._needs_entries() or len(self.peers) > 2 and not any(
+        return super()._needs_entries() or (len(self.peers) > 2 or not self._explained) and not any(
             it.broken for it in self._answers.values()) and self._can_list()
 
     def _judge(self, entries: Entries | None) -> None:
@@ -172,7 +174,7 @@ class RepairingComparison(Comparison):
                 return
             self.broken |= corrupt
         elif len({it.digest for it in self._answers.values()}) > 1:
-            if entries is not None:
+            if entries is not None and len(self.peers) > 2:
                 self._fetch(entries.outvoted(self._origins()))
             # Also without a fetch: a storage may be about to finish a pack after a repair.
             if (self._outvoted or not (self.unclear or self.broken)) and self._waits():
@@ -181,6 +183,10 @@ class RepairingComparison(Comparison):
             corrupt = {id for id, peer in self.peers.items() if self.task.row in peer.data.lacks}
             self.broken |= corrupt
             self.unclear |= not corrupt or self.task.by_policy
+            if self.unclear and entries is not None and not self._explained:
+                self._explained = True
+                self._node.log('partition %d: the first difference between its copies: %s',
+                               self.task.row, entries.differences(), level=logging.ERROR)
         self._outvoted = None
         self._advance()
 

@@ -1,6 +1,7 @@
 """A short range of one partition whose copies differ, compared entry by entry."""
 from collections.abc import Callable, Collection
 
+from ....cluster.ids import tid_text
 from ....cluster.node import Peer
 from ....protocol.checksum import checksum
 from ....protocol.limits import FOUND_AT_ONCE
@@ -66,6 +67,18 @@ class Entries:
             id: Digest.Answer(checksum(b''.join(it.values())), len(it), False, self._packet.stop)
             for id, it in self._found.items() if UNKNOWN not in it.values()}
 
+    def differences(self) -> str:
+        """Describe how the copies differ in this range, so that the operator can choose one."""
+        found, places = self._found, self._places()
+        texts = []
+        for id, entries in found.items():
+            if missing := [place for place in places if place not in entries]:
+                texts.append('%s lacks %s' % (id, _places_text(missing)))
+        if unequal := [place for place in places
+                       if len({it[place] for it in found.values() if place in it}) > 1]:
+            texts.append('the contents of %s differ' % _places_text(unequal))
+        return '; '.join(texts)
+
     def outvoted(self, origins: Origins) -> dict[str, list[Place]]:
         """Return, by storage, the entries that most independent copies agree on and it does not
         have.  An entry that most copies lack is not among them: it may be the last of its kind."""
@@ -78,3 +91,10 @@ class Entries:
                 for id in sorted(wrong):
                     places.setdefault(id, []).append(place)
         return places
+
+
+def _places_text(places: list[Place]) -> str:
+    tid, oid = places[0]
+    first = 'the metadata' if oid is None else 'object %#x' % oid
+    return '%s of transaction %s%s' % (first, tid_text(tid),
+                                       ', and %d more' % (len(places) - 1) * (len(places) > 1))
