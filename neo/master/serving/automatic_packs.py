@@ -189,10 +189,10 @@ class AutomaticPacks:
         if table.packed:
             figures.append(Figure('history_seconds', None, max(0, min(
                 MAX_ID, int(self._holds.now() - time_of(table.packed))))))
-        return PolicyStatus(KEEP_HISTORY, '%s; %s' % (text, self._next_step()),
+        return PolicyStatus(KEEP_HISTORY, '%s; %s' % (text, self._next_step(kept)),
                             self._limited.problem(kept), tuple(figures))
 
-    def _next_step(self) -> str:
+    def _next_step(self, kept: int) -> str:
         if not self._packing.is_over():
             return 'a pack is running'
         if self._transactions.last_told <= self._tables.in_force.packed:
@@ -201,7 +201,10 @@ class AutomaticPacks:
             return 'the next pack waits for ' + waits_for
         if self._holding is not None:
             return self._limited.describe(self._holding)
-        return 'the next pack is due within ' + duration(max(1, self._due_at - self._node.now))
+        expiry = time_of(self._tables.in_force.packed) + kept - self._holds.now() if (
+            self._tables.in_force.packed) else 0
+        return 'the next pack is due within ' + duration(
+            max(1, self._due_at - self._node.now, expiry))
 
     def plan(self, kept: int) -> PlanHistory.Answer:
         wanted = self.wanted(kept)

@@ -1,5 +1,6 @@
 """`neoctl set keep-history`: the preview of what would be lost, and the confirmation."""
 import json
+import sys
 import time
 from argparse import Namespace
 from collections.abc import Callable
@@ -81,17 +82,24 @@ def _is_shorter(description: DescribeCluster.Answer, seconds: int | None) -> boo
 
 def is_meant(options: Namespace, ask: Ask, tls: dict[str, Any]) -> bool:
     """Return whether to change the setting.  Raises Nothing if the operator declines."""
-    if not options.dry_run and (options.yes or not is_terminal()):
-        return True
     from .truncation import COUNTED
-    loss = Loss(ask, ask(DescribeCluster()), options, tls, None if options.dry_run else COUNTED)
+    as_json = getattr(options, 'json', False)
+    asks = not options.yes and is_terminal()
+    description = ask(DescribeCluster())
+    try:
+        loss = Loss(ask, description, options, tls, None if options.dry_run else COUNTED)
+    except NoAnswer as error:
+        if asks or options.dry_run:
+            raise
+        print('Cannot show what will be lost: %s' % error, file=sys.stderr)
+        return True
     if options.dry_run:
-        print(json.dumps(loss.data()) if getattr(options, 'json', False)
-              else '\n'.join(loss.lines()))
+        print(json.dumps(loss.data()) if as_json else '\n'.join(loss.lines()))
         return False
     if loss.is_shorter:
-        print('\n'.join(['%s%s.' % (line[0].upper(), line[1:]) for line in loss.lines()]))
-        if not confirmed('Set keep-history to %s?' % POLICY.text(options.seconds)):
+        print('\n'.join(['%s%s.' % (line[0].upper(), line[1:]) for line in loss.lines()]),
+              file=sys.stderr if as_json else sys.stdout)
+        if asks and not confirmed('Set keep-history to %s?' % POLICY.text(options.seconds)):
             raise Nothing('nothing was changed')
     return True
 

@@ -71,7 +71,8 @@ def test_a_history_free_site() -> None:
         status, said = on_a_terminal(cluster, b'no\n', 'set', 'keep-history', '0')
         assert status and '6 transactions, up to' in said and 'nothing was changed' in said
         assert cluster.describe().table.policies.keep_history is None
-        assert not cluster.ctl('set', 'keep-history', '0')[1]
+        said, status = cluster.ctl('set', 'keep-history', '0')
+        assert not status and 'could no longer be undone' in said
         wait_for(lambda: cluster.describe().table.last_pack.tid == u64(held), 'a pack')
 
         slow.cacheMinimize()
