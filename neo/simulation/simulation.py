@@ -161,8 +161,8 @@ class Simulation:
     def _storage(self, machine, rnd):
         return self.nodes['storage'](rnd, machine.disk.opened(), CLUSTER,
                                      self.masters_given(machine),
-                                     machine.address, machine.name, self.amounts,
-                                     topology=machine.topology)
+                                     machine.address, machine.name, self.amounts, 0,
+                                     machine.topology)
 
     def _admin(self, machine, rnd):
         return self.nodes['admin'](rnd, CLUSTER, self.masters_given(machine), machine.address,

@@ -210,7 +210,8 @@ def any_value(rnd, type):
         return tuple(any_value(rnd, type.detail) for _ in range(rnd.choice([0, 0, 1, 1, 2])))
     if type.kind == 'Struct':
         return tuple(any_value(rnd, field) for field in type.detail.FIELDS.values())
-    return {'Checksum': checksum(b'data'), 'Data': b'data', 'Bytes': b'x'}.get(type.name, ' ')
+    return {'Checksum': checksum(b'data'), 'Data': b'data', 'Uuid': bytes(16)}.get(
+        type.name, b'x' if type.kind == 'bytes' else ' ')
 
 
 def any_packet(rnd):
