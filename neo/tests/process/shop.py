@@ -6,6 +6,7 @@ from threading import Event, Thread
 from typing import Any
 
 from persistent.mapping import PersistentMapping
+from transaction import TransactionManager
 from transaction.interfaces import TransientError
 from ZODB.blob import Blob
 
@@ -54,12 +55,16 @@ class Shop(Thread):
 
     def run(self) -> None:
         while not self.stopped.wait(.05):
+            connection = self.db.open(manager := TransactionManager())
             try:
-                with self.db.transaction() as connection:
-                    number = sell(connection)
+                number = sell(connection)
+                manager.commit()
                 self.sold = number
             except Exception as error:
                 self.errors.append(error)
+            finally:        # `db.transaction()` would leave it open after a failed commit
+                manager.abort()
+                connection.close()
 
     def check(self) -> None:
         for error in self.errors:
