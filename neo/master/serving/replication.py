@@ -64,6 +64,9 @@ class Replication:
         self._ready: dict[tuple[int, str], None] = {}       # caught up, and not in a table yet
         self._progress: dict[Peer, tuple[FillProgress, float]] = {}     # with the start time
         self._moved: dict[Peer, float] = {}     # when it last got new partitions, or progressed
+        # Partitions that a pack has reset.  They are not new: a storage that is stuck, as with a
+        # full disk, must not hold up each further pack.
+        self._reset: dict[Peer, set[int]] = {}
 
     # -- storages -----------------------------------------------------------------------------
     def came(self, peer: Peer) -> None:
@@ -81,6 +84,7 @@ class Replication:
         self._late.pop(peer, None)
         self._progress.pop(peer, None)
         self._moved.pop(peer, None)
+        self._reset.pop(peer, None)
         for cell in [cell for cell in self._ready if cell[1] == peer.id]:
             del self._ready[cell]
 
@@ -93,7 +97,8 @@ class Replication:
         if former.last_pack != self._table.last_pack:
             # A storage whose source has packed needs everything up to the pack from that source.
             self._ready.clear()
-            for cells in self._cells.values():
+            for peer, cells in self._cells.items():
+                self._reset.setdefault(peer, set()).update(cells)
                 cells.clear()
         until = self._node.now + ROUTING_GRACE
         for storage, rows in self._table.out_of_date.items():
@@ -133,12 +138,13 @@ class Replication:
         if not peer.data.holds(self._tables.in_force):
             return
         self._drop(peer, self._tables.in_force)
-        cells = self._cells[peer]
+        cells, reset = self._cells[peer], self._reset.pop(peer, ())
         for row in self._tables.in_force.out_of_date.get(peer.id, ()):
             if row not in cells:
                 # No transaction that already has its tid was written to this cell.
                 cells[row] = Cell(self._transactions.last_in_finish)
-                self._moved[peer] = self._node.now
+                if row not in reset:
+                    self._moved[peer] = self._node.now
         self._order(peer)
 
     # -- requests -------------------------------------------------------------------------------

@@ -9,14 +9,14 @@ from neo.client.core.holds import Snapshot
 from neo.client.exception import RequestRefused
 from neo.cluster import summary
 from neo.cluster.ids import time_of
-from neo.protocol.limits import AMOUNTS, HoldLimits, PackCadence
+from neo.protocol.limits import AMOUNTS, FILL_STUCK, HoldLimits, PackCadence
 from neo.protocol.packets import DescribeCluster, PlanHistory, ReleaseHold, SetPolicy, Truncate
 from neo.protocol.types import MAX_TID, HoldKind
 from neo.protocol.versions import NEO_2_0, NEO_2_1
 from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, STOP, TwoSites
 
-from .clusters import Neoctl
+from .clusters import Neoctl, disk
 
 HOLDS = HoldLimits(snapshot=40, backup=80, standby=60, storage=40, older_client=20, reconnect=10)
 SHORT = AMOUNTS._replace(holds=HOLDS, packs=PackCadence(shortest=3, least=10_000))
@@ -297,3 +297,18 @@ def test_a_standby_holds_its_upstream_while_the_line_is_cut() -> None:
         sites.run_for(5)
         for primary in sites.a.sim.primary(), sites.b.sim.primary():
             assert primary.tables.in_force.packed == fork < primary.serving.transactions.last_told
+
+
+def test_a_full_storage_delays_only_the_first_pack() -> None:
+    """It cannot catch up, and may need the space that packs free."""
+    site = Site().begin()
+    disk(site, 'S2').full = True
+    site.write()
+    assert site.primary().tables.in_force.out_of_date
+    site.run_for(FILL_STUCK)
+    for _ in range(3):
+        tid = site.write()
+        assert site.packed(8) == tid
+    disk(site, 'S2').full = False
+    assert site.run_for(60, lambda: not site.primary().tables.in_force.out_of_date)
+    assert not site.judge()
