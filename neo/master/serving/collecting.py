@@ -161,6 +161,9 @@ class Collecting:
             return 'a restore is unfinished'
         if now < self._importing or self._holds.has_importers():
             return 'an import or a restore is running, or has just ended'
+        if standby := self._holds.unheard_standby():
+            # It may have been promoted: after a collection, this cluster could not follow it.
+            return standby + ' has not reported since the primary changed'
         if self._packers:
             return '%s is packing' % next(iter(self._packers)).id
         return '' if table.packed else 'no history has expired yet'

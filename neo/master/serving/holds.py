@@ -63,6 +63,7 @@ class Holds:
         numbers = notes.get(NOTE)[:3 * MAX_STANDBYS]
         self._standbys = {key: Progress(tid, min(time, self.now())) for key, tid, time in zip(
             numbers[::3], numbers[1::3], numbers[2::3])}
+        self._unheard = set(self._standbys)             # in this term
         self._noted = 0.0
         self._away: list[Hold] = []     # ordered by `until` and by tid
         if transactions.last_told:
@@ -87,6 +88,13 @@ class Holds:
               for peer, it in self._running.items()],
             *[hold('standby %08x' % key, *it, limits.standby)
               for key, it in self._standbys.items() if key != upstream]]
+
+    def unheard_standby(self) -> str:
+        """Return a standby that still holds packs back but has not reported in this term, or ''."""
+        kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
+        return min(['standby %08x' % key for key, it in self._standbys.items()
+                    if key in self._unheard and self.now() < it.time + kept + self._limits.standby],
+                   default='')
 
     def _last_backup(self) -> Backup | None:
         last = self._backups.last
@@ -228,6 +236,7 @@ class Holds:
 
     def _hold_for_standby(self, key: int, tid: int | None) -> None:
         before, now = self._standbys.get(key), self.now()
+        self._unheard.discard(key)
         if tid is None:
             self._standbys.pop(key, None)
         else:

@@ -103,6 +103,26 @@ def test_garbage_goes_after_the_grace_period(scene: Scene) -> None:
     assert not scene.left() and not scene.status().problem
 
 
+def test_a_new_primary_collects_nothing_until_the_standby_reports(scene: Scene) -> None:
+    """The standby may have been promoted.  A collection here would then prevent a failback."""
+    def report() -> Generator[Any, Any, Any]:
+        client = sim.applications['C1'].client
+        yield client.hold_history(HoldKind.STANDBY, client.last_tid, 7)
+        client.holds.standing.clear()
+    sim = scene.sim
+    scene.collect_every()
+    scene.do(report())
+    sim.run_for(5)
+    sim.amounts = sim.amounts._replace(holds=sim.amounts.holds._replace(standby=10 * GRACE))
+    sim.kill('M1')
+    sim.restart('M1')
+    sim.run_for(3 * GRACE)
+    assert scene.left() == LENGTH
+    assert 'a collection is due, but standby 00000007 has not reported' in scene.status().text
+    scene.do(report())
+    assert sim.run_for(2 * GRACE, lambda: not scene.left())
+
+
 def test_no_worker_starts_while_there_is_nothing_to_do(scene: Scene) -> None:
     runs = len(scene.workers.results)
     scene.sim.wait(scene.sim.commit('C1', o900=1))
