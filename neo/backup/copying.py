@@ -52,6 +52,8 @@ class Copying:
         self.copied = self.written = 0
         self._pace = Pace(share)
         self._has_begun = False
+        # A directory that is used only once must not hold packs back for days.
+        self._key = directory.key_of_hold if directory.branches else 0
         # The full backup that this process has begun: its number, and the oids that it has.
         self._announced: set[str] = set()
         self._stored: tuple[int, Oids] = 0, Oids()
@@ -166,7 +168,7 @@ class Copying:
         """Write the next file.  Return whether it completes the backup."""
         if self._stop():
             raise Interrupted
-        self.source.hold(min(tip.after, (self.unfinished(state) or tip).after))
+        self.source.hold(min(tip.after, (self.unfinished(state) or tip).after), self._key)
         if tip.complete and tip.after == state.last and self._has_settings(tip):
             return True
         if not tip.after:

@@ -1,6 +1,7 @@
 """A backup directory: its files, and the locks for reading, adding and removing them."""
 import fcntl
 import os
+import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
@@ -12,7 +13,7 @@ from .errors import BackupError, Damaged
 from .files import (DISCARDED, UNFINISHED, Extent, Name, Summary, Writer, read_entries,
                     read_frames, read_summary)
 
-LOCK = 'lock'                   # a file
+LOCK = 'lock'                   # a file; it contains a random token
 
 
 class Directory:
@@ -24,6 +25,7 @@ class Directory:
         self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
         self.extents: set[Extent] = set()
+        self.key_of_hold = 0            # by which the cluster knows it; set by `writing`
         self._stamps: dict[Name, tuple[int, int] | None] = {}   # mtime and size at load
         self._branches: list[Branch] | None = None
 
@@ -44,7 +46,8 @@ class Directory:
         path = Path(self.path).absolute()
         new = [it for it in (path, *path.parents) if not os.path.lexists(it)]
         make_directories(self.path)
-        with self.alone():
+        with self.alone() as lock:
+            self.key_of_hold = _key_of_hold(lock, self.path)
             for name in os.listdir(self.path):
                 if name.startswith(UNFINISHED):
                     os.remove(os.path.join(self.path, name))
@@ -61,16 +64,17 @@ class Directory:
                 raise
 
     @contextmanager
-    def alone(self) -> Iterator[None]:
-        """Prevent other processes from adding files."""
+    def alone(self) -> Iterator[int]:
+        """Prevent other processes from adding files, and yield the descriptor of the lock."""
         with ExitStack() as stack:
             try:
-                stack.enter_context(_locked(os.path.join(self.path, LOCK), os.O_RDWR | os.O_CREAT,
-                                            fcntl.LOCK_EX | fcntl.LOCK_NB))
+                lock = stack.enter_context(_locked(
+                    os.path.join(self.path, LOCK), os.O_RDWR | os.O_CREAT,
+                    fcntl.LOCK_EX | fcntl.LOCK_NB))
             except BlockingIOError:
                 raise BackupError('another neobackup is using %s: stop it, or let it finish'
                                   % self.path)
-            yield
+            yield lock
 
     # -- contents -----------------------------------------------------------------------------
     def refresh(self) -> None:
@@ -210,11 +214,19 @@ class Directory:
         return False
 
 
+def _key_of_hold(lock: int, path: str) -> int:
+    """Return a number that differs from that of a copy, and of the same path on another host."""
+    with suppress(OSError):             # a full disk must not keep the chores from making room
+        if not os.pread(lock, 1, 0):
+            os.pwrite(lock, os.urandom(8).hex().encode(), 0)
+    return zlib.crc32(os.pread(lock, 16, 0) + os.fsencode(os.path.realpath(path))) or 1
+
+
 @contextmanager
-def _locked(path: str, flags: int, how: int) -> Iterator[None]:
+def _locked(path: str, flags: int, how: int) -> Iterator[int]:
     file = os.open(path, flags, 0o666)
     try:
         fcntl.flock(file, how)
-        yield
+        yield file
     finally:
         os.close(file)

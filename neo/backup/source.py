@@ -54,7 +54,7 @@ class Source:
         self.name, self.storage = name, storage
         self._access, self._history = storage._access, storage._history
         self.facts = ClusterFacts(storage)
-        self._held: int | None = None
+        self._held: tuple[int, int] | None = None
 
     @property
     def heard(self) -> int:
@@ -71,11 +71,12 @@ class Source:
             if state.past == past:
                 return state
 
-    def hold(self, tid: int) -> None:
-        """Keep automatic packs from passing `tid` while this client is connected."""
-        if tid != self._held:
-            self._access.run(Client.hold_history, HoldKind.BACKUP, tid)
-            self._held = tid
+    def hold(self, tid: int, key: int = 0) -> None:
+        """Keep automatic packs from passing `tid` while this client is connected.  With the `key`
+        of a directory, the backups that it reports keep holding after others have been made."""
+        if (tid, key) != self._held:
+            self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key)
+            self._held = tid, key
 
     def metadata(self, tid: int) -> StoredMetadata | None:
         """Return the metadata of a transaction, or None: see `State.pruned`."""

@@ -450,8 +450,9 @@ def _add_changes(commands, add):
                      ' "2026-12-31 14:30" (UTC), "2026-12-31 14:30 +01:00"; 0x0 removes everything')
     sub = add(commands, 'release', _release, 'let automatic packs pass a backup or a standby that'
               ' is no longer used')
-    sub.add_argument('holder', type=node, metavar='backup|STANDBY',
-                     help='`backup`, or the 8 digits by which the summary names a standby')
+    sub.add_argument('holder', type=node, metavar='backup|KEY',
+                     help='`backup`, or the 8 digits by which the summary names a backup directory'
+                          ' or a standby')
     add(commands, 'shrink', _shrink, 'return unused space of the databases to the file systems,'
         ' in the background. Useful after a pack')
     sub = add(commands, 'kill', _kill, 'stop a storage or an admin node, or disconnect a client to'

@@ -58,8 +58,9 @@ def report_backup(master: 'Master', peer: Peer, packet: ReportBackup, request_id
     last = master.serving.transactions.last_told
     if packet.tid > last:
         raise refused('the backup ends after the last transaction, %s', tid_text(last))
-    master.backups.report(peer, request_id,
-                          Backup(packet.tid, max(0.0, float(master.now - packet.age))))
+    backup = Backup(packet.tid, max(0.0, float(master.now - packet.age)))
+    master.backups.report(peer, request_id, backup)
+    master.serving.holds.backed_up(peer, backup)
 
 
 @handles(BackupKept, sender=NodeKind.STORAGE)

@@ -365,7 +365,7 @@ INVALIDATIONS_HELD = 10_000     # transactions plus oids; more are sent at once
 
 
 # -- automatic packs ----------------------------------------------------------------------------
-MAX_STANDBYS = 32           # for which the history is held
+MAX_STANDBYS = 32           # for which the history is held, and as many backup directories
 
 
 class HoldLimits(NamedTuple):

@@ -1300,10 +1300,11 @@ class HoldHistory:
     """Keep automatic packs from removing what is needed to read the database as of `tid` or later;
     None ends the hold.  A SNAPSHOT hold lasts until the sender's next answer to `OldestSnapshot`;
     ending it says that the sender is closing.  A STANDBY hold outlasts the connection and the term.
+    So does a BACKUP hold with a key, at the tid of the sender's `ReportBackup`.
     An IMPORT hold stops automatic packs.  Read-only clients may send all kinds but IMPORT."""
     kind: HoldKindType
     tid: Optional(Tid)
-    key: Count                      # tells standbys apart; otherwise 0
+    key: Count                      # tells standbys, or backup directories, apart; otherwise 0
 
     class Answer:
         pass
@@ -1344,8 +1345,8 @@ class PlanHistory:
 
 @request(code=284, route='ctl -> admin, admin -> master', since=3)
 class ReleaseHold:
-    """End the hold of the last backup, or of a standby, until that reports again."""
-    holder: Name                    # `backup`, or the key of a standby as 8 hexadecimal digits
+    """End the hold of the last backup, a backup directory or a standby, until it reports again."""
+    holder: Name                    # `backup`, or a key as 8 hexadecimal digits
 
     class Answer:
         message: Text

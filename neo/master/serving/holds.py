@@ -22,13 +22,12 @@ from ..members import Members
 from ..notes import Notes
 from ..status import SERVING
 from ..tables import Tables
+from .remembered_copies import Progress, RememberedCopies
 from .tids import Clock, Transactions
 
 if TYPE_CHECKING:
     from ..node import Master
 
-NOTE = 'standbys'               # key, tid and time of each
-NOTE_EVERY = 60.0               # seconds; an older note holds more
 RELEASED = 'released backup'    # note: its tid and time
 AWAY = 16                       # holds of disconnected clients that are kept apart
 
@@ -42,12 +41,6 @@ class Hold(NamedTuple):
     limit: float = 0.0
 
 
-class Progress(NamedTuple):
-    """A copy has everything up to `tid`; it last advanced, or lacked nothing, at `time`."""
-    tid: int
-    time: float
-
-
 class Holds:
     """The holds of one term."""
 
@@ -59,12 +52,11 @@ class Holds:
         self._snapshots: dict[Peer, Hold] = {}
         self._asked: dict[Peer, float] = {}             # since when each owes an answer
         self._running: dict[Peer, Progress] = {}        # backups and exports
+        self._writing_to: dict[Peer, int] = {}          # the keys of their directories
         self._importers: dict[Peer, None] = {}
-        numbers = notes.get(NOTE)[:3 * MAX_STANDBYS]
-        self._standbys = {key: Progress(tid, min(time, self.now())) for key, tid, time in zip(
-            numbers[::3], numbers[1::3], numbers[2::3])}
-        self._unheard = set(self._standbys)             # in this term
-        self._noted = 0.0
+        self._standbys = RememberedCopies(notes, 'standbys', limits.standby, self.now())
+        self._directories = RememberedCopies(notes, 'directories', limits.backup, self.now())
+        self._unheard = set(self._standbys.by_key)      # in this term
         self._away: list[Hold] = []     # ordered by `until` and by tid
         if transactions.last_told:
             self._leave('clients that may still reconnect', 0)
@@ -84,15 +76,17 @@ class Holds:
             return Hold(holder, tid, time + kept + limit, limit)
         return [
             *([hold('the last backup', last.tid, last.time, limits.backup)] if last else []),
+            *[hold('backup directory %08x' % key, *it, limits.backup)
+              for key, it in self._directories.by_key.items() if not last or it.tid != last.tid],
             *[hold('the backup or export by ' + self._members.describe(peer.id), *it, limits.backup)
               for peer, it in self._running.items()],
             *[hold('standby %08x' % key, *it, limits.standby)
-              for key, it in self._standbys.items() if key != upstream]]
+              for key, it in self._standbys.by_key.items() if key != upstream]]
 
     def unheard_standby(self) -> str:
         """Return a standby that still holds packs back but has not reported in this term, or ''."""
         kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
-        return min(['standby %08x' % key for key, it in self._standbys.items()
+        return min(['standby %08x' % key for key, it in self._standbys.by_key.items()
                     if key in self._unheard and self.now() < it.time + kept + self._limits.standby],
                    default='')
 
@@ -177,6 +171,7 @@ class Holds:
         self._snapshots.pop(peer, None)
         self._asked.pop(peer, None)
         self._importers.pop(peer, None)
+        self._writing_to.pop(peer, None)
 
     def promoted(self, upstream: bytes, last: int) -> None:
         """The former upstream cluster may return as a standby, with everything up to `last`."""
@@ -211,21 +206,34 @@ class Holds:
             (self._running if packet.kind == HoldKind.BACKUP else self._importers).pop(peer, None)
         elif packet.kind == HoldKind.BACKUP:
             self._running[peer] = self._advanced(self._running.get(peer), tid)
+            self._writing_to[peer] = packet.key
         elif peer.role == READER:
             raise Refused(ErrorCode.READ_ONLY, "this client's certificate is read-only")
         else:
             self._importers[peer] = None
 
+    def backed_up(self, peer: Peer, backup: Backup) -> None:
+        """Hold the history for the directory in which this client has completed a backup."""
+        key = self._writing_to.get(peer)
+        if key:     # beyond the limit, it only counts as the last backup
+            self._directories.put(key, Progress(backup.tid, min(backup.time, self.now())))
+
     def release(self, holder: str) -> str:
         """End the hold of a retired copy, and return its description.  Raises Refused."""
-        last, standbys = self._last_backup(), {'%08x' % key: key for key in self._standbys}
+        last, directories = self._last_backup(), self._directories
         if holder == 'backup' and last:
             self._notes.put(RELEASED, last.tid, int(last.time))
+            for key in [key for key, it in directories.by_key.items() if it.tid == last.tid]:
+                directories.remove(key)
             return 'the last backup'
-        if holder in standbys:
-            self._hold_for_standby(standbys[holder], None)
-            return 'standby ' + holder
-        known = ['backup'] * bool(last) + sorted(standbys)
+        named = {'%08x' % key: (kind, copies, key) for kind, copies in (
+            ('backup directory ', directories), ('standby ', self._standbys))
+            for key in copies.by_key}
+        if holder in named:
+            kind, copies, key = named[holder]
+            copies.remove(key)
+            return kind + holder
+        known = ['backup'] * bool(last) + sorted(named)
         raise refused('%s', 'there is no such hold: use one of ' + ', '.join(known) if known
                       else 'there is no hold of a backup or a standby')
 
@@ -235,24 +243,12 @@ class Holds:
         return Progress(tid, self.now())
 
     def _hold_for_standby(self, key: int, tid: int | None) -> None:
-        before, now = self._standbys.get(key), self.now()
         self._unheard.discard(key)
         if tid is None:
-            self._standbys.pop(key, None)
-        else:
-            if before is None and len(self._standbys) >= MAX_STANDBYS:
-                oldest = min(self._standbys, key=lambda key: self._standbys[key].time)
-                if now - self._standbys[oldest].time < self._limits.standby:
-                    raise refused('the history is already held for %d standbys, which is the limit',
-                                  MAX_STANDBYS)
-                del self._standbys[oldest]
-            self._standbys[key] = self._advanced(before, tid)
-        # Only the time changes in an idle cluster.
-        every = NOTE_EVERY if tid not in self._notes.get(NOTE) else self._limits.standby / 100
-        if before is None or tid is None or tid < before.tid or now - self._noted >= every:
-            self._noted = now
-            self._notes.put(NOTE, *[number for key, it in self._standbys.items()
-                                    for number in (key, it.tid, int(it.time))])
+            self._standbys.remove(key)
+        elif not self._standbys.put(key, self._advanced(self._standbys.by_key.get(key), tid)):
+            raise refused('the history is already held for %d standbys, which is the limit',
+                          MAX_STANDBYS)
 
 
 class Asking(Gathering):

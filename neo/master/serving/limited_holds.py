@@ -8,7 +8,8 @@ from ...protocol.limits import HoldLimits
 from ..members import Members
 from ..notes import Notes
 from ..tables import Tables
-from .holds import Hold, Holds, Progress
+from .holds import Hold, Holds
+from .remembered_copies import Progress
 from .tids import Clock
 
 NOTICE = 3600.0                 # seconds between a warning and its limit, at least

@@ -86,6 +86,19 @@ def test_a_backup_continues_from_a_pruned_transaction(site: Site) -> None:
     assert copies(site) == {'0001'} and site.restored() == site.contents()
 
 
+def test_each_directory_that_is_used_again_holds_for_itself(site: Site) -> None:
+    site.commit({0: b'root 1', 1: b'deleted'})
+    for _ in range(2):
+        site.back_up()
+    held = site.commit({0: b'root', 1: None})
+    site.commit({0: b'root'})
+    succeeds(site.directory / 'elsewhere', *address(site.cluster))
+    site.pack()
+    assert held in tids(site)
+    site.back_up()
+    assert copies(site) == {'0001'} and site.restored() == site.contents()
+
+
 def test_an_overtaken_backup_starts_a_full_backup(site: Site) -> None:
     first = site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
     site.back_up()

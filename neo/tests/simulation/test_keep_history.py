@@ -187,6 +187,21 @@ def test_the_operator_releases_a_retired_backup_and_standby() -> None:
     assert site.packed(10) == last
 
 
+def test_each_backup_directory_holds_until_it_is_released() -> None:
+    site = Site(amounts=SHORT._replace(holds=HoldLimits(reconnect=1))).begin()
+    tids = [site.first]
+    for key in 1, 2, 3:
+        site.call('hold_history', HoldKind.BACKUP, tids[-1], key)
+        site.call('report_backup', tids[-1], 0)
+        tids.append(site.write())
+    site.kill('C2')
+    site.fail_over()
+    assert site.packed(10) == tids[0] and 'backup directory 00000001' in site.report()['status']
+    for holder, tid in zip(('00000001', '00000002', 'backup'), tids[1:]):
+        site.ctl.ask(ReleaseHold(holder))
+        assert site.packed(5) == tid
+
+
 def test_standbys_are_remembered_after_a_failover() -> None:
     site = Site().begin()
     site.call('hold_history', HoldKind.STANDBY, site.first, 1)
