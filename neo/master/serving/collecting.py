@@ -85,6 +85,9 @@ class Collecting:
             if not self.watches:
                 self._chunks = ChunkSchedule(self._limits, self._transactions.last)
             self.watches = policies.keep_history is not None
+        if self._tables.in_force.follows and self.watches and not self._garbage.is_unfinished:
+            self._garbage.is_unfinished = True      # a promotion may interrupt the upstream's run
+            self._garbage.note(self._node.now)
         if self._garbage.candidates and self._period() is None:
             self._garbage.candidates = self._garbage.spared = 0
             self._garbage.note(self._node.now)

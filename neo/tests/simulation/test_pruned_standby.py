@@ -162,6 +162,20 @@ def test_a_standby_starts_no_worker_until_it_is_promoted(sites: TwoSites) -> Non
     assert [(job.objects, job.candidates) for job in jobs] == [(True, 0)]
 
 
+def test_a_promoted_standby_completes_the_collection_of_its_upstream(sites: TwoSites) -> None:
+    """It may have copied the deletion of an object that was linked again, but not its return."""
+    jobs: list[Any] = []
+    admin = sites.b.world.machines['A1b'].process
+    admin.node.worker.is_available, admin.on_worker = True, jobs.append
+    sites.b.order(START)
+    sites.a.order(SetPolicy('keep-history', 7200))
+    sites.a.do(sites.a.pack(sites.a.tids[-1]))
+    sites.run_for(10)
+    sites.b.order(STOP)
+    sites.run_for(1)
+    assert [(job.objects, job.resumes) for job in jobs] == [(False, True)]
+
+
 def test_an_older_storage_keeps_policies_out_but_not_transactions() -> None:
     with closing(TwoSites(1, storages=1, replicas=0, masters=1, stateful=())) as sites:
         sites.b.order(START)
