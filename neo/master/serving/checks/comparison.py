@@ -198,8 +198,8 @@ class RepairingComparison(Comparison):
         for id, places in outvoted.items():
             if id not in self.mended:
                 self.mended.add(id)
-                self._node.log('check-every: partition %d on %s differs from most other copies:'
-                               ' fetching %d records from them', self.task.row, id, len(places))
+                self._node.log('partition %d on %s differs from most other copies: fetching %d'
+                               ' records from them', self.task.row, id, len(places))
             self._until = None
             self._node.send(self.peers[id], Outvoted(
                 tuple([RecordPosition(*it) for it in places[:OUTVOTED_AT_ONCE]])))
