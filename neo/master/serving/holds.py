@@ -84,11 +84,14 @@ class Holds:
               for key, it in self._standbys.by_key.items() if key != upstream]]
 
     def unheard_standby(self) -> str:
-        """Return a standby that still holds packs back but has not reported in this term, or ''."""
-        kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
+        """Return a standby that still holds packs back but has not reported in this term, or ''.
+        The former upstream counts only once it has replicated something from this cluster."""
+        table = self._tables.in_force
+        kept, upstream = POLICIES[KEEP_HISTORY].of(table.policies) or 0, table.upstream
+        former = upstream and (standby_key(upstream.cluster_id), upstream.whole)
         return min(['standby %08x' % key for key, it in self._standbys.by_key.items()
-                    if key in self._unheard and self.now() < it.time + kept + self._limits.standby],
-                   default='')
+                    if key in self._unheard and (key, it.tid) != former
+                    and self.now() < it.time + kept + self._limits.standby], default='')
 
     def _last_backup(self) -> Backup | None:
         last = self._backups.last
