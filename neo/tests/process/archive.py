@@ -11,7 +11,7 @@ from . import bank
 
 RECEIPT = 'receipt of transfer '        # in records that nobody reads again
 BLOB_EVERY = 10                 # transfers
-BLOB_SIZE = 300_000             # bytes: two chunks
+BLOB_SIZE, BLOB_CHUNKS = 300_000, 2
 THINK = .05                     # seconds between two transfers
 
 

@@ -21,7 +21,7 @@ from ...cluster.ids import time_of
 from ...cluster.partition_table import PartitionTable
 from ...cluster.summary import pack as pack_state
 from ...local.process import poll
-from ...protocol.types import NodeKind, NodeState
+from ...protocol.types import CHUNKS, NodeKind, NodeState
 from ...runtime.ask import NoAnswer
 from .. import hasty
 from ..daemons import Cluster
@@ -277,7 +277,20 @@ class UnattendedStress:
         cluster.kill(*cluster.master_daemons)       # so that no copy is marked as out of date
         cluster.terminate()
         check_copies(cluster)
+        self._check_chunks([tid for log in logs for number, tid in log
+                            if number % archive.BLOB_EVERY == 1])
         self._report()
+
+    def _check_chunks(self, writes: list[int]) -> None:
+        """Only the current blobs, and those of recent `writes`, may still have their contents."""
+        left = set()
+        for path in self.cluster.databases:
+            with closing(sqlite3.connect(path)) as database:
+                left.update(database.execute('SELECT DISTINCT oid FROM obj WHERE oid >= ?',
+                                             (CHUNKS,)))
+        recent = sum(time_of(tid) > time_of(max(writes)) - OLDEST for tid in writes)
+        assert len(left) <= archive.BLOB_CHUNKS * (bank.CLIENTS + recent), len(left)
+        self.say('%d of %d blob chunks are left' % (len(left), archive.BLOB_CHUNKS * len(writes)))
 
     def _backed_up(self) -> int:
         backup = self.cluster.describe().backup
@@ -302,7 +315,6 @@ class UnattendedStress:
                               'passes of check-every': 'the pass is complete'}.items():
             counts[name] = len(self._logged(pattern))
         counts['collected objects'] = sum(map(int, self._logged(r'(\d+) objects removed')))
-        counts['collected blob chunks'] = sum(map(int, self._logged(r'(\d+) unreferenced blob')))
         self.say(', '.join(['%d %s' % (count, name) for name, count in counts.items()]))
         self.say('nothing lost, all copies equal, no command sent; a lost storage was made up for'
                  ' within %.1f s' % self.longest)
