@@ -283,7 +283,7 @@ class UnattendedStress:
 
     def _check_chunks(self, writes: list[int]) -> None:
         """Only the current blobs, and those of recent `writes`, may still have their contents."""
-        left = set()
+        left: set[tuple[int]] = set()
         for path in self.cluster.databases:
             with closing(sqlite3.connect(path)) as database:
                 left.update(database.execute('SELECT DISTINCT oid FROM obj WHERE oid >= ?',
