@@ -23,6 +23,7 @@ from neo.local.process import poll
 PATIENCE = 3600             # seconds that no operation should take
 POLL = 0.1
 VISITS = 500                # commits that a pack leaves nothing of
+REWRITTEN = 100_000         # objects of the history-free site, at most
 Figures = dict[str, float]
 Rows = Iterator[tuple[str, Figures]]
 
@@ -113,7 +114,7 @@ def all_rows(kind: Any, options: Namespace) -> Rows:
         yield from Site(peer, options.maintenance).rows()
     if kind is ThreeStorages:           # another checkout may have no policies
         with kind(options.profiler) as peer:
-            yield from history_free.rows(peer, options.maintenance)
+            yield from history_free.rows(peer, min(options.maintenance, REWRITTEN))
 
 
 def maintenance(options: Namespace) -> None:
