@@ -50,7 +50,7 @@ class SqliteCompaction(SqlEngine):
             span = last - first + 1
             self._cursor = last if self._is_moving else last + (SAMPLE - 1) * span
             self._excess += min(SPARSE, span) - WASTEFUL
-            if self._is_moving and span >= SPARSE and self.free_space() > ROOM:
+            if self._is_moving and span >= SPARSE and self._has_room():
                 self._move_to_end(first, last)
 
     def _move_to_end(self, first: int, last: int) -> None:
@@ -60,3 +60,7 @@ class SqliteCompaction(SqlEngine):
         self._space.removed(len(rows))
         self._space.wrote(2 * sum([size or 0 for _, size in rows]))     # to the log and to the file
         self._write_many(sql.move_row, [(new, old) for new, (old, _) in enumerate(rows, top + 1)])
+
+    def _has_room(self) -> bool:
+        free = self.free_space()
+        return free is None or free > ROOM
