@@ -42,6 +42,13 @@ def filled(storage, count=10):
     return storage
 
 
+class FileSide(NEOSide):
+    """Retries as for a cluster, around a file."""
+
+    def _hold(self, kind: int, tid: int) -> None:
+        """Hold nothing: a file has no automatic packs."""
+
+
 class Cluster:
     """As the storage of a cluster takes imports: an error that it would be worth to try again
     after is taken for one of the cluster."""
@@ -62,7 +69,8 @@ class Cluster:
 def test_a_source_that_fails_is_no_success(destination, last):
     """… whatever kind of error it is: after it, the iterator of the source is at its end."""
     failing = StorageSide('source', filled(Failing(1, last)))
-    to = NEOSide('cluster', cast(Any, Cluster(destination)), lambda error: pytest.fail(str(error)))
+    to = FileSide('cluster', cast(Any, Cluster(destination)),
+                  lambda error: pytest.fail(str(error)))
     job = Migration(failing, to, silence(), batch=2)
     with pytest.raises(MigrationError, match="source cannot be read: the server is away"):
         job.run()
@@ -77,7 +85,7 @@ def test_a_source_that_fails_while_it_is_surveyed():
 def test_a_cluster_as_a_source_is_waited_for():
     """Each transaction once, however often it is lost."""
     storage, said = filled(Failing(1, b'5')), []
-    side = NEOSide('cluster', storage, lambda error: said.append(str(error)))
+    side = FileSide('cluster', storage, lambda error: said.append(str(error)))
     found = list(side.transactions())
     assert [past.description for past in found] == [b'%d' % n for n in range(10)]
     assert said == ['the server is away']
