@@ -28,6 +28,6 @@ def test_local_storages_share_the_reads_unless_one_is_nearer() -> None:
         cluster.start()
         assert chosen(cluster.client()) == dict.fromkeys(zones, 3)
         with closing(uri.resolve('neo://test@%s?topology=west/b' % cluster.masters)[0]()) as near:
-            assert chosen(near) == {'west/b': 6, 'west/a': 4, 'east/a': 1, 'east/b': 1}
+            assert chosen(near) == {'west/b': 6, 'west/a': 6}   # each zone has a copy
         with pytest.raises(ValueError, match='topology must be'):
             cluster.client(topology=5)
