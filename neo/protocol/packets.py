@@ -1261,7 +1261,7 @@ class DigestRows:
         next: RecordPosition
         read: Count                 # bytes
         size: Count                 # bytes; 0 unless it was requested
-        share: Part                 # of its time that the storage gives to background work
+        share: Part                 # of its time that it gives to background work now
 
 
 @request(code=271, route='master -> storage', since=3)

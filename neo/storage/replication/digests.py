@@ -79,7 +79,7 @@ def digest_rows(node: 'Storage', peer: Peer, packet: DigestRows, request_id: int
     node.answer(peer, request_id, DigestRows.Answer(
         tuple([RowDigest(row, (value % (1 << 128)).to_bytes(16)) for row, value in sums.items()]),
         corrupt, page.next, page.size, _size(node) if packet.measures else 0,
-        round(1000 * node.background_share)))
+        round(1000 * node.background_share) if node.has_active_clients() else 1000))
 
 
 @handles(ListEntries, sender=MASTER, phase=RUNNING)

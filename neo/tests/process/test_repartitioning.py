@@ -87,14 +87,16 @@ def undo(db: Any, id: Any) -> bytes:
 
 def history(cluster: Cluster) -> list[Any]:
     """Return all transactions, with their metadata, records and blobs.  A standby stores the data
-    of an undo that points into packed history, instead of the pointer."""
+    of an undo that points into packed history, instead of the pointer.  Emptied transactions are
+    left out: a backup or a standby may hold back their removal on one side."""
     with closing(cluster.client(read_only=True)) as storage:
         unpacked = {it.tid for it in storage.iterator() if it.status != 'p'}
-        return [(it.tid, it.status, it.user, it.description, it.extension, [
+        found = [(it.tid, it.status, it.user, it.description, it.extension, [
             (record.oid, record.data, record.data_txn in unpacked and record.data_txn,
              is_blob_record(record.data) and Path(
                  storage.loadBlob(record.oid, record.tid)).read_bytes()) for record in it])
             for it in storage.iterator()]
+    return [it for it in found if it[1] != 'p' or it[-1]]
 
 
 class Operator:

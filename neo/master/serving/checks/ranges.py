@@ -38,7 +38,7 @@ class Range:
         self.stop = end
         self.readings = {peer.id: Reading(start) for peer in rows}
         self.database_size = 0          # of all storages, if it was requested
-        self.share = 1.0                # the lowest `background-share`
+        self.share = 1.0                # the lowest `background-share` of a busy storage
         self._rounds = 0
 
     def ask(self, measures: bool = False) -> None:
