@@ -71,7 +71,7 @@ class CarelessStorage(Storage):
 
     def __init__(self, *args):
         super().__init__(*args)
-        self.transactions._compare = lambda txn, oid: txn.conflicts.discard(oid)
+        self.transactions._compare = lambda txn, oid: txn.conflicts.pop(oid, None)
 
 
 # -- serial checks are done, and not kept until the end -----------------------------------------
@@ -194,8 +194,10 @@ class ForgetfulOfTold(Storage):
         unlock = self.transactions.unlock
 
         def forget_rows(txn):
-            first, tid, _ = self.engine._locked[txn.ttid][-3:]
-            self.engine._locked[txn.ttid] = Unfinished(txn.ttid, first, tid, ())
+            engine = self.engine
+            locked = engine._locked if hasattr(engine, '_locked') else engine._locks.locked
+            first, tid, _ = locked[txn.ttid][-3:]
+            locked[txn.ttid] = Unfinished(txn.ttid, first, tid, ())
             unlock(txn)
         self.transactions.unlock = forget_rows
 
@@ -311,7 +313,7 @@ class Greedy(Client):
     def __init__(self, *args, **options):
         super().__init__(*args, **options)
         put = self.oids.put
-        self.oids.put = lambda first, count: put(first, count + 1)
+        self.oids.put = lambda first, count, *width: put(first, count + 1, *width)
 
 
 class Crossed(Client):
@@ -488,9 +490,9 @@ class FilledFromTheHighest(Storage):
 
 class HighestCells(Cells):
 
-    def table_committed(self, before, table, is_packed):
+    def table_committed(self, before, *args):
         node, former = self._node, set(self.complete)
-        super().table_committed(before, table, is_packed)
+        super().table_committed(before, *args)
         for row in self.complete.keys() - former:
             if before is not None and node.id in before.readable[row]:
                 self.complete[row] = node.engine.last_tid()
@@ -750,7 +752,8 @@ PRUNED = {'a transaction with a record is pruned'}
 # Seeds that have found those for which it takes many: they are tried first.  When the code changes,
 # it may take longer again.
 LIKELY = {
-    'a partition is withdrawn after the commit': 11,
+    'no base is compared': 2,
+    'a partition is withdrawn after the commit': 13,
     'a transaction with a record is pruned': 1,
     'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 1,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 3,
@@ -760,8 +763,8 @@ LIKELY = {
     'oids are not reserved': 2, 'a committed transaction is denied': 11,
     'recovery drops what is locked': 2, 'a client ignores invalidations': 2,
     'kept although a readable participant lacks it': 46,
-    'dropped because an outdated cell lacks it': 40, 'dropped on one storage only': 11,
-    'a restored disk is taken as it is': 21, 'unlock forgets told rows': 2,
+    'dropped because an outdated cell lacks it': 40, 'dropped on one storage only': 69,
+    'a restored disk is taken as it is': 21, 'unlock forgets told rows': 10,
     'votes of before a crash count': 19, 'a conflict names a wrong serial': 3,
     'a client gives way to nobody': 7, 'a read does not wait for a lock': 9,
     'what was spilled is lost': 6, 'tids are told in any order': 4, 'an oid is given twice': 6,
@@ -772,6 +775,6 @@ LIKELY = {
     'a table is in force by its new voters alone': 7, 'a table that was only sent is ignored': 23,
     'half of the voters elect': 11, 'settled before others are out of date': 6,
     'a deposed primary commits': 8, 'a late store of a gone client is taken': 3,
-    'a cache is kept as current over a reconnection': 11,
+    'a cache is kept as current over a reconnection': 71,
     'what was committed without a connection is not told': 6,
-    'what is told during a reconnection is lost': 11}
+    'what is told during a reconnection is lost': 28}

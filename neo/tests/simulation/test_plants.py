@@ -17,7 +17,7 @@ def test_a_planted_bug_is_found(bug):
                          truncates=bug in TRUNCATED)().violations
         if violations:
             # An oracle has found it, and not the interpreter.
-            assert not re.search(r' raised .*\b(Type|Attribute|Name)Error: ', str(violations))
+            assert not re.search(r'\b(Type|Attribute|Name)Error: ', '\n'.join(violations))
             return
     pytest.fail('200 seeds have not shown that %s' % bug)
 
