@@ -21,7 +21,7 @@ from ZODB.serialize import referencesf
 
 STANDARD = b'ZODB'              # the fingerprint of ZODB's own function
 MOST_VALUES = 5000
-SCALARS = type(None), bool, int, float, str, bytes, bytearray, range
+SCALARS = type(None), bool, int, float, complex, str, bytes, bytearray, range
 ABSENT = object()
 
 
@@ -81,6 +81,8 @@ class Describer:
         if isinstance(value, (set, frozenset, dict)):
             return sorted(map(ascii, self._all(
                 value.items() if isinstance(value, dict) else value, names)))
+        if isinstance(value, slice):        # a constant of code since Python 3.14
+            return self._all((value.start, value.stop, value.step), names)
         if isinstance(value, Pattern):
             return value.pattern, value.flags
         if isinstance(value, CodeType):
