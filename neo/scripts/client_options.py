@@ -41,9 +41,9 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
 
     def read(file: str) -> Layer:
         try:
-            _, found = sources.file(file, given.section, 'admin', settings.host.text, KEYS, KEYS)
+            _, found = sources.file(file, given.section, 'admin', settings, KEYS, KEYS)
         except OtherHosts:              # this machine runs no admin node
-            _, found = sources.file(file, None, DEFAULT, settings.host.text, KEYS, KEYS)
+            _, found = sources.file(file, None, DEFAULT, settings, KEYS, KEYS)
             if given.section is not None or where not in {*found, *settings}:
                 raise
         found.setdefault('admin', found.get('bind') or Setting(BIND[ADMIN], 'default', ''))

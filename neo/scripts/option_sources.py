@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain, question, understood
 from ..storage.engine import adapter_of
-from .conf_syntax import UsageError, is_default, read_section
+from .conf_syntax import DEFAULT, UsageError, read_section
 
 HOSTNAME = '${hostname}'
 REFERENCE = re.compile(r'(\$?)\$\{hostname\}')      # a second $ makes it literal
@@ -179,15 +179,20 @@ def command_line(given: Namespace, keys: Iterable[str]) -> Layer:
     return {key: Setting(text, '--' + key) for key, text in texts.items() if text is not None}
 
 
-def file(path: str, section: str | None, default_section: str, hostname: str,
+def file(path: str, section: str | None, default_section: str, settings: Settings,
          known: Collection[str], anywhere: Collection[str], not_inherited: Collection[str] = ()
          ) -> tuple[str, Layer]:
-    """Return the section name and its settings."""
-    section, found = read_section(path, section, default_section, hostname, known, anywhere)
-    return section, {
-        key: Setting(expanded(key, text, hostname), '%s: [%s] %s' % (path, header, key), text)
-        for key, (text, header) in found.items()
-        if not (key in not_inherited and is_default(header))}
+    """Return the section name and its layer.  Add remarks about the file to `settings`."""
+    hostname = settings.host.text
+    selection = read_section(path, section, default_section, hostname, known, anywhere)
+    settings.hints += [printable(hint) for hint in selection.hints]
+    settings.unused += selection.unused
+    layer = {}
+    for key, origin in selection.origins.items():
+        if not (key in not_inherited and origin.name == DEFAULT):
+            text = origin.values[key]
+            layer[key] = Setting(expanded(key, text, hostname), '%s %s' % (origin.place, key), text)
+    return selection.name, layer
 
 
 def variable(key: str) -> str:

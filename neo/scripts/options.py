@@ -257,7 +257,7 @@ def settings_of(daemon, given, host):
     settings = sources.Settings(host, sources.command_line(given, [it.key for it in known]))
     if given.file is not None:
         section, found = sources.file(
-            given.file, given.section, section, host.text, keys, KEYS,
+            given.file, given.section, section, settings, keys, KEYS,
             [option.key for option in known if daemon not in option.inherited])
         settings.add({key: found[key] for key in keys if key in found})
     settings.add_compatible(_for_daemon(sources.environment(keys, host.text), settings))

@@ -164,3 +164,16 @@ def test_a_literal_name_of_the_previous_release(capsys: pytest.CaptureFixture[st
     assert check('h') == 2 and 'write $${hostname} to keep that file' in capsys.readouterr().err
     write('name = $${hostname}\n')
     assert check('h') == 0 and 'database = ./c-${hostname}.sqlite' in capsys.readouterr().out
+
+
+@pytest.mark.parametrize('hosts', ['db4:10010', 'db*', '"db4"', 'db3;db4', '${hostname}', 'db1-db4',
+                                   'db1..db4', 'db3 & db4', 'db\u200b4', '', ','])
+def test_an_impossible_host_is_reported(hosts: str) -> None:
+    write('[storage]\n[storage on %s]\nreaders = 3\n' % hosts)
+    [hint] = on('db9').settings.hints
+    assert re.match(r'neo.conf: \[storage on .*(cannot be a host name|add host names)', hint)
+
+
+def test_possible_hosts_are_not_reported() -> None:
+    write('[storage]\n[storage on db-1, DB_2 db3.example.com 10.0.0.1 fd00::1]\nreaders = 3\n')
+    assert on('db9').settings.hints == []
