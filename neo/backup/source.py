@@ -18,7 +18,7 @@ from ..client.iteration import chunks
 from ..client.packing.deletions import is_of_pack
 from ..client.records import verify
 from ..client.Storage import Storage
-from ..cluster.downgrade import outgrows_previous_release
+from ..cluster.downgrade import outgrows_neo_2_1
 from ..cluster.facts import Facts
 from ..cluster.ids import without_chunks
 from ..cluster.timelines import since
@@ -254,4 +254,4 @@ def _state(core: Client, now: float, last: int) -> State:
     table = core.table
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
                  table.packed, table.last_pack.collected, table.pruned, table.policies.prunes,
-                 not outgrows_previous_release(table), tuple(table.policies.blobs.buckets))
+                 not outgrows_neo_2_1(table), tuple(table.policies.blobs.buckets))

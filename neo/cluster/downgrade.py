@@ -49,18 +49,20 @@ def obstacles_in(*tables: Table | None) -> dict[str, int]:
             for text, since in newer_features(table).items()}
 
 
-def outgrows_previous_release(table: Table | PartitionTable) -> bool:
-    """Return whether a feature that does not end by itself prevents a downgrade."""
-    return any(since == PRESENT and text not in TRANSIENT
+def outgrows_neo_2_1(table: Table | PartitionTable) -> bool:
+    """Return whether a feature that does not end by itself prevents a downgrade to NEO 2.1."""
+    return any(since > NEO_2_1 and text not in TRANSIENT
                for text, since in newer_features(table).items())
 
 
 def downgrade_text(what: str, obstacles: Mapping[str, int]) -> str:
-    """Return a log line on whether a downgrade by one release can open this `what` (a file).  If a
-    reason is permanent, the others do not matter."""
+    """Return a log line on which releases can open this `what` (a file).  NEO 2.2 always can.  If
+    a reason is permanent, the others do not matter."""
+    verdict = 'the former release can open this %s' % what
     reasons = [text for text in PERMANENT if text in obstacles][:1] or sorted(
-        text for text, since in obstacles.items() if since == PRESENT)
+        text for text, since in obstacles.items() if since > NEO_2_1)
     if reasons:
-        return "the former release can't open this %s: %s" % (what, '; '.join(reasons))
-    text = 'the former release can open this %s' % what
-    return '%s; NEO 2.0 cannot: %s' % (text, '; '.join(sorted(obstacles))) if obstacles else text
+        return '%s; NEO 2.1 cannot: %s' % (verdict, '; '.join(reasons))
+    if obstacles:
+        return '%s; NEO 2.0 cannot: %s' % (verdict, '; '.join(sorted(obstacles)))
+    return verdict

@@ -8,10 +8,10 @@ from io import BytesIO
 from pathlib import Path
 
 from ..local.process import ROOT, Child
-from ..protocol.versions import NEO_2_0, NEO_2_1
+from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
 from .forkserver import Fork
 
-COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9'}      # by their protocol versions
+COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9', NEO_2_2: 'c4e74a39'}     # by protocol version
 
 
 def is_there() -> bool:

@@ -90,7 +90,8 @@ def test_a_downgrade_stays_impossible() -> None:
     desk = Desk(policies=NEW_CLUSTER)
     desk.order(to(BUCKET))
     desk.order(to(None))
-    assert downgrade_text('database', obstacles_in(desk.table)).endswith('database: ' + HAS_BUCKET)
+    logged = downgrade_text('database', obstacles_in(desk.table))
+    assert logged.endswith('NEO 2.1 cannot: ' + HAS_BUCKET)
 
 
 @pytest.mark.parametrize('own, restored', [(IN_USE, NO_POLICIES), (NO_POLICIES, IN_USE)])

@@ -6,12 +6,12 @@ from neo.protocol import limits
 from neo.protocol.packets import (Error, Lock, ReserveOids, TakeOids, TakeTtids, WhatBecameOf,
                                   WriteTable)
 from neo.protocol.types import ErrorCode, NodeKind
-from neo.protocol.versions import NEO_2_1, OLDER
+from neo.protocol.versions import NEO_2_0, NEO_2_1
 
 from .conversation import Conversation, finish, grant, running, table, write
 
 
-@pytest.mark.parametrize('version', OLDER)
+@pytest.mark.parametrize('version', [NEO_2_0, NEO_2_1])
 @pytest.mark.parametrize('kind', [NodeKind.STORAGE, NodeKind.ADMIN])
 def test_a_cluster_created_with_an_older_node_gets_modulo(kind: NodeKind, version: int) -> None:
     talk = Conversation(autostart=1, run=64)

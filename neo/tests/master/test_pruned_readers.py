@@ -5,12 +5,12 @@ from neo.cluster.partition_table import PRUNED, PRUNES, PartitionTable, too_old_
 from neo.cluster.policies import NEW_CLUSTER
 from neo.protocol.packets import AdoptPolicies, Error, WriteTable
 from neo.protocol.types import NO_POLICIES, ErrorCode, NodeKind
-from neo.protocol.versions import NEO_2_1, OLDER
+from neo.protocol.versions import NEO_2_0, NEO_2_1
 
 from .conversation import running, table
 
 
-@pytest.mark.parametrize('version', OLDER)
+@pytest.mark.parametrize('version', [NEO_2_0, NEO_2_1])
 def test_older_clients_are_refused_and_older_admin_nodes_are_not(version: int) -> None:
     talk, _ = running(policies=NEW_CLUSTER)
     error, _ = talk.arrive(NodeKind.CLIENT, version=version).take(Error)

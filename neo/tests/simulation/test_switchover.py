@@ -17,7 +17,7 @@ from neo.master.serving.switchover import Switching
 from neo.protocol.limits import RESTART_CHECK, RESTART_IDLE, SWITCH_PAUSE
 from neo.protocol.packets import ForceStart, ReportTakeover, Switchover, Takeover, Truncate
 from neo.protocol.types import MAX_ID, NO_SITE, Offer
-from neo.protocol.versions import NEO_2_1, NEO_2_2
+from neo.protocol.versions import NEO_2_1, PRESENT
 from neo.runtime.ask import NoAnswer, NotReady
 from neo.scripts.ctl import sites as command
 from neo.simulation.inventory import record_of
@@ -428,7 +428,7 @@ def test_the_warning_about_older_nodes_ends_with_their_upgrade(sites: TwoSites) 
     sites.b.order(TAKEOVER)
     write(a, 1)
     assert 'cannot be fenced' in problem(a)
-    run_release(NEO_2_2)
+    run_release(PRESENT)
     assert role(a) is FENCED
     a.order(TAKEOVER)
     assert not problem(a)

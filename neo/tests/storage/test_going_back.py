@@ -99,8 +99,7 @@ def test_a_permanent_obstacle_is_logged_once_and_alone() -> None:
     said.clear()
     for changes in {}, {'collects': False}, {'restoring': True}:
         state.put(table=TABLE._replace(pruned=5, **changes))
-    assert said == ["the former release can't open this database: packs have removed transaction"
-                    " metadata"]
+    assert said == [CAN + '; NEO 2.1 cannot: packs have removed transaction metadata']
 
 
 def test_a_broken_record_and_the_format_are_durable_together() -> None:
