@@ -45,9 +45,11 @@ class Backup:
 
     def __init__(self, directory: Directory, connect: Callable[[], Source], progress: Progress,
                  notify: Callable[[str], None], stop: Callable[[], bool], keep: float | None = None,
-                 full: bool = False, share: float | None = 1.0) -> None:
+                 full: bool = False, share: float | None = 1.0,
+                 inform: Callable[[str], None] | None = None) -> None:
         self._directory, self._connect, self._progress = directory, connect, progress
         self._notify, self._stop, self._keep = notify, stop, keep
+        self._inform = inform or notify         # for routine messages, which are not warnings
         # A new full backup is due as long as this is the current one.
         self._outdated = self._current_copy() if full else None
         self._shows_progress = True
@@ -177,7 +179,7 @@ class Backup:
                              % branch.copy)
         self._directory.unswept += 1    # an unfinished file may have left contents
         with suppress(Damaged):
-            for _ in sweep(self._directory, self._notify):
+            for _ in sweep(self._directory, self._inform):
                 pass
 
     def _record_extent(self) -> None:
@@ -237,7 +239,7 @@ class Backup:
             yield
 
     def _make_full_copy(self, copy: Callable[[], Iterator[None]]) -> Iterator[None]:
-        self._notify('making a new full backup')
+        self._inform('making a new full backup')
         before = self._current_copy()
         try:
             yield from copy()
@@ -282,7 +284,7 @@ class Backup:
         try:
             yield from remove_merged(self._directory, now)
             yield from self._expire(remove_expired)
-            yield from sweep(self._directory, self._notify)
+            yield from sweep(self._directory, self._inform)
         except Damaged as error:
             self._notify('%s; no older file is removed' % error)
 
@@ -290,7 +292,7 @@ class Backup:
         if self._keep is None or time.monotonic() < self._retry_at:
             return
         try:
-            yield from chore(self._directory, self.copying.read_state(), self._keep, self._notify)
+            yield from chore(self._directory, self.copying.read_state(), self._keep, self._inform)
         except LostObjects as error:
             raise ChoreFailed('%s. Until then, no old backup is removed' % error)
         except Damaged as error:

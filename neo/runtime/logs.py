@@ -6,6 +6,7 @@ import time
 from datetime import datetime, timezone
 
 from ..cluster.formatting import json_text, printable
+from . import journal
 
 
 class Formatter(logging.Formatter):
@@ -62,7 +63,7 @@ class Log:
         self.name = name
         self._file = logfile
         self._stream = open(logfile, 'a', encoding='utf-8') if logfile else None
-        self._handler = logging.StreamHandler(self._stream or sys.stderr)
+        self._handler = journal.Handler(self._stream or sys.stderr)
         self._handler.setFormatter((_Json if as_json else _Formatter)(self))
         self._root = logging.getLogger()
         self._root.addHandler(self._handler)
@@ -88,7 +89,7 @@ class Log:
         """Why the daemon stops: one line on stderr, wherever the log goes."""
         self._root.critical(message, exc_info=exc_info)
         if self._file is not None or exc_info:
-            print(printable('%s: %s' % (self.name, message)), file=sys.stderr, flush=True)
+            journal.report(printable('%s: %s' % (self.name, message)), logging.CRITICAL)
 
     def close(self):
         self._root.removeHandler(self._handler)

@@ -28,7 +28,7 @@ from ..backup.objects import ObjectRestore
 from ..backup.preview import Preview
 from ..backup.referenced import ReferencedBlobs
 from ..backup.restore import BackupSide, ClusterSide, FileSide, Restore
-from ..backup.seals import read_key
+from ..backup.keys import key_for
 from ..backup.seeding import Seeding
 from ..backup.source import Source
 from ..backup.state import BackupHistory, StateRestore
@@ -44,6 +44,7 @@ from ..migrate.progress import MB, Progress
 from ..migrate.sides import MigrationError, reason
 from ..migrate.state import check_has_history
 from ..protocol.types import Bucket
+from ..runtime import journal
 from .arguments import keep_private
 from .backup_options import COMPARE, oid, parse, parser, show_config, time_to_keep
 from .neomigrate import INTERRUPTED, Stop, writing
@@ -64,8 +65,8 @@ class Command:
         self._source: Source | None = None
 
     def run(self, job: str) -> int:
-        key = self.options.encryption_key
-        directory = Directory(self.options.directory, None if key is None else read_key(key))
+        path, key = self.options.directory, self.options.encryption_key
+        directory = Directory(path, None if key is None else key_for(path, key))
         if job == 'a backup' and not self.options.dry_run:
             with writing(directory.path), directory.writing():
                 return self.back_up(directory)
@@ -90,9 +91,12 @@ class Command:
         directory.contents.read_referenced = found.read
         return found
 
-    def notify(self, text: str) -> None:
+    def notify(self, text: str, level: int = logging.WARNING) -> None:
         self.progress.clear()
-        print('neobackup: %s' % printable(text), file=sys.stderr, flush=True)
+        journal.report('neobackup: %s' % printable(text), level)
+
+    def inform(self, text: str) -> None:
+        self.notify(text, logging.INFO)
 
     def connect(self, read_only: bool = True) -> Source:
         """Open a client, which also tries the masters that the previous one has learned of."""
@@ -127,20 +131,20 @@ class Command:
     def back_up(self, directory: Directory) -> int:
         options = self.options
         with closing(Backup(directory, self.connect, self.progress, self.notify, self.stop,
-                            options.keep, options.full, self.share)
+                            options.keep, options.full, self.share, self.inform)
                      ) as backup, self.closed_on_stop(backup):
             self.stop.listen()
             backup.copying.may_lack_blobs = options.lost_blobs
             if not directory.branches:
-                self.notify('starting a new backup in %s' % directory.path)
+                self.inform('starting a new backup in %s' % directory.path)
             if options.reference_blobs or options.include_blobs:
                 backup.copying.read_state()     # it refuses the directory of another cluster
                 backup.copying.pinning.choose(options.reference_blobs)
             if options.follow:
-                self.notify('following cluster %s until Ctrl-C or SIGTERM' % options.cluster)
+                self.inform('following cluster %s until Ctrl-C or SIGTERM' % options.cluster)
                 backup.follow()
                 last = directory.current and directory.current.last
-                self.notify('stopped. %s' % ('%s is complete up to %s'
+                self.inform('stopped. %s' % ('%s is complete up to %s'
                                           % (directory.path, tid_text(last))
                                           if last else 'No backup was completed'))
                 return 0
@@ -212,7 +216,7 @@ class Command:
         with self.destination(directory, branch, source, spool) as destination:
             if not (self.options.no_history or self.options.standby):
                 referenced.require(branch, point)
-            self.notify('restoring %s from branch %d' % (tid_text(point), branch.number))
+            self.inform('restoring %s from branch %d' % (tid_text(point), branch.number))
             if len(directory.branches) > 1 and not (self.options.at or self.options.branch):
                 self.notify('that is the newest of %d branches: --list shows the others'
                          % len(directory.branches))
@@ -328,13 +332,15 @@ def main(arguments: list[str] | None = None) -> int:
     try:
         if options.check_config:
             return show_config(options)
+        handler = (logging.FileHandler(options.logfile, errors='backslashreplace')
+                   if options.logfile else journal.Handler(sys.stderr))
         logging.basicConfig(
-            filename=options.logfile, level=logging.INFO if options.verbose else logging.WARNING,
+            handlers=[handler], level=logging.INFO if options.verbose else logging.WARNING,
             format='%(asctime)s %(levelname)s %(name)s: %(message)s')
         return command.run(job)
     except (MigrationError, POSError, TransientError, LockError, OSError, ValueError) as error:
         command.notify('the FileStorage is in use: ' * isinstance(error, LockError)
-                       + options.settings.explained(reason(error)))
+                       + options.settings.explained(reason(error)), logging.ERROR)
         return INTERRUPTED if command.stop.asked else 1
     except KeyboardInterrupt:
         return INTERRUPTED

@@ -1,7 +1,9 @@
 """The entry points of all commands.  Ctrl-C exits silently while a command is being imported."""
+import logging
 import os
 import signal
 import sys
+import traceback
 from functools import partial
 from importlib import import_module
 from io import TextIOWrapper
@@ -30,6 +32,12 @@ def run(command: str) -> int:
         return main()
     except KeyboardInterrupt:           # a daemon that was still starting
         return 128 + signal.SIGINT
+    except Exception:
+        from ..runtime import journal
+        if not journal.is_journal(sys.stderr):
+            raise
+        journal.report(traceback.format_exc().rstrip(), logging.CRITICAL)
+        return 1
 
 
 neomaster, neostorage, neoadmin, neoctl, neomigrate, neobackup, neosimple = (

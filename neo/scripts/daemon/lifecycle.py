@@ -2,13 +2,13 @@
 import faulthandler
 import logging
 import resource
-import sys
 from contextlib import suppress
 
 from ... import __version__
 from ...cluster.addresses import readable
 from ...master.leading.state import StateError
 from ...protocol.types import NodeKind, Protection
+from ...runtime import journal
 from ...runtime.listening import ListenError
 from ...runtime.logs import Log
 from ...runtime.loop import Loop
@@ -34,7 +34,7 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
     try:
         options = read(daemon, description, arguments)
         for hint in options.settings.hints:
-            print('%s: %s' % (daemon, hint), file=sys.stderr)
+            journal.report('%s: %s' % (daemon, hint), logging.WARNING)
         secured = protection(options.ca, options.cert, options.key, options.secret_file,
                              options.tls or ONLY)
         advertising.complete(options)
@@ -64,7 +64,7 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
         reason = '%s: %s' % (e.filename, e.strerror) if e.filename else e
     if options is not None:
         reason = options.settings.explained(str(reason))
-    print('%s: %s' % (daemon, one_line(reason)), file=sys.stderr)
+    journal.report('%s: %s' % (daemon, one_line(reason)), logging.ERROR)
     return status
 
 
