@@ -4,6 +4,7 @@
 # make test-long    those that it leaves out: more random seeds, and the benchmark tool
 # make check  what to run before each commit
 # make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
+# make dist   a wheel and an sdist in dist/
 # Nothing is needed but Debian or Ubuntu with python3 >= 3.11, make and git.
 
 VENV = .venv
@@ -12,8 +13,10 @@ ARGS = neo/tests
 # Many tests wait more than they compute.
 JOBS = 4
 EXTRA = test
+VERSIONS = neo/scripts/setup/files/tested.txt
+INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
 
-.PHONY: run test test-long test-python check install clean
+.PHONY: run test test-long test-python check install dist clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
@@ -34,19 +37,25 @@ check: $(VENV)/.installed-test
 
 install: $(VENV)/.installed
 
-# Stamps: nothing is installed again until pyproject.toml changes.
-$(VENV)/.installed: pyproject.toml tools/make-venv
+dist: $(VENV)/.installed
+	$(INSTALL) build twine
+	rm -rf dist
+	$(VENV)/bin/python -m build --quiet
+	$(VENV)/bin/python -m twine check --strict dist/*
+
+# Stamps: nothing is installed again until one of these files changes.
+$(VENV)/.installed: pyproject.toml $(VERSIONS) tools/make-venv
 	tools/make-venv $(VENV)
-	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --editable '.[tls]'
+	$(INSTALL) --editable '.[tls]'
 	@touch $@
 
-$(VENV)/.installed-test: pyproject.toml tools/make-venv tools/install-mariadb tools/install-chromium \
-    tools/install-seaweedfs
+$(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/install-packages \
+    tools/install-programs tools/install-mariadb tools/install-seaweedfs
 	tools/make-venv $(VENV)
+	tools/install-programs $(VENV)
 	tools/install-mariadb $(VENV)
-	tools/install-chromium
 	tools/install-seaweedfs $(VENV)
-	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --editable '.[$(EXTRA)]'
+	$(INSTALL) --editable '.[$(EXTRA)]'
 	@touch $(VENV)/.installed $@
 
 clean:

@@ -15,7 +15,7 @@ from .daemons import Cluster
 def server() -> SeaweedFS:
     """Call this from the main thread first.  A test that stops a server needs one of its own."""
     if program() is None:
-        pytest.skip('SeaweedFS is not installed: see tools/install-seaweedfs')
+        pytest.skip('no S3 server: install micromamba, then run tools/install-seaweedfs')
     seaweedfs = SeaweedFS()
     atexit.register(seaweedfs.close)
     return seaweedfs.__enter__()

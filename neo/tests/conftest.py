@@ -2,6 +2,7 @@
 import gc
 import os
 import sys
+from collections import defaultdict
 
 import pytest
 import transaction
@@ -71,6 +72,21 @@ def pytest_make_collect_report(collector):
     report = yield
     _fail_if_skipped(report, collector.nodeid)
     return report
+
+
+def pytest_unconfigure(config):
+    """End the output with the tests that were skipped.  Each reason says what they need."""
+    terminal = config.pluginmanager.get_plugin('terminalreporter')
+    if terminal is None or hasattr(config, 'workerinput'):
+        return
+    files = defaultdict(list)
+    for report in terminal.stats.get('skipped', ()):
+        reason = ' '.join(report.longrepr[2].removeprefix('Skipped: ').split())
+        files[reason].append(os.path.basename(report.fspath))
+    if files:
+        terminal.write_line('SKIPPED: ' + '; '.join(
+            '%d in %s (%s)' % (len(names), ', '.join(sorted(set(names))), reason)
+            for reason, names in files.items()), yellow=True)
 
 
 @pytest.fixture(scope='module', autouse=True)

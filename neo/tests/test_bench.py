@@ -61,7 +61,8 @@ def test_backups():
                for figures in (found['neobackup'], found['repozo and cp']))
 
 
-@pytest.mark.skipif(program() is None, reason='SeaweedFS is not installed')
+@pytest.mark.skipif(program() is None,
+                    reason='no S3 server: install micromamba, then run tools/install-seaweedfs')
 def test_buckets():
     found = json.loads(bench('--json', '--buckets', '1'))['1 MB']
     assert all(found[way + ' (ratio)'] > 0 for way in ('upload', 'download'))

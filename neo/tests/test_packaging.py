@@ -1,12 +1,20 @@
 """The sdist has the whole project; the wheel that is built from it has only what runs."""
+import os
 import shutil
 import subprocess
 import sys
 import tarfile
+import tomllib
 import zipfile
+from importlib import metadata
 from pathlib import Path
 
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
 ROOT = Path(__file__).parents[2]
+FILES = ROOT / 'neo/scripts/setup/files'
 
 
 def build(kind: str, source: Path, directory: Path) -> Path:
@@ -38,6 +46,15 @@ def test_sdist_and_wheel(tmp_path: Path) -> None:
     assert files(tmp_path / 'installed', 'neo') == (
         files(source, 'neo') - files(source, 'neo/tests', 'neo/simulation'))
 
+    # uv installs the wheel into an environment without pip.
+    uv = [sys.executable, '-m', 'uv', '--quiet', '--offline', '--no-cache']
+    venv = tmp_path / 'venv'
+    subprocess.run([*uv, 'venv', '--python', sys.executable, venv], check=True)
+    subprocess.run([*uv, 'pip', 'install', '--python', venv, '--no-deps',
+                    *(tmp_path / 'wheel').iterdir()], check=True)
+    assert (venv / 'bin/neoctl').exists()
+    assert list(venv.glob('lib/*/site-packages/neo/scripts/setup/files/tested.txt'))
+
 
 def test_releases_built_in_one_checkout_do_not_mix(tmp_path: Path) -> None:
     """Upgrades and downgrades run `pip install .` in the same checkout.  NEO 2.1 installs whatever
@@ -52,3 +69,54 @@ def test_releases_built_in_one_checkout_do_not_mix(tmp_path: Path) -> None:
         wheel.extractall(tmp_path / 'installed')
     assert files(source, 'build') == {'build/lib/neo/scripts/daemon.py'}
     assert files(tmp_path / 'installed', 'neo') == files(source, 'neo')
+
+
+def test_no_link_to_a_directory(tmp_path: Path) -> None:
+    """`scp -r` fails on them.  A checkout also has the virtual environment of `make run`."""
+    subprocess.run([ROOT / 'tools/make-venv', tmp_path / 'venv'], check=True,
+                   env={**os.environ, 'PYTHON': sys.executable})
+    trees = [tmp_path, *(ROOT / name for name in ('deploy', 'docs', 'neo', 'tools'))]
+    paths = [*ROOT.glob('[!.]*'), *(path for tree in trees for path in tree.rglob('*'))]
+    assert [path for path in paths if path.is_symlink() and path.is_dir()] == []
+
+
+@pytest.mark.parametrize('directory', ['systemd', 'supervisor', 'logrotate'])
+def test_deploy_has_the_service_files_of_bundles(directory: str) -> None:
+    """They are copies, because `cp -r deploy/systemd/. /etc/systemd/system/` would copy links."""
+    names = files(FILES, directory)
+    assert files(ROOT / 'deploy', directory) == names
+    for name in names:
+        copy = ROOT / 'deploy' / name
+        assert not copy.is_symlink()
+        assert copy.read_text() == (FILES / name).read_text()
+
+
+@pytest.mark.parametrize('python', ['3.11', '3.12', '3.13', '3.14'])
+def test_all_dependencies_are_pinned(python: str) -> None:
+    def applying(lines: list[str], extras: set[str]) -> list[Requirement]:
+        environments = [{'python_version': python, 'python_full_version': python + '.0',
+                         'extra': extra} for extra in {'', *extras}]
+        return [found for found in map(Requirement, lines)
+                if not found.marker or any(map(found.marker.evaluate, environments))]
+
+    lines = [line for line in (FILES / 'tested.txt').read_text().splitlines() if line[:1].isalpha()]
+    pins = {canonicalize_name(pin.name): str(pin.specifier) for pin in applying(lines, set())}
+    project = tomllib.loads((ROOT / 'pyproject.toml').read_text())['project']
+    pending = applying(project['dependencies'], set())
+    for extra in 'tls', 'encryption', 's3', 'zstd', 'pymysql', 'mysql':
+        pending += applying(project['optional-dependencies'][extra], set())
+    while pending:
+        needed = pending.pop()
+        pin = pins.get(canonicalize_name(needed.name), '')
+        assert pin.startswith('=='), 'tested.txt does not pin ' + needed.name
+        assert needed.specifier.contains(pin.removeprefix('==')), needed
+        pending += applying(metadata.requires(needed.name) or [], needed.extras)
+
+
+def test_the_last_line_names_skipped_tests(tmp_path: Path) -> None:
+    (tmp_path / 'test_some.py').write_text(
+        'import pytest\ndef test_runs(): pass\ndef test_needs(): pytest.skip("install a server")')
+    done = subprocess.run([sys.executable, '-m', 'pytest', '-q', '-n1', '-p', 'neo.tests.conftest'],
+                          cwd=tmp_path, env={**os.environ, 'CI': ''}, text=True, check=True,
+                          stdout=subprocess.PIPE)
+    assert done.stdout.splitlines()[-1] == 'SKIPPED: 1 in test_some.py (install a server)'
