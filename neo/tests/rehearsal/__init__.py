@@ -1,0 +1,1 @@
+"""The manual's commands, run on bare Debian machines: see docs/design/rehearsal.md."""

@@ -1,0 +1,72 @@
+"""Extracts commands from README and the manual."""
+import re
+import textwrap
+from collections.abc import Callable
+
+from .cache import Failure
+
+HEADING = re.compile(r'^#+ (.+)$|^(\w.*)\n[=-]{3,}$', re.M)
+FENCED = r'^ *```(?P<language>\w*)\n(?P<fenced>(?s:.*?))^ *```$'
+INDENTED = r'(?<=\n\n)(?P<indented>(?: {4,}\S.*\n)+)'
+BLOCK = re.compile(FENCED + '|' + INDENTED, re.M)
+PROMPT = re.compile(r'\w+\$ ')
+
+
+class Manual:
+    """`read` returns the text of a file in the repository. A page is `README`, or a name such as
+    `install` for docs/install.md. Headings are given in full."""
+
+    def __init__(self, read: Callable[[str], str]) -> None:
+        self._read = read
+        self.used: set[tuple[str, str, int]] = set()
+
+    def sections(self, page: str) -> dict[str, str]:
+        text = self._read('README.rst' if page == 'README' else 'docs/%s.md' % page)
+        fences = [range(*found.span()) for found in re.finditer(FENCED, text, re.M)]
+        headings = [found for found in HEADING.finditer(text)
+                    if not any(found.start() in fence for fence in fences)]
+        ends = [found.start() for found in headings[1:]] + [len(text)]
+        return {found[1] or found[2]: text[found.end():end] for found, end in zip(headings, ends)}
+
+    def section(self, page: str, heading: str) -> str:
+        sections = self.sections(page)
+        if heading not in sections:
+            raise Failure('the page %s has no section "%s"' % (page, heading))
+        return sections[heading]
+
+    def blocks(self, page: str, heading: str) -> list[list[str]]:
+        """Return the commands of each code block, except for blocks in other languages."""
+        return [_commands(found['fenced'] or found['indented'])
+                for found in BLOCK.finditer(self.section(page, heading))
+                if found['language'] in (None, 'sh')]
+
+    def block(self, page: str, heading: str, number: int = 0) -> list[str]:
+        blocks = self.blocks(page, heading)
+        if number >= len(blocks):
+            raise Failure('"%s" of the page %s has only %d blocks' % (heading, page, len(blocks)))
+        self.used.add((page, heading, number))
+        return blocks[number]
+
+    def quoted(self, page: str, heading: str, start: str) -> str:
+        """Return the first command that begins with `start`, among those in the running text."""
+        prose = BLOCK.sub('', self.section(page, heading))
+        for span in re.findall(r'`+([^`]+)`+', prose):
+            command = ' '.join(span.split())
+            if command.startswith(start):
+                return command
+        raise Failure('"%s" of the page %s does not mention `%s`' % (heading, page, start))
+
+    def unused(self, page: str) -> list[str]:
+        """Return the headings that have a block which nobody has asked for."""
+        return [heading for heading in self.sections(page)
+                if any((page, heading, number) not in self.used
+                       for number in range(len(self.blocks(page, heading))))]
+
+
+def _commands(block: str) -> list[str]:
+    """Join continued lines. In a transcript, only the lines with a prompt are commands."""
+    lines = re.sub(r'\s*\\\n\s*', ' ', textwrap.dedent(block)).splitlines()
+    if any(map(PROMPT.match, lines)):
+        lines = [PROMPT.sub('', line, count=1) for line in lines if PROMPT.match(line)]
+    return [re.sub(r'\s{2,}# .*', '', line) for line in lines
+            if line.strip() and not line.startswith('#')]

@@ -1,0 +1,59 @@
+"""Run the commands of README and the manual on bare Debian machines. This needs root."""
+import argparse
+import os
+import sys
+import time
+import traceback
+from importlib import import_module
+
+from .lab import UNCOMMITTED, Lab, open_lab
+
+# Each part is `module:function`, and gets a lab of its own.
+PARTS = {
+    'bare': 'bare:rehearse',
+    'systemd': 'systemd:rehearse',
+}
+LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/zope*.log'
+
+
+def rehearse(part: str, lab: Lab, hold: bool) -> bool:
+    module, function = PARTS[part].split(':')
+    try:
+        getattr(import_module('.' + module, __package__), function)(lab)
+        return True
+    except Exception:
+        running = [machine for machine in lab.machines.values() if machine.pid]
+        for machine in running:
+            print('---- logs of %s\n%s' % (machine.name, machine.attempt(LOGS)[1]))
+        traceback.print_exc(file=sys.stdout)
+        if hold:
+            for machine in running:
+                print('%s: nsenter --all --target %d' % (machine.name, machine.pid))
+            print('Press Enter to remove the machines', flush=True)
+            sys.stdin.readline()
+        return False
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog='tools/rehearsal', description=__doc__)
+    parser.add_argument('parts', nargs='*', metavar='PART', help=', '.join(PARTS))
+    parser.add_argument('--commit', default='HEAD',
+                        help='what the machines get: HEAD, another commit, or ' + UNCOMMITTED)
+    parser.add_argument('--hold', action='store_true', help='keep the machines after a failure')
+    options = parser.parse_args()
+    if unknown := set(options.parts) - set(PARTS):
+        parser.error('there is no part %s: choose from %s' % (min(unknown), ', '.join(PARTS)))
+    if os.geteuid():
+        parser.error('namespaces and debootstrap need root')
+    results, substitutions = [], []
+    for part in options.parts or PARTS:
+        print('==== %s' % part, flush=True)
+        began = time.monotonic()
+        with open_lab(options.commit) as lab:
+            passed = rehearse(part, lab, options.hold)
+        results.append((part, passed, time.monotonic() - began))
+        substitutions += lab.substitutions
+    print('==== substitutions', *dict.fromkeys(substitutions), '==== results', sep='\n')
+    for part, passed, seconds in results:
+        print('%-10s %s in %d s' % (part, 'passed' if passed else 'FAILED', seconds))
+    return 0 if all(passed for _, passed, _ in results) else 1
