@@ -30,6 +30,9 @@ def decompress(data: bytes) -> bytes:
         if not reader.eof:
             raise ValueError('the data is incomplete, or exceeds %d bytes' % MAX_OBJECT)
         return result
+    # max_output_size only applies to frames that do not declare their size.
+    if _old.frame_content_size(data) > MAX_OBJECT:
+        raise ValueError('the data exceeds %d bytes' % MAX_OBJECT)
     return _old.ZstdDecompressor().decompress(data, max_output_size=MAX_OBJECT)
 
 

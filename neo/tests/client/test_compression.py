@@ -1,3 +1,5 @@
+import subprocess
+import sys
 import zlib
 from random import Random
 
@@ -27,12 +29,20 @@ def test_bad_settings(setting):
         compression.parse(setting)
 
 
-if not ZSTD:                        # Python 3.14 has it
-    def test_zstd_that_is_not_there():
-        with pytest.raises(ValueError, match='zstandard'):
-            compression.parse('zstd')
-        with pytest.raises(BrokenData, match='zstandard'):
-            compression.decompress(Encoding.ZSTD, b'x')
+WITHOUT_ZSTD = """
+import sys
+sys.modules['zstandard'] = sys.modules['compression.zstd'] = None
+import pytest
+from neo.client import compression
+with pytest.raises(ValueError, match='zstandard'):
+    compression.parse('zstd')
+with pytest.raises(compression.BrokenData, match='zstandard'):
+    compression.decompress(compression.Encoding.ZSTD, b'x')
+"""
+
+
+def test_zstd_that_is_not_there():
+    subprocess.run([sys.executable, '-c', WITHOUT_ZSTD], check=True)
 
 
 @pytest.mark.parametrize('setting', ['zlib', 'zlib=1'] + ['zstd', 'zstd=5'] * ZSTD)
