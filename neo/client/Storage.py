@@ -36,6 +36,7 @@ from .commits import Commits
 from .core.client import Client
 from .core.sites.choice import Sites
 from .current import CurrentRecords
+from .exception import NEOStorageError
 from .history import History
 from .log import Log
 from .packing.pack import Packer
@@ -223,6 +224,22 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             return core.sites.is_falling_back(core)
         table = core.table
         return table is not None and table.read_only and not is_paused(table)
+
+    is_read_only = isReadOnly           # as in ZEO
+
+    def is_connected(self, test=False):
+        """Return whether the primary of a running cluster serves this client, as ZEO does for its
+        server.  With `test`, the primary must answer a request.  That, or the first connection of
+        a process, is awaited for 2 s at most."""
+        try:
+            return self._access.run(Client.check_connection, test)
+        except NEOStorageError:         # closed, or refused by the cluster
+            return False
+
+    def ping(self):
+        """Make a round trip to the primary, as in ZEO; raise ClusterUnavailable after
+        `wait_timeout`."""
+        self._access.run(Client.sync)
 
     def supportsUndo(self):
         return True

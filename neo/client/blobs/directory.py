@@ -29,7 +29,7 @@ TEMPORARY = 'tmp'               # of NEO 2.0 and 2.1, which remove what is a day
 PROCESSES = os.path.join('processes', TEMPORARY)
 # What a file system or its snapshots put at the top of a volume, besides hidden names.
 OF_A_VOLUME = {'lost+found', '~snapshot', '#snapshot', '#recycle', '@eaDir'}
-OF_A_CLUSTER = re.compile('[0-9a-f]{32}')       # the name of the folder with its blobs
+OF_A_CLUSTER = re.compile('[0-9a-f]{32}')       # the folder with the blobs of one timeline
 TEMPORARY_LIMIT = 1024 * MiB    # bytes, where nobody has said which folder to use
 FOLDERS = 1 << 10               # that the blobs of one cluster are spread over
 CHECK_SHARE = .1                # the size is looked at once this part of the limit was added …
@@ -134,9 +134,9 @@ class BlobDir:
         return taken
 
     # -- blobs --------------------------------------------------------------------------------
-    def place(self, cluster_id, oid, tid):
-        """Where the file of this blob belongs."""
-        return os.path.join(self.path, cluster_id.hex(), '%03x' % (oid % FOLDERS),
+    def place(self, directory, oid, tid):
+        """Where the file of this blob belongs; `directory` is an id (core/lineage.py)."""
+        return os.path.join(self.path, directory.hex(), '%03x' % (oid % FOLDERS),
                             '%016x.%016x.blob' % (oid, tid))
 
     def is_known(self, place):

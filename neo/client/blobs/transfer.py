@@ -39,6 +39,7 @@ class Blobs:
         self.buckets = Buckets(access)
         self._downloads = Downloads(self.buckets)
         self._turns = weakref.WeakValueDictionary()     # (process, place) -> lock
+        self._era = 0                   # in which the files that the folder knows were checked
 
     # -- storing --------------------------------------------------------------------------------
     def upload(self, transaction, oid, path, base=None):
@@ -51,7 +52,7 @@ class Blobs:
                                   ' removed from %s' % (oid, self.folder.path))
         try:
             file = self.folder.take(path)
-            pending.at_end.append(partial(self._ended, oid, file))
+            pending.at_end.append(partial(self._ended, self._access.core.outcomes.era, oid, file))
             target = target_of(pinned_table(pending), os.stat(file).st_size)
             if target is not None:
                 blob = self._uploads(pending).add(file, target)
@@ -82,13 +83,14 @@ class Blobs:
             raise NEOStorageError('the blob file changed while it was being stored')
         return size, oids
 
-    def _ended(self, oid, file, tid):
-        """The transaction was committed as `tid`; None: it was not."""
-        if tid is None:
+    def _ended(self, era, oid, file, tid):
+        """The transaction was committed as `tid`; None: it was not.  It was stored in `era`."""
+        place = None if tid is None else self.place(oid, tid)
+        if place is None or era != self._access.core.outcomes.era:
             discard(file)
             return
         try:
-            self.folder.put(file, self.place(oid, tid))
+            self.folder.put(file, place)
         except OSError as error:
             discard(file)
             self._log(logging.WARNING, 'cannot cache a blob in %s: %s' % (self.folder.path, error))
@@ -101,31 +103,54 @@ class Blobs:
     def load(self, oid, serial):
         """The path of the file of this revision; POSKeyError if it is no blob."""
         oid, tid = oid_to_read(oid), serial_to_read(oid, serial)
-        place = self.place(oid, tid)
-        if not self.folder.is_known(place):
-            era = self._access.delivery.snapshots.era
-            # Several threads may want it at once, or a signal handler that has come in between.
-            with self._turns.setdefault((os.getpid(), place), reentrant_lock()):
+        era = self._current_era()
+        while True:
+            place = self.place(oid, tid)
+            try:
                 if not self.folder.is_known(place):
-                    try:
-                        self._fetch(oid, tid, place)
-                    except (POSKeyError, BrokenData, MissingObject) as error:
-                        if self._access.core.outcomes.era != era:
-                            raise TimelineChanged(CHANGED) from error
-                        if not isinstance(error, POSKeyError) and self._reads.is_packed_away(
-                                oid, tid):
-                            raise POSKeyError(p64(oid)) from error
-                        raise
-        return place
+                    self._fetch_once(era, oid, tid, place)
+            except (POSKeyError, BrokenData, MissingObject) as error:
+                self._check_era(era)
+                if not isinstance(error, POSKeyError) and self._reads.is_packed_away(oid, tid):
+                    raise POSKeyError(p64(oid)) from error
+                raise
+            if self._is_still_at(era, oid, tid, place):
+                return place
 
     def place(self, oid, tid):
         """Return where the file of this revision belongs."""
         core = self._access.core
-        if core.cluster_id is None:
+        if not core.lineage.directory:
             core = self._access.ready().core
-        return self.folder.place(core.cluster_id, oid, tid)
+        return self.folder.place(core.lineage.directory_of(core.outcomes.era, tid), oid, tid)
 
-    def _fetch(self, oid, tid, place):
+    def _current_era(self):
+        """Return the era in which the caller has read the serial, as far as that is known."""
+        delivery = self._access.delivery
+        era = self._access.core.outcomes.era if delivery.db is None else delivery.snapshots.era
+        self._check_era(era)
+        if era != self._era:
+            self.folder.forget_known()
+            self._era = era
+        return era
+
+    def _check_era(self, era):
+        if self._access.core.outcomes.era != era:
+            raise TimelineChanged(CHANGED)
+
+    def _is_still_at(self, era, oid, tid, place):
+        """Return whether the revision belongs at `place`: the client can move during any wait."""
+        current = self.place(oid, tid)
+        self._check_era(era)
+        return current == place
+
+    def _fetch_once(self, era, oid, tid, place):
+        # Several threads may want it at once, or a signal handler that has come in between.
+        with self._turns.setdefault((os.getpid(), place), reentrant_lock()):
+            if not self.folder.is_known(place):
+                self._fetch(era, oid, tid, place)
+
+    def _fetch(self, era, oid, tid, place):
         blob = self._reads.blob(oid, tid)
         if self.folder.is_whole(place, blob.size):
             return                      # another process has fetched it
@@ -137,7 +162,10 @@ class Blobs:
                 else:
                     self._downloads.write(blob.reference, blob.size, file, place)
                 file.close()
-                self.folder.put(path, place)
+                if self._is_still_at(era, oid, tid, place):
+                    self.folder.put(path, place)
+                else:
+                    discard(path)
         except OSError as error:
             raise NEOStorageError('a blob cannot be written to %s: %s' % (
                 self.folder.path, error.strerror))

@@ -25,8 +25,8 @@ from .holds import HoldRequest
 from .metrics import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
-from .primary_requests import (HeldInvalidations, PackRequest, PromotionCheck, Synchronization,
-                               WhenReady)
+from .primary_requests import (ConnectionCheck, HeldInvalidations, PackRequest, PromotionCheck,
+                               Synchronization, WhenReady)
 from .reads import cache_refresh, loads, measurement, scans
 from .sites.choice import WhenWritable
 
@@ -36,6 +36,10 @@ class Client(ClientNode):
     # -- reads ------------------------------------------------------------------------------
     def when_ready(self):
         return self.attempt(WhenReady())
+
+    def check_connection(self, test):
+        """Result: whether the primary serves this client."""
+        return self.attempt(ConnectionCheck(test))
 
     def sync(self):
         """Result: the last tid anybody has heard of; invalidations up to it have come."""

@@ -12,6 +12,7 @@ Each part keeps its own state, and receives the client with each call:
     holds.py                        the history that automatic packs must keep
     metrics.py                      reports of activity, backups, conflicts and slow operations
     sites/                          which of two listed sites is used
+    lineage.py                      the timeline under which each blob file is cached
     inherited_state.py              what a client takes over from the one that it replaces
 
 client.py is what applications call.
@@ -36,6 +37,7 @@ from .commit.transactions import Transaction
 from .commit.write_routing import Routing
 from .inherited_state import legacy_of
 from .invalidations import Invalidations
+from .lineage import Lineage
 from .links import Links
 from .operation import Operation
 from .reads import catching_up
@@ -77,6 +79,7 @@ class ClientNode(Node):
         self.cluster_id: bytes = None
         self.term = 0
         self.primary: Peer = None       # None while disconnected
+        self.started_at = 0.0
         self.lost_at = 0.0              # when the last one was lost
         self.reason = None              # why it does not accept this client yet
         self.awaits_start = False       # that reason is a missing `neoctl start`
@@ -91,6 +94,7 @@ class ClientNode(Node):
         self.last_tid = 0               # the highest tid delivered to ZODB
         self.catching_up = None         # a CatchingUp, until it has heard all it has missed
         self.changes = Changes()
+        self.lineage = Lineage()
         self.read_ahead = ReadAhead() if read_ahead and cache_size else None
         self.prefetches = Prefetches()
         self.told = Invalidations()
@@ -128,6 +132,7 @@ class ClientNode(Node):
         else:
             self.sites.inherit(former.sites)
         self.outcomes.inherit(legacy)
+        self.lineage = former.lineage
         if unsettled:
             self.holds = former.holds
         else:
@@ -150,6 +155,7 @@ class ClientNode(Node):
 
     # -- what the node base calls -----------------------------------------------------------
     def starting(self):
+        self.started_at = self.now
         self.outcomes.starting(self)
         if self.keeping is not None:
             self.attempt(self.keeping)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 KEEP = 'keep garbage'           # timer
 AGAIN = 60.0                    # seconds until a refused KeepGarbage is repeated
 PROMOTION = 5.0                 # seconds in which clients reconnect to a promoted standby
+CHECK = 1.0                     # seconds that a ConnectionCheck waits, and up to LOOK more
 REVERTED = ('the pack has stopped: the cluster was reverted to an earlier state, or the client has'
             ' moved to its other site. Run it again')
 
@@ -199,6 +200,41 @@ class HeldInvalidations(Operation):
     def look(self, client: 'Client') -> None:
         if client.now - self.since >= LOOK:     # its transaction still holds locks
             self.succeed(client)
+
+
+class ConnectionCheck(PrimaryRequest):
+    """Result: whether the primary serves this client; with `test`, whether it answers now.
+
+    Without `test`, only a client that has just started waits: a forked process connects when it is
+    first asked, which must not look like an outage."""
+
+    __slots__ = 'test',
+
+    def __init__(self, test: bool) -> None:
+        super().__init__()
+        self.test = test
+
+    def resume(self, client: 'Client') -> None:
+        is_starting = client.table is None and client.now - client.started_at < CHECK
+        if self.test or is_starting:
+            super().resume(client)
+        else:
+            self.succeed(client, client.phase == ClusterState.RUNNING and not client.primary.silent)
+
+    def send(self, client: 'Client') -> None:
+        client.ask(client.primary, Ping(), self)
+
+    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+        self.succeed(client, True)
+
+    def lacks(self, client: 'Client') -> None:
+        return None                     # a health check does not log each of its waits
+
+    def patience(self, client: 'Client') -> float:
+        return CHECK
+
+    def expired(self, client: 'Client') -> None:
+        self.succeed(client, False)
 
 
 class PromotionCheck(Synchronization):

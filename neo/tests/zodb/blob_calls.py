@@ -5,6 +5,7 @@ from typing import Any
 
 import ZODB
 from ZODB.blob import Blob
+from ZODB.Connection import TransactionMetaData
 
 from ...protocol.limits import BLOB_CHUNK
 
@@ -21,6 +22,16 @@ def commit(storage: Any, **blobs: bytes) -> dict[str, tuple[bytes, bytes]]:
         for blob in found.values():
             blob._p_activate()
         return {name: (blob._p_oid, blob._p_serial) for name, blob in found.items()}
+
+
+def restore_blob(storage: Any, oid: bytes, tid: bytes, record: bytes, content: bytes) -> None:
+    """Commit a revision of a blob with this tid."""
+    path, metadata = Path(storage.temporaryDirectory(), 'restored'), TransactionMetaData()
+    path.write_bytes(content)
+    storage.tpc_begin(metadata, tid)
+    storage.restoreBlob(oid, tid, record, str(path), None, metadata)
+    storage.tpc_vote(metadata)
+    storage.tpc_finish(metadata, lambda tid: None)
 
 
 def read(storage: Any, place: tuple[bytes, bytes]) -> Any:

@@ -103,6 +103,7 @@ ENTRIES: dict[str, Callable[[Any, bytes, bytes], Any]] = {
     'len': lambda storage, *_: len(storage),
     'getSize': lambda storage, *_: storage.getSize(),
     'getName': lambda storage, *_: storage.getName(),
+    'is_connected': lambda storage, *_: storage.is_connected() or pytest.fail('not connected'),
     'sortKey': lambda storage, *_: storage.sortKey(),
     'registerDB': lambda storage, *_: count(ZODB.DB(storage)),
     'cache_statistics': lambda storage, *_: storage.cache_statistics(),

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from transaction.interfaces import TransientError
+from zc.zlibstorage import ZlibStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import load_current, p64, z64
 
@@ -37,6 +38,25 @@ def test_close_while_threads_wait(cluster, how):
             for future in waiting:
                 with pytest.raises((NEOStorageError, TransientError)):
                     future.result(SOON)
+
+
+def test_is_connected_follows_the_cluster(cluster):
+    storage = cluster.client(wait=False)
+    wait_for(ZlibStorage(storage).is_connected, 'asking is enough to connect')
+    assert storage.is_connected(test=True) is True and not storage.is_read_only()
+    cluster.master.signal(signal.SIGSTOP)
+    with soon():
+        assert storage.is_connected(test=True) is False
+    cluster.master.signal(signal.SIGCONT)
+    storage.ping()
+    cluster.kill(*cluster.storages)
+    wait_for(lambda: not storage.is_connected(), 'the cluster has stopped')
+    with soon():
+        assert cluster.client(wait=False).is_connected() is False
+    cluster.start()
+    wait_for(storage.is_connected, 'the client reconnects')
+    storage.close()
+    assert storage.is_connected() is storage.is_connected(test=True) is False
 
 
 def test_calls_without_a_cluster_end(cluster):

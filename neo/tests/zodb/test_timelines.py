@@ -12,6 +12,7 @@ from ZODB.blob import Blob
 
 from ...client.exception import TimelineChanged
 from ..daemons import Cluster, wait_for
+from .blob_calls import restore_blob
 
 
 class Site:
@@ -77,6 +78,19 @@ def test_each_kind_of_load_fails_until_the_transaction_is_aborted(site: Site) ->
     request.transaction_manager.abort()
     with blob.open() as file:
         assert file.read() == b'old'
+
+
+def test_a_tid_that_is_used_again_has_another_blob_file(site: Site) -> None:
+    request = site.begin()
+    blob = request.root()['file']
+    removed, tid = blob.committed(), blob._p_serial
+    record = site.storage.loadSerial(blob._p_oid, tid)
+    site.truncate()
+    restore_blob(site.cluster.client(), blob._p_oid, tid, record, b'NEW')
+    site.storage.ping()
+    request.transaction_manager.begin()
+    with blob.open() as file:
+        assert file.read() == b'NEW' and blob.committed() != removed
 
 
 def test_a_restart_fails_no_transaction(site: Site) -> None:

@@ -51,6 +51,7 @@ def enter(client: 'Client', watch: Watch, previous: SiteState | None) -> None:
     if previous is not None and previous.cluster_id != state.cluster_id:
         client.has_moved = True
         if client.history == previous.history and continues(previous, state, client.heard):
+            client.lineage = client.lineage.continued(client.outcomes.era, client.heard)
             client.history = state.history
     client.cluster, client.cluster_id, client.term = watch.name, state.cluster_id, state.key.term
     client.seek = watch.seek
