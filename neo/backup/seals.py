@@ -2,6 +2,7 @@
 import hmac
 from hashlib import blake2b, sha256
 
+from ..saved_files import normalized
 from .errors import BackupError
 
 SHORTEST_KEY = 32               # bytes
@@ -84,10 +85,14 @@ def content_name(digest: bytes, key: bytes | None) -> str:
 
 
 def read_key(path: str) -> bytes:
-    """Return the key in a file, without surrounding whitespace."""
+    """Return the key in a file, however it was saved, without surrounding whitespace."""
+    return normalized(read_key_file(path)).strip()
+
+
+def read_key_file(path: str) -> bytes:
     with open(path, 'rb') as file:
         key = file.read(LONGEST_KEY + 1)
     if len(key) > LONGEST_KEY or len(key.strip()) < SHORTEST_KEY:
         raise BackupError('%s is not a key: it needs %d to %d random characters. Make one with'
                           ' `openssl rand -hex 32`' % (path, SHORTEST_KEY, LONGEST_KEY))
-    return key.strip()
+    return key

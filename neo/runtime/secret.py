@@ -7,17 +7,21 @@ encrypted nor protected against tampering.
 import hmac
 import logging
 import os
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 
 from ..cluster.roles import CLIENT, MONITOR, NODE, OPERATOR, READER
 from ..protocol.versions import HELLO, MAGIC, is_tls
+from ..saved_files import normalized, spellings
 
 RANDOM, PROOF = 32, 32          # bytes
 SHORTEST = 16                   # bytes; a caller learns enough to brute-force a shorter secret
 # Nodes know all secrets, so they share one role.  A role is sent as its position here.
 ROLES = NODE, OPERATOR, CLIENT, READER, MONITOR
 UNKNOWN = 255                   # as a role: the peer's secret is unknown here
+COMMENT = re.compile(r'[\s\u200b-\u200f\u2060\ufeff]*#')
 
 Known = dict[str, list[bytes]]
 
@@ -28,11 +32,32 @@ class SecretError(Exception):
 
 def read(path: str) -> Known:
     """Return {role: secrets} from lines of `ROLE: SECRET`; a line without a colon is for nodes."""
+    return _secrets(path, _content(path))
+
+
+def _content(path: str) -> bytes:
     try:
         with open(path, 'rb') as file:
-            lines = file.read().splitlines()
+            return file.read()
     except OSError as error:
         raise SecretError('%s: %s' % (path, error.strerror)) from None
+
+
+def _secrets(path: str, data: bytes) -> Known:
+    lines = [b'' if COMMENT.match(line.decode(errors='replace')) else line
+             for line in normalized(data).splitlines()]
+    known = _parse(path, lines)
+    if not known:
+        raise SecretError('%s: the file contains no secret' % path)
+    literal = _literal(data)
+    for role, secrets in known.items():
+        if any(len(_spelling(secret, literal.get(role, []))) < SHORTEST for secret in secrets):
+            raise SecretError('%s: a secret needs %d characters or more: try `openssl rand -hex'
+                              ' 16`' % (path, SHORTEST))
+    return known
+
+
+def _parse(path: str, lines: list[bytes]) -> Known:
     known: Known = {}
     for number, line in enumerate(lines, 1):
         name, colon, secret = line.strip().partition(b':')
@@ -42,13 +67,41 @@ def read(path: str) -> Known:
             if role not in ROLES:       # a mistyped role must not become the node role
                 raise SecretError('%s: line %d does not begin with one of these roles: %s' % (
                     path, number, ', '.join(ROLES)))
-            if len(secret) < SHORTEST:
-                raise SecretError('%s: a secret needs %d characters or more: try `openssl rand -hex'
-                                  ' 16`' % (path, SHORTEST))
             known.setdefault(role, []).append(secret)
-    if not known:
-        raise SecretError('%s: the file contains no secret' % path)
     return known
+
+
+def _literal(data: bytes) -> Known:
+    """Return the secrets as NEO 2.2 reads them, without decoding; none if it refuses the file."""
+    with suppress(SecretError):
+        known = _parse('', data.splitlines())
+        if all(len(secret) >= SHORTEST for secrets in known.values() for secret in secrets):
+            return known
+    return {}
+
+
+def _spelling(secret: bytes, literal: list[bytes]) -> bytes:
+    """Return the one of the `literal` secrets that stands for this secret, or else the secret."""
+    for written in literal:
+        # The newline completes a line of big-endian UTF-16.
+        if secret in (normalized(written).strip(), normalized(written + b'\n').strip()):
+            return written
+    return secret
+
+
+def _load(path: str) -> tuple[Known, str | None]:
+    """Return the secrets for handshakes, and a warning.  A caller proves only one secret, so it
+    uses the spelling that NEO 2.2 expects with the same file.  Later releases accept them all."""
+    data = _content(path)
+    literal = _literal(data)
+    known = {}
+    for role, secrets in _secrets(path, data).items():
+        known[role] = [_spelling(secret, literal.get(role, [])) for secret in secrets] + secrets
+    if all(secret in known.get(role, []) for role in literal for secret in literal[role]):
+        return known, None
+    return known, ('%s: NEO 2.2 takes a comment or an empty line of this file for a secret, which'
+                   ' this node refuses: on all machines, save it as UTF-8 without a byte order mark'
+                   % path)
 
 
 def _claimed(known: Known) -> str:
@@ -64,7 +117,7 @@ class Secrets:
 
     def __init__(self, path: str) -> None:
         self._path = os.path.abspath(path)
-        self._known = read(self._path)
+        self._known, self._warning = _load(self._path)
         self._problem = ''
 
     @property
@@ -73,7 +126,8 @@ class Secrets:
 
     def reload(self, log: Callable[[int, str], None]) -> None:
         try:
-            self._known, self._problem = read(self._path), ''
+            self._known, self._warning = _load(self._path)
+            self._problem = ''
         except SecretError as error:
             if str(error) != self._problem:
                 self._problem = str(error)
@@ -85,8 +139,9 @@ class Secrets:
         self.reload(log)
         return Session(self._known, host is not None)
 
-    def warning(self, host: str, kind: int) -> None:
-        """Return None: unlike a certificate, a secret does not depend on the node's address."""
+    def warning(self, host: str, kind: int) -> str | None:
+        """Return why peers with the same file may be refused, whatever this node's address."""
+        return self._warning
 
 
 class Session:
@@ -101,6 +156,7 @@ class Session:
         self._early: list[bytes] | None = []    # queued until both sides are authenticated
         self._came = b''
         self.role: str | None = None            # the peer's, once it is authenticated
+        self.certificate = None                 # a secret does not expire
         self.fault: str | None = None           # why this connection is unusable
 
     seals = False                   # sealing is free
@@ -137,11 +193,15 @@ class Session:
         name = ROLES[role] if role < len(ROLES) else ''
         if self._calls and name != self._own:
             name = ''                   # a node knows the secret that it was called with
-        secret = next((secret for secret in self._known.get(name, ()) if hmac.compare_digest(
+        secret = next((secret for secret in self._accepted(name) if hmac.compare_digest(
             self._proof(name, secret, not self._calls)[1:], proof)), None)
         if secret is None:
             if role == UNKNOWN:
                 self.fault = 'the other side has a different secret'
+                own = self._known[self._own][0]
+                if self._calls and normalized(own) != own:
+                    self.fault += ('; if it runs NEO 2.2, save the secret file here as UTF-8'
+                                   ' without a byte order mark')
                 return b'', reply
             self.fault = 'the other side has a different secret%s' % (name and ' as ' + name)
             return b'', reply + bytes([UNKNOWN]) + bytes(PROOF)
@@ -154,6 +214,10 @@ class Session:
     def resume(self, greeting: bytes) -> None:
         """Use the nonce that another process has sent on this connection."""
         self._random = greeting[len(HELLO):]
+
+    def _accepted(self, role: str) -> Iterator[bytes]:
+        for secret in self._known.get(role, ()):
+            yield from spellings(secret)
 
     def _greet(self) -> bytes:
         if self._greeted:

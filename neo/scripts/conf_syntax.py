@@ -2,7 +2,6 @@
 import io
 import os
 import re
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
 from collections.abc import Collection
 from configparser import (ConfigParser, DuplicateOptionError, DuplicateSectionError,
                           MissingSectionHeaderError, ParsingError)
@@ -14,10 +13,8 @@ from typing import NamedTuple
 
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain
+from ..saved_files import text_bytes
 
-# The UTF-32 byte order marks begin with the UTF-16 ones.
-MARKS = ((BOM_UTF8, 'utf-8-sig'), (BOM_UTF32_LE, 'utf-32'), (BOM_UTF32_BE, 'utf-32'),
-         (BOM_UTF16_LE, 'utf-16'), (BOM_UTF16_BE, 'utf-16'))
 DEFAULT, INCLUDE = 'DEFAULT', 'include'
 NODE_SECTIONS = 'master', 'storage', 'admin'        # those that daemons read without --section
 MAX_PASSWORD = 4096             # bytes
@@ -39,14 +36,10 @@ def one_line(text: object) -> str:
 # -- the text ---------------------------------------------------------------------------------
 def decoded(file: str, data: bytes) -> str:
     """Decode a file in UTF-8 or UTF-16.  Comments may be in other encodings."""
-    encoding = next((encoding for mark, encoding in MARKS if data.startswith(mark)), None)
-    if encoding is None and b'\0' in data[:2]:          # the first character is ASCII
-        encoding = 'utf-16-be' if data[0] == 0 else 'utf-16-le'
     try:
-        return data.decode(encoding or 'utf-8')
+        data = text_bytes(data)
     except UnicodeDecodeError as e:
-        if encoding is not None:
-            raise UsageError('%s: not a text file, or damaged: %s' % (file, e))
+        raise UsageError('%s: not a text file, or damaged: %s' % (file, e))
     for number, line in enumerate(data.splitlines(), 1):
         if not line.lstrip().startswith((b'#', b';')):
             try:

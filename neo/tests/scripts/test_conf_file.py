@@ -5,7 +5,8 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ...scripts.conf_syntax import MARKS, UsageError
+from ...saved_files import MARKS
+from ...scripts.conf_syntax import UsageError
 from ...scripts.options import DAEMONS, OPTIONS, read
 
 KEYS = [option.key for option in OPTIONS]

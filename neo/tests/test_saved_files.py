@@ -1,0 +1,127 @@
+"""Secrets, keys and certificates mean the same, however an editor has saved them."""
+import subprocess
+from pathlib import Path
+from random import Random
+from types import ModuleType
+
+import pytest
+
+from neo.backup.directory import Directory
+from neo.backup.errors import BackupError
+from neo.backup.keys import key_for
+from neo.cluster.roles import NODE
+from neo.runtime import secret, validity
+from neo.runtime.tls import Certificates
+from neo.saved_files import MARKS, normalized
+from neo.scripts.conf_syntax import read_password
+from neo.scripts.neosimple import files, make_certificates
+
+from .backup.handmade import add, summary
+from .runtime.test_secret import talk
+
+SECRET = '0123456789abcdef' * 2
+COMMENT = '# the secret of the cluster'
+FORMS = ['plain', 'crlf', 'utf-8', 'utf-16-le', 'utf-16-be']
+forms = pytest.mark.parametrize('form', FORMS)
+
+
+def save(path: Path, text: str, form: str) -> str:
+    if form != 'plain':
+        text = text.replace('\n', '\r\n')
+    path.write_bytes(('\ufeff' + text).encode(form) if form.startswith('utf') else text.encode())
+    return str(path)
+
+
+@pytest.fixture(scope='module')
+def previous() -> ModuleType:
+    """Return the module `secret` of NEO 2.2."""
+    shown = subprocess.run(['git', 'show', 'c4e74a39:neo/runtime/secret.py'],
+                           cwd=Path(__file__).parent, capture_output=True, text=True)
+    if shown.returncode:
+        pytest.skip('needs the git history, for NEO 2.2')
+    module = ModuleType('previous')
+    module.__package__ = 'neo.runtime'
+    exec(shown.stdout, vars(module))
+    return module
+
+
+def connects(caller: secret.Secrets, listener: secret.Secrets) -> bool:
+    return all(talk(caller.session('localhost'), listener.session(None)))
+
+
+@forms
+@pytest.mark.parametrize('text', [SECRET, SECRET + '\n', 'node: %s\n' % SECRET,
+                                  '%s\n\n%s\n' % (COMMENT, SECRET), '\xa0# a: b\n' + SECRET])
+def test_a_secret(tmp_path: Path, form: str, text: str) -> None:
+    path = save(tmp_path / 'saved', text, form)
+    assert secret.read(path) == {NODE: [SECRET.encode()]}
+    saved, plain = secret.Secrets(path), secret.Secrets(save(tmp_path / 'plain', SECRET, 'plain'))
+    assert connects(saved, plain) and connects(plain, saved) and connects(saved, saved)
+
+
+@pytest.mark.parametrize('form, text', [
+    ('utf-8', SECRET + '\n'), ('utf-8', ' ' + SECRET), ('utf-8', SECRET[:14]),
+    ('utf-16-le', SECRET), ('utf-16-be', SECRET)])
+def test_a_rolling_upgrade(tmp_path: Path, previous: ModuleType, form: str, text: str) -> None:
+    path = save(tmp_path / 'secret', text, form)
+    old, new = previous.Secrets(path), secret.Secrets(path)
+    assert connects(old, new) and connects(new, old)
+    assert new.warning('localhost', 0) is None
+
+
+@forms
+def test_a_comment_is_no_secret(tmp_path: Path, form: str) -> None:
+    with pytest.raises(secret.SecretError, match='contains no secret'):
+        secret.read(save(tmp_path / 'secret', COMMENT, form))
+
+
+def test_the_comment_that_2_2_proves_is_refused(tmp_path: Path, previous: ModuleType) -> None:
+    path = save(tmp_path / 'secret', '%s\n%s\n' % (COMMENT, SECRET), 'utf-8')
+    old, new = previous.Secrets(path), secret.Secrets(path)
+    assert connects(new, old) and not connects(old, new)
+    assert 'takes a comment' in str(new.warning('localhost', 0))
+
+
+def test_random_bytes_stay_as_they_are() -> None:
+    random = Random(0)
+    for start in b'', b'\0', b'a\0', *[mark for mark, _ in MARKS[1:]]:
+        for _ in range(200):
+            data = start + random.randbytes(30)
+            assert normalized(data) == data
+
+
+@forms
+@pytest.mark.parametrize('key', [SECRET + '\n', '%s\n%s' % (SECRET, SECRET)])
+def test_a_backup_opens_with_any_file_of_its_key(tmp_path: Path, form: str, key: str) -> None:
+    directory = str(tmp_path / 'backup')
+    path = save(tmp_path / 'key', key, form)
+    literal = Path(path).read_bytes().strip()           # the key of NEO 2.2
+    assert key_for(directory, path) == literal
+    with Directory(directory, literal).writing() as backup:
+        add(backup, summary(0, 1))
+    for other in FORMS:
+        assert key_for(directory, save(tmp_path / 'key', key, other)) == literal
+    wrong = key_for(directory, save(tmp_path / 'key', key.upper(), form))
+    with pytest.raises(BackupError, match='a different key'), Directory(directory, wrong).reading():
+        pass
+
+
+@forms
+def test_a_password(tmp_path: Path, form: str) -> None:
+    assert read_password('', save(tmp_path / 'password', 'pä ss\n', form)) == 'pä ss'
+
+
+@forms
+def test_certificates(tmp_path: Path, form: str) -> None:
+    make_certificates(tmp_path / 'ca', [NODE])
+    paths = files(tmp_path / 'ca', NODE)
+    dates = validity.read(paths['cert'])
+    for path in map(Path, paths.values()):
+        save(path, path.read_text(), form)
+    certificates = Certificates(**paths)
+    assert dates and validity.read(paths['cert']) == dates
+    client, server = certificates.session('127.0.0.1'), certificates.session(None)
+    sent = client.seal(b'')
+    while sent:
+        sent = client.open(server.open(sent)[1])[1]
+    assert (client.role, server.role) == (NODE, NODE)
