@@ -12,12 +12,14 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ...cluster.ids import tid_at
-from ...protocol.versions import NEO_2_0, NEO_2_1, OLDER, PREAMBLE_SIZE, PRESENT
+from ...protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2, PREAMBLE_SIZE, PRESENT
 from ..daemons import Cluster, wait_for
 from ..former import Releases
 from .clients import Bank
 from .copies import check_copies, stop, wait_complete
 from .test_hand_over import committing, get_on
+
+LONG_2_1 = pytest.param(NEO_2_1, marks=pytest.mark.long)
 
 
 @pytest.fixture
@@ -32,6 +34,14 @@ def speaks(daemon: Any) -> int:
     with socket.create_connection((host, int(port))) as connection:
         said = connection.recv(PREAMBLE_SIZE, socket.MSG_WAITALL)
     return int.from_bytes(said[-2:], 'big')
+
+
+def versions(cluster: Cluster) -> dict[str, set[int]]:
+    """Return the protocol versions in use, by the first letter of the node ids."""
+    found: dict[str, set[int]] = {}
+    for entry in cluster.describe().protocols:
+        found.setdefault(entry.id[0], set()).add(entry.version)
+    return found
 
 
 def upgrade(cluster: Cluster, releases: Releases, daemon: Any) -> None:
@@ -55,6 +65,7 @@ def go_back(cluster: Cluster, releases: Releases, daemon: Any, kill: bool = Fals
     assert speaks(daemon) == releases.version
 
 
+@pytest.mark.parametrize('releases', [LONG_2_1, NEO_2_2], indirect=True)
 @pytest.mark.parametrize('seed, mysql', [(0, None), (1, [1])])
 def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) -> None:
     """There and back, in any order, with clients of both releases: nothing is lost.  With the
@@ -65,6 +76,7 @@ def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) ->
         releases.upgraded.add('client0')
         clients = Bank(cluster, seed)
         clients.wait_transfers(20)
+        assert not cluster.describe().protocols
         rnd = random.Random(seed)
         for daemon in rnd.sample(cluster.daemons, len(cluster.daemons)):
             upgrade(cluster, releases, daemon)
@@ -73,6 +85,9 @@ def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) ->
         cluster.restart()
         clients.wait_everybody()
         wait_complete(cluster)
+        wait_for(lambda: versions(cluster) == {
+            'M': {PRESENT}, 'S': {PRESENT}, 'A': {PRESENT}, 'C': {releases.version, PRESENT}},
+            'the primary tells which clients are older')
         for daemon in rnd.sample(cluster.daemons, len(cluster.daemons)):
             go_back(cluster, releases, daemon, kill=bool(seed))
             clients.wait_everybody()
@@ -127,7 +142,7 @@ def test_no_request_fails_while_nodes_of_this_release_restart() -> None:
         db.close()
 
 
-@pytest.mark.parametrize('releases', OLDER, indirect=True)
+@pytest.mark.parametrize('releases', [NEO_2_0, LONG_2_1, NEO_2_2], indirect=True)
 def test_what_was_stored_is_there(releases: Releases) -> None:
     """A database of an older release, all of whose nodes are replaced at once."""
     with Cluster(storages=2, replicas=1, admin=True, spawn=releases) as cluster:
@@ -184,7 +199,7 @@ def test_an_undo_that_points_to_a_packed_deletion(releases: Releases, replicated
 
 @pytest.mark.parametrize('older', ['source', 'destination halfway', None])
 def test_a_missed_pack(releases: Releases, older: str | None) -> None:
-    """The primary is of the former release.  So is the source, or a storage that is downgraded
+    """The primary is of NEO 2.1.  So is the source, or a storage that is downgraded
     while it catches up: then everything is replicated again."""
     releases.upgraded.update(['storage2'] if older == 'source' else ['storage1', 'storage2'])
     with Cluster(storages=2, replicas=1, partitions=1, admin=True, spawn=releases) as cluster:
