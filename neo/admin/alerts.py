@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from ..cluster import health, summary, wording_2_1
+from ..cluster import certificates, health, summary, wording_2_1
 from ..cluster.machines import machine_names
 from ..cluster.partition_table import PartitionTable
 from ..cluster.policies import BLOB_GRACE, CHECK_EVERY, POLICIES
@@ -36,6 +36,7 @@ UNREACHABLE, FULL, NEARLY_FULL, CORRUPT = 'unreachable', 'full', 'nearly full', 
 
 Key = tuple[str, str]                   # subject and kind
 SERVES = health.SERVES, ''
+CERTIFICATE = 'application certificate'         # a subject, whose kind is the certificate's name
 
 
 class Alert(NamedTuple):
@@ -244,6 +245,10 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> dict
             found[subject, DOWN] = Problem(located(text, names))
             continue
         for index, part in enumerate(text.removeprefix(about + ': ').split('; ')):
+            if (name := certificates.name_in_warning(part)) is not None:
+                # One alert for all processes that share it, whose ids change as they reconnect.
+                found.setdefault((CERTIFICATE, name), Problem('%s: %s' % (about, part)))
+                continue
             kind = UNREACHABLE if node.reach and not index else _kind(node, part)
             # Only records that a storage lists as corrupt are known to it after a restart.
             needs_check = bool(DAMAGE.search(part)) and not (kind == CORRUPT and node.broken)

@@ -12,6 +12,7 @@ from ..protocol.types import HoldKind
 from ..runtime.forks import begin_anew, here
 from ..runtime.locks import reentrant_lock
 from ..runtime.threaded import ThreadedNode
+from ..runtime.tls import Certificates
 from .core.client import Client
 from .core.holds import Snapshot
 from .delivery import Delivery
@@ -73,6 +74,11 @@ class Access:
         def protection(address):
             return self._certificates[core.sites.position_of(address) if core.sites else 0]
 
+        def certificate_for(address):
+            files = protection(address)
+            return files.verified() if isinstance(files, Certificates) else None
+
+        core.certificate_for = certificate_for
         core.holds.connections = self.connections.tids
         threads = ThreadedNode(core, StorageClosed, ClientReplaced, Reentered, self._log, news,
                                tell, certificates=protection)

@@ -53,7 +53,7 @@ class Peer:
 
     __slots__ = ('connection', 'address', 'outgoing', 'kind', 'id', 'identified', 'introduced',
                  'since', 'heard', 'pinged', 'silent', 'requests', 'last_request', 'unanswered',
-                 'data', 'version', 'role', 'mismatch', 'local')
+                 'data', 'version', 'role', 'certificate', 'mismatch', 'local')
 
     def __init__(self, connection, address, outgoing, now):
         self.connection = connection
@@ -72,6 +72,7 @@ class Peer:
         self.data: Any = None       # what the kind of node keeps with it
         self.version = PRESENT      # of the protocol, which is spoken with it
         self.role = None            # of its certificate or secret; None: it has none
+        self.certificate: Any = None        # its Certificate, with TLS
         self.mismatch = None        # see events.Closed
         self.local = False          # an outgoing connection that stays on this machine
 
@@ -198,7 +199,7 @@ class Node:
         elif kind is events.Certified:
             peer = self.peers.get(event.connection)
             if peer is not None:
-                peer.role = event.role
+                peer.role, peer.certificate = event.role, event.certificate
                 fault = roles.why_not_be(event.role, peer.kind) if peer.outgoing else None
                 if fault is not None:
                     self.drop(peer, fault)

@@ -159,6 +159,7 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     peer.data.taken = master.tables.in_force.key
     master.serving.holds.joined(peer, packet, master.serving.standby.last_shown)
     master.announcements.describe_to(peer)
+    master.application_certificates.joined(peer)
 
 
 def _join(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

@@ -215,4 +215,4 @@ def condition_of(peer: Peer) -> str:
         rows = sorted(peer.data.doubtful)
         words.append('%s: copies differ or are corrupt, and the correct one is unknown. To choose'
                      ' it: neoctl check %d:STORAGE' % (rows_text(rows), rows[0]))
-    return '; '.join(words + [peer.data.condition] * bool(peer.data.condition))
+    return '; '.join(filter(None, [*words, peer.data.condition, peer.data.expiry]))

@@ -6,7 +6,8 @@ from ..cluster.addresses import readable
 from ..cluster.ids import LETTERS, node_id, node_order, number_of
 from ..cluster.node import Refused
 from ..protocol.limits import MAX_ANNOUNCED, MAX_TTIDS_OPEN
-from ..protocol.types import UNKNOWN_DISK, Departure, ErrorCode, Member, NodeKind
+from ..protocol.types import UNKNOWN_DISK, Departure, ErrorCode, Member, NodeKind, NodeProtocol
+from ..protocol.versions import PRESENT
 
 MASTER, STORAGE, ADMIN, CLIENT = (
     NodeKind.MASTER, NodeKind.STORAGE, NodeKind.ADMIN, NodeKind.CLIENT)
@@ -20,7 +21,7 @@ class Joined:
                  'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled',
                  'condition', 'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful',
                  'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk',
-                 'width', 'wide_below', 'space')
+                 'width', 'wide_below', 'space', 'expiry')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
@@ -39,6 +40,7 @@ class Joined:
         self.disk = None                        # of a storage: its DiskShortage
         self.space = UNKNOWN_DISK               # of a storage: its DiskUse
         self.condition = ''                     # what is wrong with it, in words
+        self.expiry = ''                        # of a client: the warning about its certificate
         self.lacks = ()                         # of a storage: rows in which records are broken …
         self.without = ()                       # … and RowCopy: these do not have them either
         self.origins = {}                       # row -> {id: tids}: see CopiedFrom
@@ -107,6 +109,12 @@ class Members:
         """Return the Peers of the storages, the reachable masters and the admin nodes."""
         return [*self.reached().values(),
                 *[peer for peer in self.joined.values() if peer.kind == NodeKind.ADMIN]]
+
+    def protocols(self):
+        """Return the NodeProtocol of this master, and of everyone who is connected to it."""
+        peers = {**self.joined, **self.reached()}
+        return (NodeProtocol(self._node.id, PRESENT),
+                *[NodeProtocol(id, peer.version) for id, peer in peers.items()])
 
     def obedient(self):
         """Peers of the storages and other masters that obey the present term."""

@@ -3,6 +3,7 @@
     cluster, members, storages            which cluster this is, who is there, and who belongs to it
     admission, disconnections, suspicion  who comes, goes, or says nothing
     status, announcements                 what is told to whom
+    application_certificates              whose certificate expires soon
     invalidations                         when clients learn of commits
     activity                              figures for the status page, and conflicts
     acknowledged                          which commits the databases must hold
@@ -34,6 +35,7 @@ from . import (acknowledged, activity, admission, backups, disconnections, notes
 from .acknowledged import SHARE, Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
 from .announcements import Announcements
+from .application_certificates import ApplicationCertificates
 from .backups import Backups
 from .cluster import Cluster
 from .invalidations import Invalidations
@@ -116,6 +118,7 @@ class Master(Node):
         self.sent_alerts = SentAlerts(self, self.save_reports)
         self.announcements: Announcements = Announcements(
             self, status, members, tables, self.storages, self.roster, self._save_reports_soon)
+        self.application_certificates = ApplicationCertificates(self, members, self.announcements)
         self.invalidations = Invalidations(self, members, amounts)
         self.activity = Activity(self, members)
         self.conflicts = ConflictHistory()

@@ -22,7 +22,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     Site, SiteReport, SiteStatus, SlowOperation, Span, Spent, StorageActivity,
                     StorageId, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Term, Text,
                     Tid, Time, TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached,
-                    Upstream, Uuid, Vitals, VoterId)
+                    Upstream, Uuid, Vitals, VoterId, Certificate, NodeProtocol)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -127,6 +127,14 @@ class ProtectionTold:
     """Report how the sender authenticates connections, and any problem with its certificate."""
     protection: ProtectionType
     condition: Text
+
+
+@request(code=380, since=4, route='master -> client')
+class DescribeCertificate:
+    """Ask which certificate the client would use for a new connection to the sender; None if it has
+    no valid one."""
+    class Answer:
+        certificate: Optional(Certificate)
 
 
 # -- reachability (docs/design/reachability.md) -------------------------------------------------
@@ -778,6 +786,7 @@ class DescribeCluster:
         policies: New(List(PolicyStatus, MAX_POLICIES), (), since=3)
         site: New(Optional(SiteStatus), None, since=3)
         clock: New(Time, 0., since=3)   # of the admin node; 0: unknown
+        protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -827,6 +836,7 @@ class DescribeIds:
         lag: New(Optional(Lag), None)
         policies: New(List(PolicyStatus, MAX_POLICIES), (), since=3)
         site: New(Optional(SiteStatus), None, since=3)
+        protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
 
 
 @request(code=104, route='master -> client, master -> storage', since=2)

@@ -2,13 +2,13 @@
 from typing import Any, ClassVar, dataclass_transform
 
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, BucketRound,
-                    Candidates, CheckedRow, Claim, Collected, Columns, ConfirmedRound, Conflicts,
-                    Copies, DiskShortage, DiskUse, Durations, Entry, Filling, Found, Imported, Lag,
-                    LastRevision, Loaded, MasterList, Member, Metadata, NodeInfo, Note,
-                    ObjectSerial, Origin, Pack, Packing, PinnedStandby, Policies, PolicyStatus,
-                    Record, RecordPosition, Revision, RowCopy, RowDigest, RowTid, SentAlert, Site,
-                    SiteReport, SiteStatus, SlowOperation, Span, Spent, StorageActivity,
-                    StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey,
+                    Candidates, Certificate, CheckedRow, Claim, Collected, Columns, ConfirmedRound,
+                    Conflicts, Copies, DiskShortage, DiskUse, Durations, Entry, Filling, Found,
+                    Imported, Lag, LastRevision, Loaded, MasterList, Member, Metadata, NodeInfo,
+                    NodeProtocol, Note, ObjectSerial, Origin, Pack, Packing, PinnedStandby,
+                    Policies, PolicyStatus, Record, RecordPosition, Revision, RowCopy, RowDigest,
+                    RowTid, SentAlert, Site, SiteReport, SiteStatus, SlowOperation, Span, Spent,
+                    StorageActivity, StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey,
                     TombstoneSegment, Type, Undone, Unfinished, Unreached, Upstream, Vitals)
 
 @dataclass_transform()
@@ -88,6 +88,10 @@ class ConditionChanged(_Packet):
 class ProtectionTold(_Packet):
     protection: int
     condition: str
+
+class DescribeCertificate(_Packet):
+    class Answer(_Packet):
+        certificate: Certificate | None
 
 class CannotReach(_Packet):
     storages: tuple[Unreached, ...]
@@ -453,6 +457,7 @@ class DescribeCluster(_Packet):
         policies: tuple[PolicyStatus, ...] = ...
         site: SiteStatus | None = ...
         clock: float = ...
+        protocols: tuple[NodeProtocol, ...] = ...
 
 class SetClusterState(_Packet):
     state: int
@@ -483,6 +488,7 @@ class DescribeIds(_Packet):
         lag: Lag | None = ...
         policies: tuple[PolicyStatus, ...] = ...
         site: SiteStatus | None = ...
+        protocols: tuple[NodeProtocol, ...] = ...
 
 class TellActivity(_Packet):
     class Answer(_Packet):

@@ -163,6 +163,7 @@ Bool = Type('Bool', '(type({0}) is bool)')
 # A moment that tids can be made of, and that can be written as a date: until the year 4147.
 MAX_TIME = 1 << 36
 Time = Type('Time', '(type({0}) is float and 0 <= {0} <= %d)' % MAX_TIME)
+Expiry = _integer('Expiry', 1 << 38)    # of a certificate, in seconds: beyond the year 9999
 Text = _sized('Text', 'str', limits.MAX_TEXT)
 Status = _sized('Status', 'str', 1)             # of a transaction, as ZODB has it
 Label = _sized('Label', 'str', limits.MAX_NAME)
@@ -499,6 +500,10 @@ that cannot reach the node.""",
                   database=Database, broken=New(Rows, ()), protection=New(ProtectionType, 0),
                   identity=New(Optional(Uuid), None), reach=New(ReachType, 0, since=3),
                   disk=New(Optional(DiskShortage), None, since=3))
+NodeProtocol = Struct('NodeProtocol', """The protocol `version` that a node or client speaks with
+the primary.""", id=NodeId, version=Count)
+Certificate = Struct('Certificate', """The common `name` of a TLS certificate, and when its validity
+starts and ends, in seconds since 1970.""", name=Label, start=Expiry, end=Expiry)
 Unreached = Struct('Unreached', storage=StorageId, reason=Text)
 Filling = Struct('Filling', """Replication progress of a storage: bytes copied, and seconds
 remaining (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Optional(Count))

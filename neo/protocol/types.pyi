@@ -45,6 +45,7 @@ Session: Type
 Bool: Type
 MAX_TIME: int
 Time: Type
+Expiry: Type
 Text: Type
 Status: Type
 Label: Type
@@ -517,6 +518,27 @@ class NodeInfo(NamedTuple):
     def of_version(version: int, value: Any) -> NodeInfo: ...
     @staticmethod
     def as_version(version: int, value: NodeInfo) -> Any: ...
+
+class NodeProtocol(NamedTuple):
+    id: str
+    version: int
+    @staticmethod
+    def of(value: Any) -> NodeProtocol: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> NodeProtocol: ...
+    @staticmethod
+    def as_version(version: int, value: NodeProtocol) -> Any: ...
+
+class Certificate(NamedTuple):
+    name: str
+    start: int
+    end: int
+    @staticmethod
+    def of(value: Any) -> Certificate: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> Certificate: ...
+    @staticmethod
+    def as_version(version: int, value: Certificate) -> Any: ...
 
 class Unreached(NamedTuple):
     storage: str

@@ -14,7 +14,9 @@ from typing import Any
 from ..cluster.events import Certified
 from ..cluster.roles import role_among, why_not_be
 from ..protocol import limits
+from ..protocol.types import Certificate
 from ..protocol.versions import HELLO, MAGIC
+from ..saved_files import normalized_path
 from . import clock, validity
 from .connection import Connection
 
@@ -45,6 +47,7 @@ class Certificates:
         self._contexts = self._read()
         self.role = role_among(validity.units(self._files[1]))      # of this process
         self.names: dict[str, str] = {}         # host -> what its certificate contains instead
+        self._verified: tuple[Any, Certificate | None] = None, None     # with its `_stat_files`
         self._problem = ''              # the last problem logged about new files
 
     def _stat_files(self) -> list[tuple[int, int]]:
@@ -70,7 +73,8 @@ class Certificates:
         if protocol == SERVER:
             context.num_tickets = 0     # sessions are not resumed
         try:
-            context.load_verify_locations(ca)
+            with normalized_path(ca) as ca_path:
+                context.load_verify_locations(ca_path)
             if _lacks_an_issuer(context):
                 # Only in that case: the flag ends verification at the first CA in the file, which
                 # would ignore the name constraints and expiry of a root above it.
@@ -80,8 +84,9 @@ class Certificates:
         except ssl.SSLError:
             raise CertificateError('%s is not a CA certificate' % ca) from None
         try:
-            # There is no one to type a password.
-            context.load_cert_chain(cert, key, lambda: '')
+            with normalized_path(cert) as cert_path, normalized_path(key) as key_path:
+                # There is no one to type a password.
+                context.load_cert_chain(cert_path, key_path, lambda: '')
         except ssl.SSLError as error:
             raise CertificateError(
                 '%s does not belong to %s' % (key, cert) if error.reason == 'KEY_VALUES_MISMATCH'
@@ -120,9 +125,7 @@ class Certificates:
             return str(error)
         context.check_hostname = host not in EVERYWHERE  # the name that peers will use is unknown
         client, server = Session(context, host.partition('%')[0]), self.session(None)
-        sent = client.seal(b'')
-        while sent and client.fault is None:
-            sent = client.open(server.open(sent)[1])[1]
+        _connect(client, server)
         # The side that refuses knows the reason, and the other one only gets an alert.
         fault = server.fault or client.fault or why_not_be(client.role, kind)
         ca, cert, _ = self._files
@@ -131,6 +134,31 @@ class Certificates:
             found.insert(0, 'other nodes will reject %s: %s' % (
                 cert, fault.removeprefix(REFUSED).rstrip('.')))
         return '; '.join(found) or None
+
+    def verified(self) -> Certificate | None:
+        """Return the certificate in the files, or None if a node with the same CA refuses it."""
+        try:
+            seen = self._stat_files()
+            if seen == self._verified[0]:
+                return self._verified[1]
+            contexts = self._read()
+        except CertificateError:
+            return None
+        # An application's certificate is not that of a server: only the server side verifies.
+        contexts[CLIENT].check_hostname = False
+        contexts[CLIENT].verify_mode = ssl.CERT_NONE
+        server = Session(contexts[SERVER], None)
+        _connect(Session(contexts[CLIENT], 'localhost'), server)
+        if server.certificate is not None:      # one that is not valid yet is tried again
+            self._verified = seen, server.certificate
+        return server.certificate
+
+
+def _connect(client: 'Session', server: 'Session') -> None:
+    """Run a handshake in memory."""
+    sent = client.seal(b'')
+    while sent and client.fault is None:
+        sent = client.open(server.open(sent)[1])[1]
 
 
 def _lacks_an_issuer(context: ssl.SSLContext) -> bool:
@@ -152,6 +180,7 @@ class Session:
         self._early: list[bytes] | None = []    # queued until the handshake completes
         self._heard = False
         self.role: str | None = None            # the peer's, once its certificate is accepted
+        self.certificate: Certificate | None = None     # likewise
         self.fault: str | None = None           # why this connection is unusable
 
     def seal(self, data: Any) -> bytes:
@@ -217,7 +246,8 @@ class Session:
             self.fault = reason(error)
             return
         try:
-            self.role = role_of(self._tls.getpeercert() or {})
+            shown = self._tls.getpeercert() or {}
+            self.certificate, self.role = certificate_of(shown), role_of(shown)
         except (ValueError, ssl.SSLError) as error:     # its CA may not have parsed it
             self.fault = 'cannot read the other side\'s certificate: %s' % error
             return
@@ -239,6 +269,15 @@ class Session:
 def role_of(certificate: Any) -> str:
     return role_among(str(value) for part in certificate.get('subject', ()) for name, value in part
                       if name == 'organizationalUnitName')
+
+
+def certificate_of(shown: Any) -> Certificate | None:
+    if not shown:
+        return None
+    names = [str(value) for part in shown.get('subject', ()) for name, value in part
+             if name == 'commonName']
+    start, end = [max(0, ssl.cert_time_to_seconds(shown[key])) for key in ('notBefore', 'notAfter')]
+    return Certificate(names[0][:limits.MAX_NAME] if names else 'unnamed', start, end)
 
 
 def reason(error: ssl.SSLError) -> str:
@@ -329,7 +368,8 @@ class Secured(Connection):
         happened, fault = super().happened(now)
         if not self._certified and self._session.role is not None:
             self._certified = True
-            happened.insert(0, (now, Certified(self.number, self._session.role)))
+            certified = Certified(self.number, self._session.role, self._session.certificate)
+            happened.insert(0, (now, certified))
         if fault is None and not self.held:     # data received before the fault still counts
             fault = self._session.fault
         return happened, fault

@@ -5,14 +5,14 @@ so the few fields are read from the DER here.  They are used for reports only: O
 to trust.
 """
 import re
-import time
 from base64 import b64decode
 from calendar import timegm
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from ..protocol.limits import EXPIRY_NOTICE, EXPIRY_NOTICE_SHARE
+from ..cluster import certificates
+from ..saved_files import read_normalized
 
 PEM = re.compile(rb'-----BEGIN ((?:TRUSTED |X509 )?CERTIFICATE|X509 CRL)-----(.*?)-----END ', re.S)
 INTEGER, UTC_TIME, GENERALIZED_TIME, VERSION = 0x02, 0x17, 0x18, 0xa0      # DER tags
@@ -26,12 +26,10 @@ class Validity(NamedTuple):
     end: int
 
     def is_due(self, now: float) -> bool:
-        """Return whether the renewal is overdue, which for a short lifetime is late in it."""
-        return self.end - now <= min(EXPIRY_NOTICE, (self.end - self.start) * EXPIRY_NOTICE_SHARE)
+        return certificates.is_due(self.start, self.end, now)
 
     def date(self) -> str:
-        short_lived = self.end - self.start < EXPIRY_NOTICE
-        return time.strftime('%Y-%m-%d' + ' %H:%M UTC' * short_lived, time.gmtime(self.end))
+        return certificates.expiry_date(self.start, self.end)
 
 
 def warnings(ca: str, cert: str, now: float) -> list[str]:
@@ -65,8 +63,8 @@ def units(cert: str) -> list[str]:
 def read(path: str) -> list[Validity]:
     """Skip whatever cannot be read: loading the file into OpenSSL reports that."""
     found: list[Validity] = []
-    with suppress(OSError), open(path, 'rb') as file:
-        for label, text in PEM.findall(file.read()):
+    with suppress(OSError):
+        for label, text in PEM.findall(read_normalized(path)):
             with suppress(ValueError, IndexError):
                 fields = _elements(_elements(_elements(b64decode(text))[0][1])[0][1])
                 found += _of_list(fields) if label == b'X509 CRL' else _of_certificate(fields)

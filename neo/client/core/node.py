@@ -28,7 +28,7 @@ from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..exception import ReadOnlyError
-from . import holds, id_blocks, links, metrics, primary, primary_requests
+from . import certificate, holds, id_blocks, links, metrics, primary, primary_requests
 from .commit import finish, idle, outages, promises, retry, transactions
 from .commit.finish import Finishing, Outcomes
 from .commit.import_batch import Batching, ImportQueue
@@ -46,6 +46,7 @@ from .reads.changes import Changes
 from .reads.prefetch import Prefetches
 from .reads.read_ahead import ReadAhead
 from .sites import choice
+from .sites.state import OTHER_SITE
 from .sites.watch import Watch
 from .wait_timeout import LATE, RETRY, Operations
 
@@ -60,7 +61,8 @@ class ClientNode(Node):
 
     kind = NodeKind.CLIENT
     handlers = handler_table(primary, promises, transactions, finish, idle, primary_requests,
-                             holds, metrics, discovery)
+                             holds, metrics, discovery, certificate)
+    certificate_for = None      # returns the Certificate for a new connection to an address
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='',
@@ -83,6 +85,7 @@ class ClientNode(Node):
         self.lost_at = 0.0              # when the last one was lost
         self.reason = None              # why it does not accept this client yet
         self.awaits_start = False       # that reason is a missing `neoctl start`
+        self.met_another_cluster = False        # at a listed address, since the last primary
         self.table: PartitionTable = None       # None until the first one arrives
         self.table_of: bytes = None     # the id of its cluster
         self.routing: Routing = None    # of transactions that begin now
@@ -418,9 +421,11 @@ class ClientNode(Node):
     def advice(self):
         """What to do if no master is reached or it waits for the operator, or an empty string."""
         if self.sites is not None:
-            return ''
+            lacks_other_site = len(self.sites.watches) == 1 and not self.may_write and any(
+                watch.state and watch.state.follows for watch in self.sites.watches)
+            return '. ' + OTHER_SITE if lacks_other_site else ''
         if self.primary is None and self.reason is None:
-            return NO_PRIMARY
+            return '. ' + OTHER_SITE if self.met_another_cluster else NO_PRIMARY
         return '. New cluster? Run `neoctl start`' if self.reason and self.awaits_start else ''
 
     def give_up(self, error):

@@ -77,7 +77,8 @@ def describe_ids(master: 'Master', peer: Peer, packet: DescribeIds, request_id: 
         master.backups.age(),
         serving.standby.lag() if serving else None,
         tuple(filter(None, [part.status() for part in serving.policies])) if serving else (),
-        serving.switching.status() if serving else None))
+        serving.switching.status() if serving else None,
+        protocols=master.members.protocols()))
 
 
 @handles(Check, sender=ADMIN)

@@ -9,11 +9,13 @@ from neo.admin.alerts import LAGS, LASTS, MOST_OVER, OVER, RELEARNED, SERVES, Al
 from neo.admin.node import Admin
 from neo.admin.watch import TIMER, Watch
 from neo.cluster import events
+from neo.cluster.certificates import application_warning
 from neo.cluster.formatting import MARK, size_text
 from neo.cluster.policies import CHECK_EVERY, COLLECT_EVERY
 from neo.cluster.sent_alerts import merged
-from neo.protocol.types import (Backup, BackupAge, ClusterState, DiskShortage, Figure, Filling,
-                                Maintenance, PolicyStatus, SentAlert)
+from neo.protocol.types import (Backup, BackupAge, Certificate, ClusterState, DiskShortage, Figure,
+                                Filling, Maintenance, NodeInfo, NodeKind, NodeState, PolicyStatus,
+                                SentAlert)
 
 from ..cluster.test_health import described
 
@@ -316,3 +318,23 @@ def test_an_alert_that_arrives_after_a_newer_one_is_the_last_word() -> None:
     arrived.set()
     check(700)
     assert [it.is_open for it in admin.sent_alerts.alerts] == [True]
+
+
+def test_one_alert_for_the_processes_that_share_a_certificate() -> None:
+    alerts, now = Alerts(), 0
+
+    def told(*ids: str) -> list[str]:
+        nonlocal now
+        description = described()
+        description.nodes = (*description.nodes, *[
+            NodeInfo(id, NodeKind.CLIENT, None, NodeState.RUNNING, '', '', application_warning(
+                Certificate('zope', 0, 10 ** 7), 'pid 7 at app1', 10 ** 7 - 1), '') for id in ids])
+        start, now = now, now + 600
+        sent = [alerts.check(time, description) for time in range(start, now, STEP)]
+        return [subject(alert.text) for alert in sent if alert]
+
+    first, = told('C1', 'C2')
+    assert first.startswith('WARNING: C1: the application certificate "zope" (pid 7 at app1) exp')
+    assert not told('C3')               # they have reconnected, or one of them was renewed
+    last, = told()
+    assert last.startswith('OK: resolved: C3: the application certificate "zope"')

@@ -48,7 +48,7 @@ class Conversation(driven.Driven):
 
     def arrive(self, kind, identity=None, id=None, cluster=CLUSTER, cluster_id=None, history=None,
                term=0, address=None, clock=None, name='', topology='', version=PRESENT,
-               role=None, host=None, database=''):
+               role=None, host=None, database='', certificate=None):
         """Somebody connects and says who he is."""
         party = Party(self, len(self.parties) + 1, kind,
                       identity or bytes([100 + len(self.parties)]) * 16)
@@ -57,7 +57,7 @@ class Conversation(driven.Driven):
         if version != PRESENT:
             self.step(events.Speaks(party.connection, version))
         if role is not None:
-            self.step(events.Certified(party.connection, role))
+            self.step(events.Certified(party.connection, role, certificate))
         party.say(Identify(kind, id, party.identity, cluster, cluster_id, history, term, name,
                            address, clock or self.now, topology, database))
         if party.hears(Identify.Answer):

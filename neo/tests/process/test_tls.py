@@ -1,4 +1,5 @@
 """A cluster with TLS: daemons, neoctl, applications and neomigrate, with files of `neoctl cert`."""
+import os
 import re
 import shutil
 import signal
@@ -17,8 +18,10 @@ from zodburi import resolve_uri
 
 from neo.client.exception import ClusterRefused
 from neo.client.Storage import Storage
+from neo.cluster import health
 from neo.ctl import show
 from neo.local.cluster import LocalCluster
+from neo.runtime.tls import Certificates
 from neo.scripts import neoctl
 from neo.scripts.ctl.certificates import issue
 
@@ -192,6 +195,39 @@ def test_certificates_that_end_soon_are_told(folder: Path, tmp_path: Path) -> No
         wait_for(lambda: all('cannot load the new certificate: ' in daemon.log()
                              for daemon in cluster.daemons), 'all tell it')
         assert 'is gone' not in cluster.master.log()        # no connection has ended for that
+
+
+def test_an_application_certificate_is_reported_until_it_is_renewed(
+        cluster: Any, folder: Path, tmp_path: Path) -> None:
+    issue(folder, 'shop', 'client', [], 365, False, datetime.now(timezone.utc) - timedelta(345))
+    ours = {key: str(shutil.copy(file, tmp_path)) for key, file in files(folder, 'shop').items()}
+
+    def named() -> list[str]:
+        return [node.id for node in cluster.describe().nodes if '"shop"' in node.condition]
+
+    with closing(ZODB.DB(Storage(cluster.masters, 'test', **ours))) as db:
+        db.storage.sync()
+        client, = wait_for(named, 'the warning')
+        status, why = health.check(cluster.describe())
+        assert status == health.WARNING
+        assert 'application certificate "shop" (pid %d at ' % os.getpid() in why
+        issue(folder, 'shop', 'client', [], 365, True, datetime.now(timezone.utc))
+        for file in 'shop.crt', 'shop.key':
+            shutil.copy(folder / file, tmp_path)
+        wait_for(lambda: not named(), 'the end of the warning')
+        assert client in [node.id for node in cluster.describe().nodes]     # it did not reconnect
+
+
+def test_only_a_usable_certificate_counts_as_renewed(folder: Path, tmp_path: Path) -> None:
+    ours = {key: str(shutil.copy(file, tmp_path)) for key, file in files(folder, 'zope').items()}
+    application, other = Certificates(**ours), tmp_path / 'other'
+    verified = application.verified()
+    assert verified is not None and verified.name == 'zope'
+    for typed in 'init', 'client zope':
+        assert neoctl.main(['cert', *typed.split(), '--dir', str(other)]) == 0
+    for file in 'zope.crt', 'zope.key':         # first with the old key, then from another CA
+        shutil.copy(other / file, tmp_path)
+        assert application.verified() is None
 
 
 def test_a_secret_instead(tmp_path: Path) -> None:

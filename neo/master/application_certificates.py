@@ -1,0 +1,68 @@
+"""Warns, in a client's condition, before its certificate expires.
+
+The primary sees the certificate when the client connects.  That connection outlives a renewal, so
+the primary asks a client whose certificate is due which one it would use now.
+"""
+from ..cluster import roles
+from ..cluster.certificates import application_warning
+from ..cluster.context import Context
+from ..cluster.node import Node, Peer
+from ..protocol.packets import DescribeCertificate, Error
+from .announcements import Announcements
+from .members import Members
+
+TIMER = 'application certificates'
+INTERVAL = 5.                   # seconds between checks
+
+
+class ApplicationCertificates(Context):
+
+    def __init__(self, node: Node, members: Members, announcements: Announcements) -> None:
+        self._node, self._members, self._announcements = node, members, announcements
+        self._is_watching = False
+        self._asked: set[Peer] = set()
+
+    def joined(self, client: Peer) -> None:
+        if _is_watched(client):
+            self._update(client)
+            self._keep_watching()
+
+    def _keep_watching(self) -> None:
+        if not self._is_watching:
+            self._is_watching = True
+            self._node.set_timer(TIMER, self._node.now + INTERVAL, self._check)
+
+    def _check(self, node: Node) -> None:
+        self._is_watching = False
+        for client in list(filter(_is_watched, self._members.clients.values())):
+            self._keep_watching()
+            self._update(client)
+            if client.data.expiry and client.knows(DescribeCertificate) and (
+                    client not in self._asked):
+                self._asked.add(client)
+                node.ask(client, DescribeCertificate(), self)
+
+    def _update(self, client: Peer) -> None:
+        text = application_warning(client.certificate, client.data.name, self._node.now)
+        if text and not client.knows(DescribeCertificate):
+            text += ', then make this older client reconnect with `neoctl kill %s`' % client.id
+        if text != client.data.expiry:
+            client.data.expiry = text
+            self._announcements.condition_changed(client)
+
+    def answered(self, node: Node, peer: Peer, answer: DescribeCertificate.Answer) -> None:
+        self._asked.discard(peer)
+        if answer.certificate is not None and self._members.clients.get(peer.id) is peer:
+            peer.certificate = answer.certificate
+            self._update(peer)
+
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
+        self._asked.discard(peer)
+
+    def lost(self, node: Node, peer: Peer) -> None:
+        self._asked.discard(peer)
+
+
+def _is_watched(client: Peer) -> bool:
+    """A node warns of its own certificate, which its clients use too."""
+    return client.certificate is not None and client.role not in roles.NODES

@@ -1,0 +1,66 @@
+"""The primary reports what it sees of its clients: expiring certificates, and protocol versions."""
+from typing import Any
+
+import pytest
+
+from neo.cluster import roles
+from neo.master.application_certificates import INTERVAL
+from neo.protocol.limits import EXPIRY_NOTICE
+from neo.protocol.packets import DescribeCertificate, DescribeIds, NodesChanged
+from neo.protocol.types import Certificate
+from neo.protocol.versions import NEO_2_2, PRESENT
+
+from .conversation import running
+
+YEAR = 365 * 86400
+
+
+def ending(talk: Any, seconds: float) -> Certificate:
+    end = int(talk.now + seconds)
+    return Certificate('zope', end - YEAR, end)
+
+
+def conditions(admin: Any, client: Any) -> list[str]:
+    """Return what the admin node was told of this client since the last call."""
+    told = []
+    while admin.hears(NodesChanged):
+        packet, _ = admin.take(NodesChanged)
+        told += [node.condition for node in packet.nodes if node.id == client.id]
+    return told
+
+
+def test_a_warning_begins_while_the_client_is_connected_and_ends_with_a_renewal() -> None:
+    talk, _ = running()
+    admin = talk.admin()
+    client = talk.client(role=roles.CLIENT, name='pid 7 at app1',
+                         certificate=ending(talk, EXPIRY_NOTICE + 1))
+    assert conditions(admin, client) == ['']
+    talk.wait(INTERVAL)
+    warning, = conditions(admin, client)
+    assert warning.startswith('the application certificate "zope" (pid 7 at app1) expires on 20')
+    for certificate, told in (None, []), (ending(talk, YEAR), ['']):
+        _, request_id = client.take(DescribeCertificate)
+        client.say(DescribeCertificate.Answer(certificate), request_id)
+        assert conditions(admin, client) == told
+        talk.wait(INTERVAL)
+    assert not client.hears(DescribeCertificate)
+
+
+@pytest.mark.parametrize('role', [roles.READER, roles.ADMIN])
+def test_an_older_client_is_not_asked_and_a_node_warns_of_itself(role: str) -> None:
+    talk, _ = running()
+    admin = talk.admin()
+    client = talk.client(role=role, version=NEO_2_2, certificate=ending(talk, 86400))
+    talk.wait(INTERVAL)
+    assert not client.hears(DescribeCertificate)
+    advice = '`neoctl kill %s`' % client.id
+    assert (advice in conditions(admin, client)[-1]) == (role == roles.READER)
+
+
+def test_the_protocol_versions_of_everyone_who_is_connected() -> None:
+    talk, _ = running(version=NEO_2_2)
+    admin, older, newer = talk.admin(), talk.client(version=NEO_2_2), talk.client()
+    admin.say(DescribeIds(), 99)
+    answer, _ = admin.take(DescribeIds.Answer)
+    assert dict(answer.protocols) == {
+        'M1': PRESENT, 'S1': NEO_2_2, admin.id: PRESENT, older.id: NEO_2_2, newer.id: PRESENT}
