@@ -21,7 +21,7 @@ class Manual:
         self.used: set[tuple[str, str, int]] = set()
 
     def sections(self, page: str) -> dict[str, str]:
-        text = self._read('README.rst' if page == 'README' else 'docs/%s.md' % page)
+        text = self._read(page if page == 'README' else 'docs/%s.md' % page)
         fences = [range(*found.span()) for found in re.finditer(FENCED, text, re.M)]
         headings = [found for found in HEADING.finditer(text)
                     if not any(found.start() in fence for fence in fences)]
