@@ -217,7 +217,8 @@ class Admin(Node):
         return DescribeCluster.Answer(
             self.phase, self.why(), self.cluster, self.cluster_id,
             self.primary.id if self.primary else None, self._node_infos(), self.partitions,
-            self.table, *told, protocols=() if ids is None else ids.protocols)
+            self.table, *told, protocols=() if ids is None else ids.protocols,
+            jobs=() if ids is None else ids.jobs)
 
     def _backup(self, age):
         if not self.backup_max_age:

@@ -10,7 +10,6 @@ from typing import Any
 from ZODB.utils import u64
 
 from ..client.blobs.imports import ForeignBlob
-from ..client.core.primary_requests import Question
 from ..client.exception import RequestRefused
 from ..client.facts import ClusterFacts
 from ..client.packing.deletions import is_of_pack
@@ -171,11 +170,6 @@ class ClusterSide(NEOSide):
         """Return the cluster that this one follows, if it is a standby."""
         table = self.storage._history.table()
         return table.upstream if table.follows else None
-
-    def ask(self, request: Any) -> Any:
-        """Return the primary's answer to a request that can be repeated."""
-        return self._retry(lambda _: self.storage._access.run(
-            lambda core: core.attempt(Question(request))))
 
     def note_checkpoint(self, numbers: tuple[int, ...] = ()) -> tuple[int, ...]:
         """Return the checkpoint that the primary keeps, after replacing it by any `numbers`."""

@@ -10,6 +10,7 @@ from ZODB.utils import p64
 from ..client.all_copies import HistoryReader, by_storage, is_dangling
 from ..client.blobs import record as blob_record
 from ..client.core.client import Client
+from ..client.core.primary_requests import Question
 from ..client.core.reads.digests import RecordsWithChunks
 from ..client.core.reads.scans import RowsRead
 from ..client.exception import BrokenData, NoObject, NoRevision
@@ -20,11 +21,12 @@ from ..client.records import verify
 from ..client.Storage import Storage
 from ..cluster.downgrade import outgrows_neo_2_1
 from ..cluster.facts import Facts
+from ..cluster.formatting import printable
 from ..cluster.ids import without_chunks
 from ..cluster.timelines import since
 from ..protocol.checksum import checksum
-from ..protocol.limits import MiB
-from ..protocol.packets import Load, ObjectHistory
+from ..protocol.limits import MAX_NAME, MiB
+from ..protocol.packets import Load, ObjectHistory, ReportBackupCheck
 from ..protocol.types import (CHUNKS, REMOVED_BY_PACK, Bucket, Cut, Encoding, HoldKind,
                               StoredMetadata, StoredRecord)
 from .chunks import ChunkReader
@@ -96,6 +98,11 @@ class Source:
         if (tid, key) != self._held:
             self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key)
             self._held = tid, key
+
+    def report_check(self, directory: str, passed: bool) -> None:
+        """Report the result of a check.  A primary older than NEO 2.3 raises RequestRefused."""
+        request = ReportBackupCheck(printable(directory)[-MAX_NAME:], passed)
+        self._access.run(lambda core: core.attempt(Question(request)))
 
     def metadata(self, tid: int) -> StoredMetadata | None:
         """Return the metadata of a transaction, or None: see `State.pruned`."""

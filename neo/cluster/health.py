@@ -13,6 +13,8 @@ from .quorum import agree, half, majority
 from .summary import Data, Security, drained, has_room, may_lose, security, summary
 
 RESTORING = 'a restore has not finished: keep the applications stopped'
+MIGRATING = 'a migration has not finished: keep the applications stopped'
+BACKUP_CHECK, MIGRATION = 'backup check', 'migration'       # jobs
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'
@@ -74,9 +76,9 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> list
               if it['problem']]
     if is_restoring(description):
         wrong.append(('restore', RESTORING))
+    wrong += found['jobs'].items()
     if _lacks_backup(found):
-        wrong.append(('backup', 'the last backup is ' + found['backup']['text']
-                      if found['backup']['tid'] else 'no backup is known'))
+        wrong.append(('backup', _backup_problem(description, found)))
     if _is_behind(found):
         wrong.append(('following', 'standby of ' + found['following']['text']))
     if found['site'] and found['site']['problem']:
@@ -106,6 +108,18 @@ def is_restoring(description: DescribeCluster.Answer) -> bool:
 
 def _lacks_backup(found: Data) -> bool:
     return bool(found['backup'] and found['backup']['too_old'])
+
+
+def _why_obsolete(description: DescribeCluster.Answer) -> str:
+    return description.backup.obsolete if description.backup else ''
+
+
+def _backup_problem(description: DescribeCluster.Answer, found: Data) -> str:
+    if why := _why_obsolete(description):
+        return 'the present data has no backup, because %s: run neobackup' % why
+    if found['backup']['tid']:
+        return 'the last backup is %s' % found['backup']['text']
+    return 'no backup is known'
 
 
 def _is_behind(found: Data) -> bool:
@@ -154,8 +168,16 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if is_restoring(description):
         result.append('If `neobackup --restore` or `neomigrate` is no longer running, repeat it. To'
                       ' abandon the restore, run `neoctl truncate 0x0`.')
+    if MIGRATION in found['jobs']:
+        result.append('If `neomigrate` is no longer running, repeat it. To abandon the migration'
+                      ' and delete all data of the cluster, run `neoctl truncate 0x0`.')
+    if BACKUP_CHECK in found['jobs']:
+        result.append('Run `neobackup --check` with the cluster again, and follow its advice until'
+                      ' it passes.')
     if _lacks_backup(found):
-        result.append('Make a backup, and find out why the last one failed or did not run.')
+        result.append('Make a backup with `neobackup`, once no migration or restore is running.'
+                      if _why_obsolete(description) else
+                      'Make a backup, and find out why the last one failed or did not run.')
     if _is_behind(found):
         result.append('Check the upstream cluster and the network link to it. If it is permanently'
                       ' lost, run `neoctl set cluster STOPPING_BACKUP`.')

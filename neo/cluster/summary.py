@@ -215,10 +215,11 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
 def backup(description: DescribeCluster.Answer) -> Data | None:
     if description.backup is None:
         return None
-    found, age, most = description.backup
+    found, age, most, obsolete = description.backup
     if found is None:
-        return {'tid': None, 'time': None, 'age': None, 'max_age': most, 'too_old': True,
-                'text': 'none is known'} if most else None
+        text = 'none of the present data: ' + obsolete if obsolete else 'none is known'
+        return {'tid': None, 'time': None, 'age': None, 'max_age': most or None,
+                'too_old': bool(most), 'text': text} if most or obsolete else None
     too_old = 0 < most < age
     return {'tid': '0x%016x' % found.tid, 'time': utc(found.time), 'age': age,
             'max_age': most or None, 'too_old': too_old,
@@ -377,6 +378,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'last_tid': last(description, description.last_tid),
             'last_time': moment(description.last_tid),
             'backup': backup(description),
+            'jobs': dict(description.jobs),
             'following': following(description),
             'site': site(description),
             'security': protection and protection.value + (step and '. Next: ' + step),

@@ -185,6 +185,7 @@ def summary_lines(description):
     if secured is not None:
         extra.append(('security', secured))
     extra += [('trouble', RESTORING)] * is_restoring(description)
+    extra += [('trouble', text) for text in found.pop('jobs').values()]
     extra += [('trouble', '%s: %s' % item) for item in found.pop('trouble').items()]
     extra += [('trouble', '%s: %s' % (name, it['problem'])) for name, it in settings.items()
               if it['problem']]

@@ -1,28 +1,77 @@
-"""The time of the last backup: backup tools report it, and storages keep it for later primaries
-(docs/design/backups.md)."""
+"""The last backup and the last check: backup tools report them, and storages keep them for later
+primaries (docs/design/backups.md)."""
 from typing import TYPE_CHECKING, Any
 
 from ..cluster.context import Gathering
-from ..cluster.ids import tid_text
+from ..cluster.formatting import printable
+from ..cluster.ids import tid_text, time_of, utc
 from ..cluster.node import Node, Peer, Refused, handles, refused
-from ..protocol.limits import CLOCK_TOLERANCE
-from ..protocol.packets import BackupKept, KeepBackup, ReportBackup
-from ..protocol.types import Backup, BackupAge, ClusterState, ErrorCode, NodeKind
+from ..cluster.timelines import is_removed
+from ..protocol.limits import CLOCK_TOLERANCE, FOLLOWER_LAG
+from ..protocol.packets import BackupKept, KeepBackup, ReportBackup, ReportBackupCheck
+from ..protocol.types import MAX_TID, Backup, BackupAge, ClusterState, ErrorCode, NodeKind
+from .imports import Imports, TimelineNote, answer_when_durable
 from .members import Members
+from .notes import Notes
+from .tables import Tables
 
 if TYPE_CHECKING:
     from .node import Master
 
+TIMELINE, FAILED_CHECK = 'backup timeline', 'failed backup check'       # notes
+
 
 class Backups:
 
-    def __init__(self, node: Node, members: Members) -> None:
-        self._node, self._members = node, members
+    def __init__(self, node: Node, members: Members, tables: Tables, notes: Notes,
+                 imports: Imports) -> None:
+        self._node, self._members, self._tables = node, members, tables
+        self._notes, self._imports = notes, imports
+        self._timeline = TimelineNote(TIMELINE, notes, tables)
         self.last: Backup | None = None
         self._writing = False           # storages have not answered yet
 
-    def age(self) -> BackupAge | None:
-        return self.last and BackupAge(self.last, max(0, int(self._node.now - self.last.time)), 0)
+    def age(self, last_tid: int = MAX_TID) -> BackupAge | None:
+        """Return the age of the last backup, or why it is no backup of the data up to `last_tid`.
+        """
+        if self.last is None:
+            return None
+        if last_tid and self._was_cut(self.last.tid, last_tid):
+            return BackupAge(None, 0, 0, 'the cluster was rolled back after the last backup')
+        if self.last.tid < min(self._imports.last.remaining(), last_tid):
+            return BackupAge(None, 0, 0, 'data was imported after the last backup')
+        return BackupAge(self.last, max(0, int(self._node.now - self.last.time)), 0)
+
+    def _was_cut(self, tid: int, last_tid: int) -> bool:
+        """Return whether the backup's last transaction was removed.  Its tid may be used again."""
+        if tid > last_tid:
+            return True
+        if tid == self._timeline.written():
+            return self._timeline.remaining() < tid
+        return bool(is_removed(self._tables.cuts, tid))
+
+    def importing(self, first: int, last: int) -> None:
+        """Record an import of these tids, unless a standby merely keeps up with its upstream."""
+        if self._tables.in_force.follows:
+            self._imports.end_migration()       # the upstream cluster completes the data
+            backup = self.last
+            covered = self._node.now if backup is None else backup.time
+            tolerance = 0 if backup and not backup.tid else FOLLOWER_LAG
+            if time_of(first) >= covered - tolerance:
+                return
+        self._imports.last.put(last)
+
+    def checked(self, directory: str, passed: bool) -> None:
+        if passed:
+            self._notes.put(FAILED_CHECK)
+        else:
+            self._notes.put(FAILED_CHECK, int(self._node.now), texts=(directory,))
+
+    def failed_check(self) -> str:
+        """Return a description of the last check if it has failed, otherwise ''."""
+        for (directory,), (time,) in self._notes.records(FAILED_CHECK, 1, 1):
+            return 'the check of the backup in %s failed at %s' % (printable(directory), utc(time))
+        return ''
 
     def learn(self, backup: Backup) -> None:
         """Record a backup, unless it is dated in the future: it would hide all later ones."""
@@ -46,6 +95,8 @@ class Backups:
                 node.answer(client, request_id, ReportBackup.Answer())
 
         self.learn(backup)
+        if self.last == backup and is_removed(self._tables.cuts, backup.tid):
+            self._timeline.put(backup.tid)
         self._writing = True
         Gathering(self._node, {peer: KeepBackup(self.last or backup)
                                for peer in self._members.obedient()
@@ -61,6 +112,12 @@ def report_backup(master: 'Master', peer: Peer, packet: ReportBackup, request_id
     backup = Backup(packet.tid, max(0.0, float(master.now - packet.age)))
     master.backups.report(peer, request_id, backup)
     master.serving.holds.backed_up(peer, backup)
+
+
+@handles(ReportBackupCheck, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def report_check(master: 'Master', peer: Peer, packet: ReportBackupCheck, request_id: int) -> None:
+    master.backups.checked(packet.directory, packet.passed)
+    answer_when_durable(master, peer, request_id, ReportBackupCheck.Answer())
 
 
 @handles(BackupKept, sender=NodeKind.STORAGE)

@@ -9,6 +9,7 @@
     acknowledged                          which commits the databases must hold
     roster, sent_alerts                   where the daemons are; what the operator was notified of
     backups, notes                        when the last one was made; the progress of policies
+    imports                               what a backup may lack, and unfinished migrations
     tables, past_cells                    the partition tables on their way, in force, and before
     outdating                             which cells are out of date, and why
     leading/                              who of several masters leads, and what the others do
@@ -30,14 +31,15 @@ from ..cluster.quorum import agree, half
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import NO_POLICIES, ClusterState, NodeKind
-from . import (acknowledged, activity, admission, backups, disconnections, notes, outdating, roster,
-               sent_alerts, site_watchers)
+from . import (acknowledged, activity, admission, backups, disconnections, imports, notes,
+               outdating, roster, sent_alerts, site_watchers)
 from .acknowledged import SHARE, Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
 from .announcements import Announcements
 from .application_certificates import ApplicationCertificates
 from .backups import Backups
 from .cluster import Cluster
+from .imports import Imports
 from .invalidations import Invalidations
 from .leading import candidate, changes, confirmation, hand_over, membership, voter
 from .leading.candidate import PATIENCE, Candidate
@@ -122,7 +124,6 @@ class Master(Node):
         self.invalidations = Invalidations(self, members, amounts)
         self.activity = Activity(self, members)
         self.conflicts = ConflictHistory()
-        self.backups = Backups(self, members)
         self.acknowledged = Acknowledged(self, members)
         self.vitals = AllVitals(self, members)
         tables.learn()
@@ -135,6 +136,8 @@ class Master(Node):
         self.voter = Voter(self, state, members, on_loss=self.unled)
         self.candidate = Candidate(self, state, members, tables, self.voter)
         self.notes = Notes(self, members, self.candidate)
+        self.imports = Imports(self.notes, tables)
+        self.backups = Backups(self, members, tables, self.notes, self.imports)
         start_requests = self.start_requests = StartRequests(self, status)
         self.creation = Creation(
             self, status, self.cluster, members, start_requests, Placement(partitions, run),
@@ -525,4 +528,4 @@ class Master(Node):
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,
         automatic_packs, blob_store, holds, maintenance, placeholders, pruning,
         seeding, sites, switchover,
-        notes, policies, reports, retiring, truncation, vitals, voter)
+        imports, notes, policies, reports, retiring, truncation, vitals, voter)

@@ -1,6 +1,7 @@
 """A NEO cluster as one side of a migration."""
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from itertools import chain
 from typing import Any, TypeVar
 
@@ -9,11 +10,13 @@ from ZODB.utils import p64
 
 from ..client.blobs.references import has_blobs
 from ..client.core.client import Client
-from ..client.exception import NEOStorageError
+from ..client.core.primary_requests import Question
+from ..client.exception import NEOStorageError, RequestRefused
 from ..client.facts import ClusterFacts
 from ..client.Storage import Storage
 from ..cluster.facts import Facts
 from ..cluster.policies import in_use, settings_text
+from ..protocol.packets import ReportMigration
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Policies
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
 
@@ -90,6 +93,15 @@ class NEOSide(StorageSide):
                 return method(ClusterFacts(self.storage), *arguments)
             except TransientError as error:
                 self._unavailable(error)
+
+    def ask(self, request: Any) -> Any:
+        """Return the primary's answer to a request that can be repeated."""
+        return self._retry(lambda _: self.storage._access.run(
+            lambda core: core.attempt(Question(request))))
+
+    def report_migration(self, finished: bool) -> None:
+        with suppress(RequestRefused):          # by an older release
+            self.ask(ReportMigration(finished))
 
     def _hold(self, kind: HoldKind, tid: int) -> None:
         """Hold automatic packs back until the storage is closed."""

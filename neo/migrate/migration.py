@@ -76,10 +76,10 @@ def check_ids(name, highest, now, future):
 
 class Migration:
     """`stop()` says whether the user wants it to end.  Unless `to_check`, what is copied can't be
-    checked afterwards."""
+    checked afterwards.  `on_copy()` is called once, before the first transaction is written."""
 
     def __init__(self, source, destination, progress, stop=lambda: False,
-                 batch=BATCH_TRANSACTIONS, tail=QUICK, to_check=True):
+                 batch=BATCH_TRANSACTIONS, tail=QUICK, to_check=True, on_copy=None):
         self.source = source
         self.destination = destination
         self.progress = progress
@@ -87,6 +87,7 @@ class Migration:
         self.batch = batch
         self.tail = tail
         self.to_check = to_check
+        self._on_copy = on_copy
         self.quick = False      # is only the end of what is there compared?
         self.compared = 0       # transactions found in the destination
         self.copied = 0         # … and brought there
@@ -309,6 +310,9 @@ class Migration:
                     raise Interrupted
                 with reading(self.source):      # the files of its blobs
                     checksum = digest(batch) if self.to_check else None
+                if self._on_copy:
+                    self._on_copy()
+                    self._on_copy = None
                 yield Batch(batch, self.source.position, checksum)
         except (Interrupted, MigrationError) as error:
             self._cut_short = error

@@ -22,7 +22,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     Site, SiteReport, SiteStatus, SlowOperation, Span, Spent, StorageActivity,
                     StorageId, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Term, Text,
                     Tid, Time, TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached,
-                    Upstream, Uuid, Vitals, VoterId, Certificate, NodeProtocol)
+                    JobProblem, Upstream, Uuid, Vitals, VoterId, Certificate, NodeProtocol)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -787,6 +787,7 @@ class DescribeCluster:
         site: New(Optional(SiteStatus), None, since=3)
         clock: New(Time, 0., since=3)   # of the admin node; 0: unknown
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
+        jobs: New(List(JobProblem, 8), (), since=4)
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -837,6 +838,7 @@ class DescribeIds:
         policies: New(List(PolicyStatus, MAX_POLICIES), (), since=3)
         site: New(Optional(SiteStatus), None, since=3)
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
+        jobs: New(List(JobProblem, 8), (), since=4)
 
 
 @request(code=104, route='master -> client, master -> storage', since=2)
@@ -1109,6 +1111,27 @@ class BackupKept:
     """The last backup recorded with `KeepBackup`, if any.  Sent before the storage grants a
     term."""
     backup: Backup
+
+
+@request(code=376, route='client -> master', since=4)
+class ReportBackupCheck:
+    """Report the result of `neobackup --check`.  A failure is a problem of the cluster until a
+    check has passed.  Read-only clients may send this.  Answered once storages have recorded it."""
+    directory: Label
+    passed: Bool
+
+    class Answer:
+        pass
+
+
+@request(code=377, route='client -> master', since=4, writes=True)
+class ReportMigration:
+    """Report that a migration into the cluster begins, or has `finished`.  Answered once storages
+    have recorded it."""
+    finished: Bool
+
+    class Answer:
+        pass
 
 
 # -- standby clusters (docs/design/standby.md) ------------------ ----------------------------

@@ -4,12 +4,13 @@ from typing import Any, ClassVar, dataclass_transform
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, BucketRound,
                     Candidates, Certificate, CheckedRow, Claim, Collected, Columns, ConfirmedRound,
                     Conflicts, Copies, DiskShortage, DiskUse, Durations, Entry, Filling, Found,
-                    Imported, Lag, LastRevision, Loaded, MasterList, Member, Metadata, NodeInfo,
-                    NodeProtocol, Note, ObjectSerial, Origin, Pack, Packing, PinnedStandby,
-                    Policies, PolicyStatus, Record, RecordPosition, Revision, RowCopy, RowDigest,
-                    RowTid, SentAlert, Site, SiteReport, SiteStatus, SlowOperation, Span, Spent,
-                    StorageActivity, StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey,
-                    TombstoneSegment, Type, Undone, Unfinished, Unreached, Upstream, Vitals)
+                    Imported, JobProblem, Lag, LastRevision, Loaded, MasterList, Member, Metadata,
+                    NodeInfo, NodeProtocol, Note, ObjectSerial, Origin, Pack, Packing,
+                    PinnedStandby, Policies, PolicyStatus, Record, RecordPosition, Revision,
+                    RowCopy, RowDigest, RowTid, SentAlert, Site, SiteReport, SiteStatus,
+                    SlowOperation, Span, Spent, StorageActivity, StoredMetadata, StoredRecord,
+                    Subtotal, Swept, Table, TableKey, TombstoneSegment, Type, Undone, Unfinished,
+                    Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -458,6 +459,7 @@ class DescribeCluster(_Packet):
         site: SiteStatus | None = ...
         clock: float = ...
         protocols: tuple[NodeProtocol, ...] = ...
+        jobs: tuple[JobProblem, ...] = ...
 
 class SetClusterState(_Packet):
     state: int
@@ -489,6 +491,7 @@ class DescribeIds(_Packet):
         policies: tuple[PolicyStatus, ...] = ...
         site: SiteStatus | None = ...
         protocols: tuple[NodeProtocol, ...] = ...
+        jobs: tuple[JobProblem, ...] = ...
 
 class TellActivity(_Packet):
     class Answer(_Packet):
@@ -645,6 +648,15 @@ class KeepBackup(_Packet):
 
 class BackupKept(_Packet):
     backup: Backup
+
+class ReportBackupCheck(_Packet):
+    directory: str
+    passed: bool
+    class Answer(_Packet): ...
+
+class ReportMigration(_Packet):
+    finished: bool
+    class Answer(_Packet): ...
 
 class CopyHistory(_Packet):
     metadata: bool

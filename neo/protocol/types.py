@@ -513,8 +513,12 @@ finished), revisions removed, and seconds remaining (None: not known yet).""",
 Backup = Struct('Backup', """A backup that is complete up to `tid`, which was the last transaction
 at `time`.""", tid=Tid, time=Time)
 BackupAge = Struct('BackupAge', """The `last` backup, if one is known, and its age in `seconds`.  An
-admin node adds the maximum age, `most` (0: no limit).""",
-                   last=Optional(Backup), seconds=Count, most=Count)
+admin node adds the maximum age, `most` (0: no limit).  A backup that is not one of the present data
+is left out, and `obsolete` says why.""",
+                   last=Optional(Backup), seconds=Count, most=Count,
+                   obsolete=New(Label, '', since=4))
+JobProblem = Struct('JobProblem', """A `job` that has failed or is unfinished: "backup check" or
+"migration".""", job=Name, text=Text)
 Lag = Struct('Lag', """Replication lag of a standby: it has everything committed until
 `milliseconds` ago, and lacks `transactions`, or `more` (None: unknown).  `trouble` says why it
 cannot continue.""",

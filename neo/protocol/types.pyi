@@ -587,12 +587,23 @@ class BackupAge(NamedTuple):
     last: Backup | None
     seconds: int
     most: int
+    obsolete: str = ...
     @staticmethod
     def of(value: Any) -> BackupAge: ...
     @staticmethod
     def of_version(version: int, value: Any) -> BackupAge: ...
     @staticmethod
     def as_version(version: int, value: BackupAge) -> Any: ...
+
+class JobProblem(NamedTuple):
+    job: str
+    text: str
+    @staticmethod
+    def of(value: Any) -> JobProblem: ...
+    @staticmethod
+    def of_version(version: int, value: Any) -> JobProblem: ...
+    @staticmethod
+    def as_version(version: int, value: JobProblem) -> Any: ...
 
 class Lag(NamedTuple):
     milliseconds: int | None

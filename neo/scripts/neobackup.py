@@ -32,6 +32,7 @@ from ..backup.keys import key_for
 from ..backup.seeding import Seeding
 from ..backup.source import Source
 from ..backup.state import BackupHistory, StateRestore
+from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
 from ..client.Storage import Storage
 from ..cluster.addresses import parse_list, readable
 from ..cluster.blob_settings import copy_notice
@@ -70,11 +71,11 @@ class Command:
         if job == 'a backup' and not self.options.dry_run:
             with writing(directory.path), directory.writing():
                 return self.back_up(directory)
-        with directory.reading(), closing(self.referenced_blobs(directory)) as self.referenced:
+        if job == COMPARE:
+            return self.check_with_cluster(directory)
+        with self.reading(directory):
             if job in ('--list', '--check'):
                 return self.show(directory)
-            if job == COMPARE:
-                return self.compare(directory)
             if job == 'a backup':
                 return self.preview(directory)
             read_merged(directory)
@@ -82,6 +83,11 @@ class Command:
             with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
                 restore = self.restore_object if job == '--object' else self.restore
                 return restore(directory, branch, point, spool)
+
+    @contextmanager
+    def reading(self, directory: Directory) -> Iterator[None]:
+        with directory.reading(), closing(self.referenced_blobs(directory)) as self.referenced:
+            yield
 
     def referenced_blobs(self, directory: Directory) -> ReferencedBlobs:
         url, endpoint = self.options.blob_store, self.options.endpoint
@@ -187,6 +193,29 @@ class Command:
         if self.options.check and not problems:
             print('nothing is damaged in %s' % count(len(directory.intact), 'file'))
         return 1 if problems else 0
+
+    def check_with_cluster(self, directory: Directory) -> int:
+        try:
+            with self.reading(directory):
+                status = self.compare(directory)
+        except (ClusterUnavailable, ClusterRefused):
+            raise                       # that says nothing about the backup
+        except Exception:
+            self.report_check(directory, passed=False)
+            raise
+        self.report_check(directory, passed=True)
+        return status
+
+    def report_check(self, directory: Directory, passed: bool) -> None:
+        """Raise or end the cluster's alert.  An empty cluster needs no backup yet."""
+        try:
+            source = self.connect()
+            with closing(source.storage):
+                if directory.branches or source.read_state().last:
+                    source.report_check(os.path.abspath(directory.path), passed)
+        except NEOStorageError as error:
+            if not (passed and isinstance(error, RequestRefused)):  # older releases have no alert
+                self.notify('this check could not be reported to the cluster: %s' % reason(error))
 
     def compare(self, directory: Directory) -> int:
         source = self.connect()

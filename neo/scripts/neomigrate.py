@@ -7,6 +7,7 @@ import sys
 import tempfile
 import time
 from contextlib import ExitStack, contextmanager
+from functools import partial
 
 from transaction.interfaces import TransientError
 from zc.lockfile import LockError
@@ -250,11 +251,15 @@ def migrate(options, progress, stop):
         if notice := copy_notice(source.facts().policies, policies, destination.name):
             print('neomigrate: %s' % notice, file=sys.stderr)
         stop.listen()           # before this, there is nothing to be ended in good order
-        migration = Migration(source, destination, progress, stop,
-                              to_check=not (options.no_check or options.verify))
+        is_import = is_cluster(options.destination)
+        migration = Migration(
+            source, destination, progress, stop, to_check=not (options.no_check or options.verify),
+            on_copy=partial(destination.report_migration, finished=False) if is_import else None)
         migration.carry_facts()
         run(migration, options, unavailable)
         migration.finish()
+        if is_import:
+            destination.report_migration(finished=True)
         if isinstance(destination, NewFileSide):
             from ..migrate.cluster import report_backup
             warning = report_backup(source.storage, migration.last, time.monotonic() - began)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from ...cluster import balance
 from ...cluster.context import Gathering
 from ...cluster.formatting import rows_text
+from ...cluster.health import BACKUP_CHECK, MIGRATING, MIGRATION
 from ...cluster.ids import node_order
 from ...cluster.moves import moves_text
 from ...cluster.node import Node, Peer, Refused, handles, refused
@@ -16,8 +17,10 @@ from ...cluster.partition_table import PartitionTable
 from ...protocol.limits import MAX_REPLICAS
 from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, KillNode, Leave,
                                  SetClusterState, SetReplicas, Shrink, Tweak)
-from ...protocol.types import CellState, CheckedRow, ClusterState, ErrorCode, NodeKind
+from ...protocol.types import CellState, CheckedRow, ClusterState, ErrorCode, JobProblem, NodeKind
 from ..announcements import ordered
+from ..backups import Backups
+from ..imports import Imports
 from . import departing_cells
 from .checks.comparison import Task
 from .retiring import dismiss
@@ -74,11 +77,20 @@ def describe_ids(master: 'Master', peer: Peer, packet: DescribeIds, request_id: 
         serving.oids.next - 1 if serving else 0,
         serving.replication.progress() if serving else (),
         serving.packing.progress() if serving else (),
-        master.backups.age(),
+        master.backups.age(serving.transactions.last_told) if serving else master.backups.age(),
         serving.standby.lag() if serving else None,
         tuple(filter(None, [part.status() for part in serving.policies])) if serving else (),
         serving.switching.status() if serving else None,
-        protocols=master.members.protocols()))
+        protocols=master.members.protocols(), jobs=job_problems(master.backups, master.imports)))
+
+
+def job_problems(backups: Backups, imports: Imports) -> tuple[JobProblem, ...]:
+    found = []
+    if failure := backups.failed_check():
+        found.append(JobProblem(BACKUP_CHECK, failure))
+    if imports.has_unfinished_migration():
+        found.append(JobProblem(MIGRATION, MIGRATING))
+    return tuple(found)
 
 
 @handles(Check, sender=ADMIN)

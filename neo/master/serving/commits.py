@@ -109,6 +109,8 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
     del peer.data.ttids[slot]
     serving.oids.seen(highest)
     first, last = transaction.changes[0][0], transaction.tid
+    if packet.imposed:
+        master.backups.importing(first, last)       # the Lock makes its note durable
     if serving.collecting.watches:
         serving.collecting.committing(peer, packet, last)
     if table.out_of_date:

@@ -155,6 +155,8 @@ def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int
         return
     if not table.restoring:
         master.notes.put(CHECKPOINT)
+    if not restoring:
+        master.imports.end_migration()
     ordered(master, peer, 'a restore begins' if restoring else 'the restore has finished')
     master.serving.commands.write(peer, request_id, table.with_restore(restoring, policies),
                                   AdoptFacts.Answer())

@@ -72,6 +72,25 @@ def test_a_seeded_standby_follows_from_the_end_of_the_backup(site: Site, lyon: C
     check_same(site, lyon)
 
 
+@pytest.mark.parametrize('is_seeded', [True, False])
+def test_a_standby_needs_a_backup_after_its_first_copy(site: Site, lyon: Cluster,
+                                                       is_seeded: bool) -> None:
+    site.commit({0: b'root'})
+    own_backup = site.directory / 'lyon', *address(lyon)
+    succeeds(*own_backup)
+    if is_seeded:
+        site.back_up()
+        seed(site, lyon)
+    else:
+        assert lyon.ctl('set', 'cluster', 'STARTING_BACKUP')[1] == 0
+    check_same(site, lyon)
+    assert 'imported' in lyon.describe().backup.obsolete
+    succeeds(*own_backup)
+    site.commit({1: b'replicated like any commit'})
+    check_same(site, lyon)
+    assert lyon.describe().backup.last
+
+
 def test_the_upstream_was_truncated_and_packed_after_the_backup(site: Site, lyon: Cluster) -> None:
     kept = site.commit({0: b'root 1 2', 1: b'one', 2: b'garbage'})
     site.commit({1: b'truncated'})

@@ -26,7 +26,7 @@ def test_it_is_answered_when_storages_keep_it_and_one_at_a_time() -> None:
         assert not client.hears(ReportBackup.Answer)
         storage.reply(KeepBackup)
     client.take(ReportBackup.Answer)
-    assert known(admin) == ((0, approx(talk.now - 60, abs=1)), 60, 0)
+    assert known(admin) == ((0, approx(talk.now - 60, abs=1)), 60, 0, '')
 
 
 def test_the_latest_one_counts_unless_it_can_not_be() -> None:

@@ -1,0 +1,76 @@
+"""How far transactions were imported, and whether a migration is unfinished
+(docs/design/backups.md, "The age of the last backup")."""
+from typing import TYPE_CHECKING
+
+from ..cluster.node import Peer, handles
+from ..cluster.timelines import since
+from ..protocol.packets import ReportMigration
+from ..protocol.types import MAX_TID, ClusterState, NodeKind
+from .notes import Notes
+from .tables import Tables
+
+if TYPE_CHECKING:
+    from .node import Master
+
+IMPORTED, MIGRATION = 'imported', 'migration'       # notes
+
+
+class TimelineNote:
+    """A note of one tid, with the timeline in which it was written."""
+
+    def __init__(self, name: str, notes: Notes, tables: Tables) -> None:
+        self._name, self._notes, self._tables = name, notes, tables
+
+    def put(self, tid: int) -> None:
+        assert self._tables.history is not None
+        self._notes.put(self._name, tid, texts=(self._tables.history.hex(),))
+
+    def clear(self) -> None:
+        self._notes.put(self._name)
+
+    def written(self) -> int:
+        """Return the tid as it was written, or 0."""
+        return next(iter(self._notes.get(self._name)), 0)
+
+    def remaining(self) -> int:
+        """Return the tid, or the lower one to which the cluster was truncated since."""
+        cuts = self._tables.cuts
+        for (history,), (tid,) in self._notes.records(self._name, 1, 1):
+            former = next((cut.former for cut in cuts if cut.former.hex() == history), None)
+            return min([tid, *[cut.tid for cut in since(cuts, former)]])
+        return 0
+
+
+class Imports:
+
+    def __init__(self, notes: Notes, tables: Tables) -> None:
+        self.last = TimelineNote(IMPORTED, notes, tables)
+        self._migration = TimelineNote(MIGRATION, notes, tables)
+
+    def begin_migration(self) -> None:
+        self._migration.put(MAX_TID)
+
+    def end_migration(self) -> None:
+        self._migration.clear()
+
+    def has_unfinished_migration(self) -> bool:
+        """Return whether the cluster still has transactions of a migration that has not ended."""
+        return bool(self._migration.remaining() and self.last.remaining())
+
+
+def answer_when_durable(master: 'Master', peer: Peer, request_id: int, answer: object) -> None:
+    """Answer once the storages have synced the notes that they were sent."""
+    def synced() -> None:
+        if peer.connection in master.peers:
+            master.answer(peer, request_id, answer)
+    master.serving.oids.flush(synced)
+
+
+@handles(ReportMigration, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def report_migration(master: 'Master', peer: Peer, packet: ReportMigration,
+                     request_id: int) -> None:
+    if packet.finished:
+        master.imports.end_migration()
+    else:
+        master.imports.begin_migration()
+    answer_when_durable(master, peer, request_id, ReportMigration.Answer())

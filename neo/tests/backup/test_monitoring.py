@@ -1,0 +1,138 @@
+"""Monitoring says whether the present data has a backup, and reports failed jobs."""
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+import ZODB
+
+from neo.admin import alerts, prometheus
+from neo.cluster import health
+
+from ..daemons import Cluster, wait_for
+from .sites import Site, address, fails, succeeds
+
+IMPORTED = 'the present data has no backup, because data was imported after the last backup'
+ROLLED_BACK = 'the present data has no backup, because the cluster was rolled back'
+
+
+@pytest.fixture
+def watched(tmp_path: Path) -> Iterator[Site]:
+    with Cluster(admin=True, masters=3, start=False) as cluster:
+        cluster.admin = cluster.daemon('neoadmin', 'admin', '--bind', cluster.admin_port,
+                                       '--backup-max-age', '26h')
+        cluster.start()
+        cluster.wait_running()
+        yield Site(cluster, tmp_path)
+
+
+def described(cluster: Cluster) -> Any:
+    def running() -> Any:
+        description = cluster.describe()
+        return health.check(description)[0] != health.CRITICAL and description
+    return wait_for(running, 'the cluster runs')
+
+
+def problems(cluster: Cluster) -> dict[str, str]:
+    return {subject: text for subject, text in health.problems(described(cluster))
+            if subject in ('backup', health.BACKUP_CHECK, health.MIGRATION)}
+
+
+def assert_lasts(cluster: Cluster) -> None:
+    """Assert that a failover and a restart change no problem."""
+    before = problems(cluster)
+    other = 'M2' if cluster.describe().primary == 'M1' else 'M1'
+    wait_for(lambda: cluster.ctl('set', 'primary', other)[1] == 0, 'another master leads')
+    assert problems(cluster) == before
+    cluster.restart()
+    cluster.wait_running()
+    assert problems(cluster) == before
+
+
+def file_storage(directory: Path) -> str:
+    path = str(directory / 'Data.fs')
+    with closing(ZODB.DB(path)) as db, db.transaction() as connection:
+        connection.root.site = 'ten years of work'
+    return path
+
+
+def neomigrate(source: str, cluster: Cluster) -> list[str]:
+    return [sys.executable, '-m', 'neo.scripts.neomigrate', '-s', source, '-d', cluster.masters,
+            '-c', cluster.name]
+
+
+def test_only_a_backup_of_the_present_data_counts(watched: Site) -> None:
+    site, cluster = watched, watched.cluster
+    site.back_up()
+    first = site.commit({1: b'one'})
+    site.commit({1: b'two'})
+    assert not problems(cluster)
+    site.back_up()
+    site.truncate(first)
+    assert ROLLED_BACK in problems(cluster)['backup']
+    site.truncate(0)
+    succeeds('--restore', site.folder, '--branch', 1, *address(cluster), '--at', hex(first))
+    assert ROLLED_BACK in problems(cluster)['backup']
+    site.back_up()                      # of a tid that a truncation had removed
+    assert not problems(cluster)
+    assert_lasts(cluster)
+
+
+def test_a_migration_is_reported_until_it_ends_and_then_needs_a_backup(watched: Site) -> None:
+    site, cluster = watched, watched.cluster
+    site.back_up()
+    command = neomigrate(file_storage(site.directory), cluster)
+
+    def kill_migration() -> None:
+        with subprocess.Popen([*command, '--follow']) as process:
+            try:
+                wait_for(lambda: cluster.describe().last_tid, 'something is copied')
+            finally:
+                process.kill()
+        assert problems(cluster)[health.MIGRATION] == health.MIGRATING
+
+    kill_migration()
+    site.truncate(0)
+    assert not problems(cluster)
+    kill_migration()
+    assert_lasts(cluster)
+    subprocess.run(command, check=True)
+    assert problems(cluster) == {'backup': IMPORTED + ': run neobackup'}
+    assert 'none of the present data' in cluster.ctl('print', 'summary')[0]
+    site.back_up()
+    assert not problems(cluster)
+
+
+def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
+    site, cluster = watched, watched.cluster
+    check = '--check', site.folder, *address(cluster)
+    site.back_up()
+    fails(*check)                       # there is nothing to back up yet
+    assert not problems(cluster)
+    site.commit({1: b'data'})
+    site.back_up()
+    file = site.files()[0]
+    intact = file.read_bytes()
+    file.write_bytes(intact[:-1])
+    fails(*check)
+    text = problems(cluster)[health.BACKUP_CHECK]
+    assert text.startswith('the check of the backup in %s failed at 20' % site.folder)
+    assert_lasts(cluster)
+    output, status = cluster.ctl('print', 'summary', '--check')
+    assert status == 1 and text in output
+    assert 'trouble    ' + text in cluster.ctl('print', 'summary')[0]
+    assert json.loads(cluster.ctl('--json', 'print', 'summary')[0])['jobs'] == {
+        'backup check': text}
+    description = described(cluster)
+    assert (health.BACKUP_CHECK, '') in alerts.problems(description)
+    assert [samples for name, _, samples in prometheus.gauges(description)
+            if name == 'neo_job_trouble'] == [[({'job_name': 'backup check'}, 1)]]
+    file.write_bytes(intact)
+    succeeds(*check)
+    assert not problems(cluster)
+    fails('--check', site.directory / 'not mounted', *address(cluster))
+    assert 'not mounted' in problems(cluster)[health.BACKUP_CHECK]
