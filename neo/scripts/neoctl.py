@@ -20,11 +20,12 @@ from ..runtime.protection import ProtectionError
 from .client_options import CTL_FILE, check_config, print_hints
 from .ctl import history, sites
 from .ctl.admin_connection import Admins, admin_addresses, admin_protection, settings_of, tls_files
-from .ctl.confirmation import confirmed, is_terminal
+from .ctl.confirmation import confirm_minutes, confirmed, is_terminal
 from .ctl.masters import change
 from .ctl.waiting import wait
 from .option_sources import CHECK_CONFIG, CREDENTIALS
 from .options import ADMIN, ADMIN_PORT, BIND, Parser, UsageError, seconds, tls_options, typed
+from .setup.grammar import COMMANDS as SETUP_COMMANDS
 from .setup.grammar import add_setup_commands
 
 
@@ -266,6 +267,7 @@ def run(options):
     if getattr(options, 'state', None) == ClusterState.STARTING_BACKUP and not follows(
             options, answers):
         return 0
+    confirm_minutes(options)
     if getattr(options, 'what', None) == KEEP_HISTORY and not history.is_meant(
             options, answers, tls):
         return 0
@@ -325,8 +327,8 @@ def execute(arguments):
     if options.check_config:
         options.command = None          # it is not run
     try:
-        status = {'cert': certify, 'init': set_up, 'install': set_up}.get(options.command, run)(
-            options)
+        status = {'cert': certify, **dict.fromkeys(SETUP_COMMANDS, set_up)}.get(
+            options.command, run)(options)
         sys.stdout.flush()
         return status or 0
     except (NotAvailable, UsageError, *ProtectionError, Nothing, NoAnswer) as e:

@@ -1,14 +1,17 @@
 """`neoctl install` of the bundle for applications."""
+import os
+import pwd
 import time
 from argparse import Namespace
 from contextlib import closing
+from typing import Any
 
 from ZODB.POSException import POSError
 from ZODB.utils import z64
 
 from ...client.Storage import Storage
 from ..conf_syntax import UsageError, one_line
-from . import checks
+from . import checks, environments
 from .bundle import Bundle
 from .changes import Changes, ids
 from .contents import tls_paths
@@ -40,6 +43,8 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
             changes.file(path, data, 0o600, user)
         else:
             changes.file(path, data)
+    python = os.path.abspath(options.python) if options.python else changes.record.get('python')
+    gets_neo = python is not None and _plan_package(bundle, python, changes)
     switches = zope is not None and not zope.is_switched
     if zope and switches:
         _check_database(zope, bundle, peers, options.timeout or TIMEOUT)
@@ -50,10 +55,55 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
                                  ' docs/applications.md shows')
     changes.apply(options.dry_run)
     if switches and not options.dry_run:
-        print("Next, restart Zope. NEO must be installed in Zope's own Python environment")
+        print('Next, restart Zope' if python else
+              "Next, restart Zope. NEO must be installed in Zope's own Python environment")
     elif zope is None and changes.is_first and not options.dry_run:
         print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri'
               % (directory, directory))
+    elif gets_neo and not options.dry_run:
+        print('Next, restart the application')
+
+
+def _plan_package(bundle: Bundle, python: str, changes: Changes) -> bool:
+    """Plan to install NEO for an application's interpreter, and return whether that is needed.
+    The dependencies that it has stay as they are: Zope pins its own."""
+    release, extras = bundle.release, bundle.extras
+    if release is None:
+        raise UsageError('the bundle is from NEO 2.2, and has no wheel for --python: run `neoctl'
+                         ' deploy` first')
+    if not os.access(python, os.X_OK) or os.path.isdir(python):
+        raise UsageError('%s is not a program: give the interpreter of the application with'
+                         ' --python, such as /opt/zope/bin/python' % python)
+    owner = _owner_of(os.path.dirname(python))
+    changes.record['python'] = python
+
+    def has_neo() -> bool:
+        found = environments.inspect(python, **owner)
+        return found is not None and found.has(release, extras)
+
+    def install() -> None:
+        environments.install(python, release, extras, **owner)
+        if not has_neo():       # pip keeps another build of the same version
+            environments.install(python, release, (), '--force-reinstall', '--no-deps', **owner)
+        if not has_neo():
+            raise UsageError("%s does not import the bundle's NEO after its installation: remove"
+                             ' the other `neo` package from its path' % python)
+
+    if has_neo():
+        return False
+    changes.add('install NEO %s for %s' % (release.version, python), install)
+    return True
+
+
+def _owner_of(directory: str) -> dict[str, Any]:
+    """Return the arguments that run a subprocess as the owner of a directory: root must not run
+    what another user can change, nor leave its files there."""
+    found = os.stat(directory)
+    if not found.st_uid:
+        return {}
+    homes = [entry.pw_dir for entry in pwd.getpwall() if entry.pw_uid == found.st_uid]
+    return {'user': found.st_uid, 'group': found.st_gid, 'extra_groups': [],
+            'env': {**os.environ, 'HOME': homes[0] if homes else '/'}}
 
 
 def _user(name: str | None, zope: ZopeConf | None) -> str:

@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
+from stat import S_IMODE
 from typing import Any
 
 from ...disk import fsync_path, make_directories
@@ -112,6 +113,7 @@ class Changes:
     def __init__(self, record_path: str, bundle: Bundle) -> None:
         self._path, self.record = record_path, read_json(record_path)
         self.is_first = not self.record
+        self.was_complete = bool(self.record.get('disks') and self.record.get('nodes'))
         if self.record:
             check_identity(self.record, bundle, 'this machine')
             if self.record['serial'] > bundle.layout.serial:
@@ -120,6 +122,9 @@ class Changes:
         self.record.update(identity(bundle), serial=bundle.layout.serial)
         self._checksums: dict[str, list[str]] = self.record.setdefault('files', {})
         self._final: dict[str, list[str]] = {}
+        self._finally: dict[str, Any] = {}
+        self._contents: dict[str, bytes] = {}   # of the files that will be written or removed
+        self.shows_notes = True
         self._disks: list[str] = []
         self._steps: list[tuple[str, Callable[[], object]]] = []
         self.notes: list[str] = []
@@ -128,6 +133,39 @@ class Changes:
 
     def add(self, description: str, action: Callable[[], object]) -> None:
         self._steps.append((description, action))
+
+    def steps(self) -> list[str]:
+        return [description for description, _ in self._steps]
+
+    def finally_record(self, key: str, value: Any) -> None:
+        """Put a value into the record once all steps have been taken."""
+        self._finally[key] = value
+
+    def content(self, path: str) -> bytes:
+        """Return what a file will contain; nothing if it will not exist."""
+        with suppress(OSError):
+            return self._contents[path] if path in self._contents else Path(path).read_bytes()
+        return b''
+
+    def is_edited(self, path: str) -> bool:
+        return os.path.exists(path) and sha256(
+            Path(path).read_bytes()).hexdigest() not in self._checksums.get(path, ())
+
+    def write(self, path: str, data: bytes, mode: int = 0o644) -> None:
+        """Plan to write a file that belongs to the operator."""
+        def write() -> None:
+            found = os.stat(path) if os.path.exists(path) else None
+            write_file(os.path.realpath(path), data, S_IMODE(found.st_mode) if found else mode,
+                       (found.st_uid, found.st_gid) if found else (-1, -1))
+
+        self._contents[path] = data
+        self.add('write ' + path, write)
+
+    def remove(self, path: str) -> None:
+        """Plan to remove a file that the bundle no longer has, unless it was edited."""
+        if os.path.exists(path) and not self.is_edited(path):
+            self._contents[path] = b''
+            self.add('remove ' + path, partial(os.unlink, path))
 
     def directory(self, path: str, user: str, mode: int) -> None:
         if not is_owner(user, path):
@@ -144,7 +182,7 @@ class Changes:
         self.directory(path, user, mode)
 
     def file(self, path: str, data: bytes, mode: int = 0o644, user: str = 'root',
-             group: str | None = None) -> None:
+             group: str | None = None, replaces_edits: bool = False) -> None:
         """Plan to write a file, unless it is there or was edited."""
         def write(target: str) -> None:
             write_file(target, data, mode, ids(user, group))
@@ -157,7 +195,7 @@ class Changes:
         if present == checksum:
             if user != 'root' and not is_owner(user, path):
                 self.add('give %s to the user %s' % (path, user), partial(write, path))
-        elif is_link or present not in (None, *known):
+        elif not replaces_edits and (is_link or present not in (None, *known)):
             self.kept.append(path)
             proposed, is_new = os.path.dirname(self._path) + PROPOSED + path, checksum not in known
             self.notes.append('%s was edited, and is kept%s' % (
@@ -167,9 +205,26 @@ class Changes:
             return
         else:
             self.add('%s %s' % ('update' if present else 'write', path), partial(write, path))
+            self._contents[path] = data
             self.updated += [path] * bool(present)
         known += [checksum] * (checksum not in known)
         self._final[path] = [checksum]
+
+    def snapshot(self) -> Callable[[], None]:
+        """Return a function that puts the planned files, and then the record, back as they are."""
+        paths = [*map(os.path.realpath, self._contents), self._path]
+        saved = {path: (Path(path).read_bytes(), os.stat(path))
+                 for path in paths if os.path.exists(path)}
+
+        def restore() -> None:
+            for path in paths:
+                if path not in saved:
+                    Path(path).unlink(missing_ok=True)
+                    continue
+                data, found = saved[path]
+                if not os.path.exists(path) or Path(path).read_bytes() != data:
+                    write_file(path, data, S_IMODE(found.st_mode), (found.st_uid, found.st_gid))
+        return restore
 
     def apply(self, dry_run: bool) -> None:
         """Take the steps, or only show them."""
@@ -181,11 +236,11 @@ class Changes:
                 action()
         if not dry_run:
             self._checksums.update(self._final)
-            self.record['disks'] = self._disks
+            self.record.update(self._finally, disks=self._disks)
             self.save()
         if not self._steps:
             print('this machine is up to date')
-        for note in self.notes:
+        for note in self.notes if self.shows_notes else ():
             print('note: ' + note, flush=True)
 
     def save(self) -> None:

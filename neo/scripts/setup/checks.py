@@ -1,6 +1,7 @@
 """What `neoctl install` verifies before it changes anything.  Each check raises UsageError."""
 import ctypes
 import os
+import shutil
 import socket
 import sys
 import sysconfig
@@ -16,11 +17,13 @@ from ...runtime.listening import ListenError, listen
 from ..conf_syntax import UsageError, one_line
 from .bundle import Bundle
 from .changes import ids
+from .contents import PROGRAMS, RELEASES
 from .layout import HIDDEN, Layout, addresses_of, is_address, is_within
 from .services import call
 
 USER = 'neo'
 NOBODY = 65534, 65534
+USE_SYSTEM_PYTHON = "install NEO into /opt/neo with the system's Python, as tools/install does"
 TIME_ERROR = 5                  # from adjtimex(2): the clock is not synchronized
 
 
@@ -108,27 +111,62 @@ def programs_directory() -> str:
     """Return the directory of the daemons that belong to this neoctl."""
     for directory in os.path.dirname(os.path.realpath(sys.argv[0])), sysconfig.get_path('scripts'):
         if all(os.path.isfile(os.path.join(directory, it)) for it in ('neostorage', 'python')):
-            return directory
+            return PROGRAMS if is_within(directory, (RELEASES,)) else directory
     raise UsageError('NEO is not installed in a virtual environment: run tools/install')
 
 
+def system_python() -> str:
+    """Return this interpreter, outside any virtual environment."""
+    return os.path.realpath(sys.executable)
+
+
+def check_python(is_sandboxed: bool) -> None:
+    """Check that the nodes could run in a new environment of this interpreter."""
+    _check_visible([system_python()] if is_sandboxed else [])
+    check_runs(system_python())
+
+
 def check_programs(directory: str, is_sandboxed: bool) -> None:
-    advice = 'install NEO into /opt/neo with the system\'s Python, as tools/install does'
     if not all(char.isalnum() or char in '/._+-' for char in directory):
-        raise UsageError('the path %r has special characters: %s' % (directory, advice))
-    for path in (directory, sys.executable, __file__) if is_sandboxed else ():
-        if hidden := is_within(os.path.realpath(path), HIDDEN):
-            raise UsageError('the systemd units hide %s, and so %s: %s' % (
-                hidden, os.path.realpath(path), advice))
+        raise UsageError('the path %r has special characters: %s' % (directory, USE_SYSTEM_PYTHON))
+    own = [__file__] if os.path.exists(__file__) else []
+    _check_visible([directory, directory + '/python', *own] if is_sandboxed else [])
+    check_runs(directory + '/neostorage')
+
+
+def _check_visible(paths: list[str]) -> None:
+    for path in map(os.path.realpath, paths):
+        if hidden := is_within(path, HIDDEN):
+            raise UsageError('the systemd units hide %s, and so %s: %s'
+                             % (hidden, path, USE_SYSTEM_PYTHON))
+
+
+def check_runs(*command: str) -> None:
+    """Check that the nodes' user can ask a program for its version."""
     try:
-        done = call(directory + '/neostorage', '--version', **as_user())
+        done = call(*command, '--version', **as_user())
         last_line = done.stdout.strip().rpartition('\n')[2]
         problem = done.returncode and one_line(last_line or 'it fails')
     except OSError as error:
         problem = str(error.strerror)
     if problem:
-        raise UsageError('the user %s cannot run %s/neostorage with %s (%s): %s' % (
-            USER, directory, os.path.realpath(sys.executable), problem, advice))
+        raise UsageError('the user %s cannot run %s with %s (%s): %s' % (
+            USER, command[0], system_python(), problem, USE_SYSTEM_PYTHON))
+
+
+# -- directories ----------------------------------------------------------------------------------
+def check_space(directory: str, needed: int) -> None:
+    """Check the disk of a directory, which need not exist yet."""
+    parent = directory
+    while not os.path.exists(parent):
+        parent = os.path.dirname(parent)
+    found = os.statvfs(parent)
+    free = shutil.disk_usage(parent).free
+    if found.f_flag & os.ST_RDONLY:
+        raise UsageError('%s is read-only, so %s cannot be used' % (parent, directory))
+    if free < needed:
+        raise UsageError('the disk of %s has %d MiB free, and needs %d MiB: free some space'
+                         % (directory, free >> 20, needed >> 20))
 
 
 def check_backups(directory: str) -> None:

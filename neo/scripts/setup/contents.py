@@ -9,16 +9,20 @@ from .layout import (ADMIN, APPLICATION, CA, MASTER, MONITOR, OPERATOR, PAGE, ST
                      Site, file_name, guest_name, is_address, is_loopback)
 
 ETC = '/etc/neo'
-NEO_CONF = ETC + '/neo.conf'
+NEO_CONF, LOCAL_CONF = ETC + '/neo.conf', ETC + '/local.conf'
 OTHER = '/other-site'           # the subdirectory with the certificate for the second site
 SYSTEMD, SUPERVISOR, LOGROTATE = '/etc/systemd/system', '/etc/supervisor/conf.d', '/etc/logrotate.d'
-PROGRAMS = '/opt/neo/bin'       # in the templates; `install` puts the real directory in its place
+CURRENT, RELEASES = '/opt/neo', '/opt/neo-releases'
+PROGRAMS = CURRENT + '/bin'     # in the templates; `install` puts the real directory in its place
 EVERYWHERE = '0.0.0.0'
 SECTIONS = {MASTER: 'master', STORAGE: 'storage_1', ADMIN: 'admin'}
 
 NODES = """\
-# The nodes of %(host)s. You can edit this file: `neoctl install` then leaves it alone.
-# docs/options.md describes all keys.
+# The nodes of %(host)s, from its bundle. The site's settings are in neo-cluster/settings;
+# put those of this machine into local.conf. docs/options.md describes all keys.
+
+[include]
+files = local.conf
 
 [DEFAULT]
 cluster = %(name)s
@@ -39,7 +43,6 @@ database = %(data)s/storage.sqlite
     ADMIN: """\
 # The status page has no password, so only this machine can open it.
 http = 127.0.0.1:%(page)d
-#alert-email = admin@example.com
 %(backup)s%(upstream)s"""}
 STORAGE_SECTION = """\
 # Include this file in <zodb_db> or <zodb>, in place of the storage section.

@@ -1,15 +1,21 @@
-"""The command lines of `neoctl init` and `neoctl install`."""
+"""The command lines of `neoctl init`, `deploy`, `install` and `uninstall`."""
+from argparse import SUPPRESS
 from typing import Any
 
-from ..options import MASTER_PORT, integer, typed
+from ..options import MASTER_PORT, integer, seconds, typed
 
+COMMANDS = 'init', 'deploy', 'install', 'uninstall'
 CLUSTER, OUT, DATA = 'main', 'neo-cluster', '/var/lib/neo'      # defaults
 
 
 def add_setup_commands(commands: Any) -> None:
-    """Add both commands to the subparsers of neoctl."""
+    """Add these commands to the subparsers of neoctl."""
     def command(name: str, help: str) -> Any:
-        return commands.add_parser(name, help=help, description=help, allow_abbrev=False)
+        parser = commands.add_parser(name, help=help, description=help, allow_abbrev=False)
+        if name in ('deploy', 'install'):
+            parser.add_argument('-t', '--timeout', metavar='SECONDS', type=typed(seconds),
+                                default=SUPPRESS, help='time limit of each wait for the nodes')
+        return parser
 
     init = command('init', 'write the bundles for a new cluster: one for each machine, and one for'
                    ' applications. Changes no machine')
@@ -36,11 +42,31 @@ def add_setup_commands(commands: Any) -> None:
         ' already have a storage (default: only while there are fewer than three). With --remove:'
         ' forget only its master')
 
+    add = command('deploy', 'bring the machines to the state of the bundles, over SSH: install,'
+                  ' change settings, renew certificates or upgrade').add_argument
+    add('hosts', nargs='*', metavar='HOST', help='change only these machines (default: all)')
+    add('-n', '--dry-run', action='store_true', help='only run the checks, and show the plan')
+    add('-y', '--yes', action='store_true', help='do not ask before a change of the release, or'
+        ' before a restart that makes applications wait')
+    add('--downgrade', action='store_true', help='install the release that the machines ran before,'
+        ' or accept bundles that are older than the installed ones')
+    add('--dir', '--out', dest='directory', metavar='DIR', default=OUT, help='directory that'
+        ' `neoctl init` wrote (default: ./%s)' % OUT)
+
+    add = command('uninstall', "remove NEO's services and programs from this machine. Keeps the"
+                  ' data, the backups and the configuration').add_argument
+    add('-n', '--dry-run', action='store_true', help='only show what would be done')
+    add('--force', action='store_true', help='even if the cluster needs this machine')
+
     add = command('install', 'set this machine up from its bundle, and start its nodes. Can be'
                   ' repeated, and overwrites no data and no edited file').add_argument
     add('bundle', metavar='BUNDLE', help='a file written by `neoctl init`')
     add('-n', '--dry-run', action='store_true', help='only run the checks, and show what would be'
         ' done')
+    add('--restart', action='store_true', help="switch to the bundle's release, and restart the"
+        ' nodes whose programs or settings differ, once they may stop')
+    add('--python', metavar='FILE', help="for application.tar: install the bundle's NEO into the"
+        ' environment of this interpreter, now and with later bundles')
     add('--zope', metavar='FILE', help='for application.tar: switch the main database of this'
         ' zope.conf to the cluster')
     add('--user', metavar='NAME', help='for application.tar: the user that runs the application'

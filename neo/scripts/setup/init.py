@@ -1,5 +1,4 @@
 """`neoctl init`: writes a cluster's bundles, and keeps its layout and CA for later changes."""
-import json
 import os
 import re
 import secrets
@@ -8,7 +7,6 @@ import shutil
 import tempfile
 from argparse import Namespace
 from contextlib import ExitStack
-from dataclasses import asdict
 from datetime import datetime, timezone
 from pathlib import Path, PurePosixPath
 
@@ -17,16 +15,17 @@ from ...ctl.commands import AUTHORITY_LIFETIME, LIFETIME
 from ...disk import fsync_path, make_directories
 from ..ctl import certificates
 from ..options import MASTER_PORT, UsageError
-from . import contents, sites
-from .bundle import Bundle
-from .changes import locked, write_file
-from .grammar import CLUSTER, DATA
+from . import sites, writing
+from .changes import locked
+from .grammar import CLUSTER, DATA, OUT
 from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MASTERS, MONITOR, OPERATOR,
                      READ_ONLY, STORAGE, Layout, Site, addresses_of, file_name, guest_name,
                      is_loopback, is_within)
-from .sites import LAYOUT
+from .release import own_release
+from .settings import read_settings
+from .sites import BUSY, LAYOUT
+from .writing import bundle_path
 
-BUSY = 'another `neoctl init` is changing %s'
 ROLES = {APPLICATION: roles.CLIENT, OPERATOR: roles.OPERATOR, MONITOR: roles.MONITOR}
 
 
@@ -158,7 +157,7 @@ def create(options: Namespace, out: Path) -> list[str]:
             % out,
             *['It is inside a checkout of NEO: move it out before you copy the checkout anywhere.']
             * any((it / 'tools/install').exists() for it in final.parents),
-            'Next, copy each bundle to its machine, and run there as root: neoctl install BUNDLE']
+            'Next, run: ' + deploy_command(out)]
 
 
 def issue(out: Path, holders: list[str], now: datetime) -> None:
@@ -171,21 +170,14 @@ def issue(out: Path, holders: list[str], now: datetime) -> None:
                            now)
 
 
-def bundle_path(out: Path, host: str | None) -> Path:
-    return out / (file_name(host or APPLICATION) + '.tar')
-
-
 def write(layout: Layout, out: Path, final: Path, now: datetime, other: Site | None) -> None:
-    """Write all bundles, and the layout last, so that an interrupted command can be repeated."""
     layout.serial += 1
-    for host in *layout.hosts, None:
-        texts = (contents.machine_files(layout, host, out / CA, other) if host else
-                 contents.application_files(layout, out / CA, other))
-        bundle = Bundle(layout, host, int(now.timestamp()),
-                        {path: text.encode() for path, text in texts.items()})
-        write_file(str(bundle_path(out, host)), bundle.packed(), 0o600)
-    write_file(str(out / 'neoctl.conf'), contents.operator_conf(layout, final / CA).encode(), 0o644)
-    write_file(str(out / LAYOUT), json.dumps(asdict(layout), indent=2).encode(), 0o644)
+    writing.save(layout, out, final, writing.make_bundles(
+        Site(layout, out), other, own_release(), int(now.timestamp())))
+
+
+def deploy_command(out: Path) -> str:
+    return 'neoctl deploy' + ('' if out == Path(OUT) else ' --dir ' + shlex.quote(str(out)))
 
 
 def _jobs(layout: Layout, host: str) -> str:
@@ -234,6 +226,8 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
         holders = [*layout.hosts, *HOLDERS]
     if options.backup is not None:
         set_backup(layout, options.backup)
+    for site in filter(None, (own, other)):
+        read_settings(*site)            # a mistake in them must not leave the change half done
     if other:
         sites.check_hosts(layout, other.layout)
         certificates.authority(other.out / CA, now)
@@ -250,16 +244,14 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     write(layout, out, out.resolve(), now, other)
     if host and options.add and layout.backup == had_backup:
         return ['Wrote %s, for %s: %s.' % (bundle_path(out, host), host, _jobs(layout, host)),
-                'Next, copy it there, and run as root: neoctl install %s'
-                % bundle_path(out, host).name]
+                'Next, run: ' + deploy_command(out)]
     written = [*overview(layout, out), *(overview(*other) if other else ()), '']
     if other and options.other_site:
-        return [*written, "1. Install each machine's bundle. Where nodes were already running,"
-                ' restart the admin node.',
+        return [*written, '1. Run: %s; %s' % (deploy_command(other.out), deploy_command(out)),
                 '2. On the site that is still empty, run: neoctl set cluster STARTING_BACKUP',
                 '3. Install %s again, and restart the applications.' % bundle_path(out, None)]
     return [*written, *advice(layout)[:-1] * bool(options.remove),
-            'Next, copy each bundle to its machine, and install it again. Nothing is restarted.']
+            'Next, run `%s`, and install %s again.' % (deploy_command(out), bundle_path(out, None))]
 
 
 def _add(layout: Layout, host: str, master: bool, out: Path) -> list[str]:
@@ -268,8 +260,8 @@ def _add(layout: Layout, host: str, master: bool, out: Path) -> list[str]:
     if is_new:
         add_host(layout, host)
     elif not master or host in layout.masters:
-        raise UsageError('%s is already in the cluster: to set it up again, install %s there'
-                         % (host, bundle_path(out, host)))
+        raise UsageError('%s is already in the cluster: to set it up again, run `%s`'
+                         % (host, deploy_command(out)))
     if master and host not in layout.masters:
         layout.masters.append(host)
     return [host] * is_new

@@ -31,11 +31,12 @@ class Joining:
         self._peers, self._admin, self._name = peers, admin, name
         self._timeout, self._joining = timeout, changes.record['joining']
 
-    def finish(self) -> None:
+    def finish(self) -> bool:
+        """Return False if the cluster is yet to be created."""
         layout = self._layout
         absent = self._peers.absent([it for it in layout.hosts if it != self._host])
         if absent and not self._may_exist(absent):
-            print('The cluster %s starts by itself, and is waiting for %s: run `neoctl install`'
+            print('The cluster %s starts by itself, and is waiting for %s: install its bundle'
                   ' there. If you have, check that the ports %d and %d are open' % (
                       layout.name, ', '.join(absent), layout.port_of(MASTER),
                       layout.port_of(STORAGE)))
@@ -43,14 +44,15 @@ class Joining:
                 self._end_joining()
             else:
                 print('If the cluster is already running, repeat this command once it is reachable')
-            return
+            return False
         found = self._await(self._lacks_storage)
         if STORAGE in self._joining:
             self._join_storage(found)
         if MASTER in self._joining:
             self._join_master(found)
+            self._await(self._lacks_vote)
         self._end_joining()
-        self._report(self._ask(DescribeCluster()))
+        return True
 
     def _may_exist(self, absent: list[str]) -> bool:
         """Return whether the cluster has been created, as far as the admin nodes know."""
@@ -101,8 +103,16 @@ class Joining:
         address = Address(*self._layout.address(self._host, MASTER))
         if not any(it.kind == NodeKind.MASTER and it.address == address for it in found.nodes):
             answer = masters.change(self._ask, ChangeMasters(address, None, False), None)
-            print('added the master: %s. Install the new bundles on the other machines, and'
-                  ' application.tar, so that they know it when they start' % answer.message)
+            print('added the master: %s. The other machines and the applications need the new'
+                  ' bundles, so that they know it when they start' % answer.message)
+
+    def _lacks_vote(self, found: Description) -> str | None:
+        address = Address(*self._layout.address(self._host, MASTER))
+        assert found.table is not None
+        votes = any(node.kind == NodeKind.MASTER and node.address == address
+                    and node.state == NodeState.RUNNING and node.id in found.table.masters
+                    for node in found.nodes)
+        return None if votes else 'the master of %s has not got its vote yet' % self._host
 
     # -- the storage ----------------------------------------------------------------------------
     def _namesakes(self, found: Description) -> list[NodeInfo]:
@@ -149,7 +159,8 @@ class Joining:
             print('The new storage %s is waiting. If the old database is lost for good, run: %s'
                   % (new, commands))
 
-    def _report(self, found: Description) -> None:
+    def report(self) -> None:
+        found = self._ask(DescribeCluster())
         status, reason = health.check(found)
         print('The cluster %s is %s (%s: %s)' % (
             self._layout.name, summary.state_of(found), health.NAMES[status], reason))

@@ -2,6 +2,7 @@
 import os
 import socket
 import time
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -21,11 +22,26 @@ TIMEOUT = 5.0                   # seconds for each node
 CLOCK_NOTICE = 5.0              # seconds between two clocks that are worth a note
 
 
+def describe(admins: Iterable[Address], certificates: Certificates
+             ) -> DescribeCluster.Answer | None:
+    """Return the first description of a running cluster, or else any, or None without an answer."""
+    best = None
+    for address in admins:
+        try:
+            found: DescribeCluster.Answer = ask(address, DescribeCluster(), TIMEOUT, certificates)
+        except NoAnswer:
+            continue
+        if found.state == ClusterState.RUNNING and not found.reason:
+            return found
+        best = best or found
+    return best
+
+
 class Peers:
     """Connects with the certificate at `paths` in a bundle, copied to a private `directory`."""
 
     def __init__(self, bundle: Bundle, paths: dict[str, str], directory: str) -> None:
-        self._layout = bundle.layout
+        self._layout, self._host = bundle.layout, bundle.host
         self.refusals: dict[Address, str] = {}
         self.files = {key: os.path.join(directory, key) for key in paths}
         for key, path in paths.items():
@@ -68,17 +84,18 @@ class Peers:
             answers = pool.map(self.greets, [self._layout.address(it, STORAGE) for it in hosts])
             return [host for host, answered in zip(hosts, answers) if not answered]
 
+    def describe(self, admin: Address | None = None) -> DescribeCluster.Answer | None:
+        """Ask this admin node, or else all of them, beginning with that of this machine."""
+        hosts = sorted(self._layout.hosts, key=lambda host: host != self._host)
+        admins = [admin] if admin else [self._layout.address(host, ADMIN) for host in hosts]
+        return describe(admins, self.certificates)
+
     def has_master(self, host: str) -> bool:
         """Return whether this host's master belongs to the cluster; raise UsageError if unknown."""
         address = self._layout.address(host, MASTER)
-        for other in self._layout.hosts:
-            try:
-                found = ask(self._layout.address(other, ADMIN), DescribeCluster(), TIMEOUT,
-                            self.certificates)
-            except NoAnswer:
-                continue
-            if found.state == ClusterState.RUNNING:
-                return address in [it.address for it in found.nodes if it.kind == NodeKind.MASTER]
+        found = self.describe()
+        if found is not None and found.state == ClusterState.RUNNING:
+            return address in [it.address for it in found.nodes if it.kind == NodeKind.MASTER]
         raise UsageError('the bundle has no master for %s, and the cluster cannot confirm that it'
                          ' was dropped: repeat this command when the cluster is running' % host)
 

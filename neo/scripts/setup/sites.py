@@ -12,6 +12,7 @@ from .layout import APPLICATION, CA, Layout, Site, guest_name, is_loopback
 
 LAYOUT = 'cluster.json'
 NONE = 'none'
+BUSY = 'another `neoctl init` or `deploy` is using %s'
 
 
 def read_site(out: Path) -> Site:

@@ -1,0 +1,1 @@
+"""`neoctl deploy`: installs the bundles on all machines, over SSH."""

@@ -1,0 +1,81 @@
+"""Decides which release and which bundles the machines are to get."""
+import time
+from base64 import b64decode
+from pathlib import Path
+from typing import Any
+
+from ...conf_syntax import UsageError
+from .. import sites, writing
+from ..contents import CURRENT
+from ..layout import CA, Site
+from ..programs import PREVIOUS
+from ..release import Release, are_consecutive, order, own_release
+from ..writing import Bundles
+from .ssh import Connection
+
+Facts = dict[Connection, dict[str, Any]]        # see Agent.facts
+
+
+def bundles_for(site: Site, facts: Facts, downgrade: bool) -> tuple[Bundles, bool]:
+    """Return the bundles, and whether they differ from the saved ones."""
+    layout, out = site
+    members = {connection: found for connection, found in facts.items() if found['id'] == layout.id}
+    is_stale = _check_serials(site, members, downgrade)
+    release = own_release()
+    if release is None:
+        raise UsageError('this neoctl runs from a checkout, and has no wheel to deploy: run'
+                         ' tools/install')
+    saved = {host: writing.saved_bundle(out, host) for host in (*layout.hosts, None)}
+    is_own = all(bundle and bundle.release and bundle.release.digest == release.digest
+                 for bundle in saved.values())
+    if downgrade and not (is_stale and is_own):
+        release = _older_release(release, members)
+    _check_mix(release, members)
+    bundles = writing.make_bundles(site, sites.other_site(site, None), release, int(time.time()))
+    unchanged = {host: bundle for host, bundle in saved.items()
+                 if bundle and bundle._replace(created=0) == bundles[host]._replace(created=0)}
+    if len(unchanged) == len(bundles) and not is_stale:
+        return unchanged, False
+    layout.serial = 1 + max([layout.serial, *[found['serial'] for found in members.values()]])
+    return bundles, True
+
+
+def _check_serials(site: Site, members: Facts, downgrade: bool) -> bool:
+    """Return whether the directory is an old copy; refuse that unless it is meant, and harmless."""
+    ahead = [connection for connection, found in members.items()
+             if found['serial'] > site.layout.serial]
+    for connection in ahead:
+        problem = '%s already has a later bundle than %s' % (connection.host, site.out)
+        if members[connection]['ca'] != Path(site.out, CA, 'ca.crt').read_text():
+            raise UsageError('%s, whose ca.crt could undo a revocation: use the current copy of'
+                             ' that directory' % problem)
+        if not downgrade:
+            raise UsageError('%s: use the current copy of that directory, or add --downgrade'
+                             % problem)
+    return bool(ahead)
+
+
+def _older_release(own: Release, members: Facts) -> Release:
+    """Return the release for --downgrade: ours if the machines have a later one.  Otherwise one
+    that machines already run, so that the command can be repeated, or else one that they ran."""
+    current = [found['releases'][CURRENT] for found in members.values()
+               if CURRENT in found['releases']]
+    if any(order(version) > order(own.version) for version, _ in current):
+        return own
+    for directory in CURRENT, PREVIOUS:
+        for connection, found in members.items():
+            version, digest = found['releases'].get(directory, own[:2])
+            if digest != own.digest and order(version) <= order(own.version):
+                version, digest, wheel, constraints = connection.ask('release', directory)
+                return Release(version, digest, b64decode(wheel), constraints)
+    raise UsageError('no machine has kept a release before NEO %s, so there is nothing to downgrade'
+                     ' to' % own.version)
+
+
+def _check_mix(release: Release, members: Facts) -> None:
+    """Refuse a release that would not work with some machine, even one that is left out."""
+    for connection, found in members.items():
+        version, _ = found['releases'].get(CURRENT, release[:2])
+        if not are_consecutive(version, release.version):
+            raise UsageError('%s runs NEO %s, and %s would skip a release: deploy each release in'
+                             ' between first' % (connection.host, version, release.version))
