@@ -4,6 +4,7 @@
 # make test-long    those that it leaves out: more random seeds, and the benchmark tool
 # make check  what to run before each commit
 # make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
+# make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
 # make dist   a wheel and an sdist in dist/
 # Nothing is needed but Debian or Ubuntu with python3 >= 3.11, make and git.
 
@@ -16,7 +17,7 @@ EXTRA = test
 VERSIONS = neo/scripts/setup/files/tested.txt
 INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
 
-.PHONY: run test test-long test-python check install dist clean
+.PHONY: run test test-long test-python rehearsal check install dist clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
@@ -31,6 +32,9 @@ test-long: $(VENV)/.installed-test
 
 test-python:
 	tools/test-python $(PYTHON) $(ARGS)
+
+rehearsal: $(VENV)/.installed
+	$(VENV)/bin/python tools/rehearsal $(PARTS)
 
 check: $(VENV)/.installed-test
 	$(VENV)/bin/python tools/check

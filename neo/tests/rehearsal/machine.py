@@ -75,7 +75,8 @@ class Machine:
         assert self._outer.stdout
         if not self._outer.stdout.readline():
             raise Failure('%s has not booted' % self.name)
-        self.pid = int(Path('/proc/{0}/task/{0}/children'.format(self._outer.pid)).read_text())
+        parent = self._outer.pid
+        self.pid = int(Path('/proc/%d/task/%d/children' % (parent, parent)).read_text())
         if self._connect:
             self._connect(self)
             self.run(SERVICES)

@@ -10,9 +10,18 @@ from .lab import UNCOMMITTED, Lab, open_lab
 
 # Each part is `module:function`, and gets a lab of its own.
 PARTS = {
+    'install': 'story:install',
+    'machines': 'story:machines',
+    'upgrade': 'story:upgrade',
+    'sites': 'story:sites',
+    'restore': 'story:restore',
+    'mishaps': 'mishaps:mishaps',
+    'growth': 'mishaps:growth',
+    'short': 'story:short',
     'bare': 'bare:rehearse',
     'systemd': 'systemd:rehearse',
 }
+ALL = [part for part in PARTS if part != 'short']       # which is the beginning of `sites`
 LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/zope*.log'
 
 
@@ -45,15 +54,22 @@ def main() -> int:
         parser.error('there is no part %s: choose from %s' % (min(unknown), ', '.join(PARTS)))
     if os.geteuid():
         parser.error('namespaces and debootstrap need root')
-    results, substitutions = [], []
-    for part in options.parts or PARTS:
+    results, substitutions, used = [], [], set()
+    for part in options.parts or ALL:
         print('==== %s' % part, flush=True)
         began = time.monotonic()
         with open_lab(options.commit) as lab:
             passed = rehearse(part, lab, options.hold)
+            lab.manual.used = used = used | lab.manual.used
+            forgotten = lab.manual.unused('install')
         results.append((part, passed, time.monotonic() - began))
         substitutions += lab.substitutions
     print('==== substitutions', *dict.fromkeys(substitutions), '==== results', sep='\n')
     for part, passed, seconds in results:
         print('%-10s %s in %d s' % (part, 'passed' if passed else 'FAILED', seconds))
-    return 0 if all(passed for _, passed, _ in results) else 1
+    if not all(passed for _, passed, _ in results):
+        return 1
+    if forgotten and not options.parts:
+        print('no part runs these sections of docs/install.md: ' + ', '.join(forgotten))
+        return 1
+    return 0

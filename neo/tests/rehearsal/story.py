@@ -1,0 +1,188 @@
+"""The life of a cluster. Each public function is a part of the rehearsal."""
+from .cache import Failure
+from .lab import Lab
+from .steps import BACKUP, HOSTS, Site, open_site
+
+PREVIOUS_COMMIT, PREVIOUS_RELEASE = 'c4e74a39', '2.2'
+LYON = 'ly1', 'ly2', 'ly3'
+SUMMARY = 'neoctl print summary'
+
+
+def short(lab: Lab) -> None:
+    """Install, migrate, add a second site, and switch over to it."""
+    with open_site(lab) as site:
+        site.install()
+        _add_second_site(site)
+        _switch_over(site, 'db1', 'ly1')
+        site.expect_ok(HOSTS + LYON)
+
+
+def install(lab: Lab) -> None:
+    """Install, migrate, change settings, renew the certificates, and reboot."""
+    with open_site(lab) as site:
+        site.install()
+        site.expect('db1', SUMMARY, r'may_lose +any 1 storage, any 1 machine')
+        site.follow('install', 'Change settings')
+        for host in HOSTS:
+            lab.machines[host].run('grep -r admin@example.com /etc/neo')
+        _renew(site)
+        site.follow('install', 'Copy bundles by hand')
+        for host in HOSTS:
+            site.expect_ok([host])
+            lab.say('reboot ' + host)
+            lab.machines[host].reboot()
+            site.expect_ok([host])
+        site.traffic.check()
+        with site.traffic.outage():
+            site.lose(HOSTS)
+            for host in HOSTS:
+                lab.machines[host].boot()
+            site.expect_ok()
+        site.finish()
+
+
+def machines(lab: Lab) -> None:
+    """Lose and replace a machine, add one, and remove it."""
+    with open_site(lab) as site:
+        site.install()
+        with site.traffic.outage():
+            site.lose(['db1'])
+            site.expect('db2', 'neoctl print node', 'DOWN')
+            site.expect('db2', SUMMARY, r'state +RUNNING')
+        site.traffic.verify()
+        site.create(['db1'])
+        site.follow('install', 'Replace a lost machine')
+        lab.substitute('rebuild-after is shortened, instead of waiting for 15 minutes')
+        site.on('db2', 'neoctl set rebuild-after 30s')
+        site.expect_ok()
+        site.create(['db4'])
+        site.follow('install', 'Add a machine')
+        site.expect('db4', 'neoctl print node', r'(?s)(STORAGE.*?RUNNING.*?){4}')
+        site.expect_ok([*HOSTS, 'db4'])
+        site.follow('install', 'Remove a machine')
+        _expect_uninstalled(site, 'db4')
+        site.finish()
+
+
+def upgrade(lab: Lab) -> None:
+    """Install the previous release by its own manual, upgrade, and downgrade."""
+    with open_site(lab) as site:
+        _install_previous_release(site)
+        lab.publish(lab.commit)
+        site.follow('upgrades', 'Upgrade with deploy')
+        release = site.zope.run('neoctl --version').split()[-1]
+        if release == PREVIOUS_RELEASE:
+            raise Failure('tools/install has kept NEO ' + release)
+        _expect_release(site, release)
+        site.follow('upgrades', 'Upgrade with deploy', 1)
+        site.expect('zope', '/opt/zope/bin/neoctl --version', release)
+        site.follow('upgrades', 'Downgrade with deploy')
+        _expect_release(site, PREVIOUS_RELEASE)
+        site.finish()
+
+
+def sites(lab: Lab) -> None:
+    """Add a second site, switch over and back, lose the first site, and get it back."""
+    with open_site(lab) as site:
+        site.install()
+        _add_second_site(site)
+        _switch_over(site, 'db1', 'ly1')
+        _switch_over(site, 'ly1', 'db1')
+        # A takeover loses what was not replicated, so the editor waits until the site is lost.
+        with site.traffic.outage():
+            with site.traffic.without_edits():
+                site.expect('ly1', SUMMARY, ' 0 transactions behind')
+                site.lose(HOSTS)
+            lab.follow(lab.machines['ly1'], 'second-site', 'Failover')
+        site.traffic.verify()
+        for host in HOSTS:
+            lab.machines[host].boot()
+        site.expect('db1', SUMMARY + ' || true', r'site +(fenced|standby)')
+        # Without commits of its own, the old site becomes a standby by itself.
+        if 'fenced' in site.on('db1', SUMMARY):
+            lab.follow(lab.machines['db1'], 'second-site', 'Failback')
+        site.expect('db1', SUMMARY, ' 0 transactions behind')
+        _switch_over(site, 'ly1', 'db1')
+        site.finish(HOSTS + LYON)
+
+
+def restore(lab: Lab) -> None:
+    """Lose all machines, restore the backup on new ones, and uninstall."""
+    with open_site(lab) as site:
+        site.install()
+        with site.traffic.outage():
+            site.on('zope', 'supervisorctl stop zope')
+            site.back_up()
+            site.on('zope', 'scp -qr db3:%s off-site' % BACKUP)
+            site.lose(HOSTS)
+            site.create(HOSTS)
+            site.type(['ssh-keygen -R ' + host for host in HOSTS])
+            site.type(['ssh db3 mkdir -p /srv/backup', 'scp -qr off-site db3:/srv/backup/old',
+                       lab.manual.quoted('install', 'Restore the backup', 'neoctl deploy')])
+            lab.follow(lab.machines['db3'], 'install', 'Restore the backup')
+            site.on('zope', 'supervisorctl start zope')
+        site.traffic.verify()
+        site.expect_honest_backup_status()
+        site.back_up()
+        site.finish()
+    for host in HOSTS:
+        site.on(host, lab.manual.quoted('install', 'Remove a machine', 'neoctl uninstall --force'))
+        _expect_uninstalled(site, host)
+    lab.machines['db3'].run('ls %s/*' % BACKUP)
+
+
+def _renew(site: Site) -> None:
+    def certificates() -> set[str]:
+        return {line for machine in site.lab.machines.values() for line in machine.run(
+            'find /etc/neo -name "*.crt" ! -name ca.crt -exec sha256sum {} +').splitlines()}
+    before = certificates()
+    site.follow('install', 'Renew the certificates')
+    if kept := before & certificates():
+        raise Failure('these certificates were not renewed: %s' % sorted(kept))
+
+
+def _install_previous_release(site: Site) -> None:
+    manual = site.lab.manual_of(PREVIOUS_COMMIT)
+    section = 'install', 'Three machines in twelve commands'
+    site.lab.publish(PREVIOUS_COMMIT)
+    site.create(HOSTS)
+    site.type(manual.block(*section))
+    # That release has links to directories, on which scp fails.
+    site.type(manual.block(*section, 1), {'scp -r': '! scp -r'})
+    site.migrate(manual, manual.block(*section, 2))
+    site.back_up()
+    _expect_release(site, PREVIOUS_RELEASE)
+
+
+def _expect_release(site: Site, release: str) -> None:
+    """Check the commands, and the release that each node has logged at its last start."""
+    for host in HOSTS:
+        machine = site.lab.machines[host]
+        lines = machine.run('neoctl --version; for node in master storage_1 admin; do grep'
+                            ' "release [0-9]" /var/log/neo/$node.log | tail -n 1; done'
+                            ).splitlines()
+        if len(lines) != 4 or not all(' ' + release in line for line in lines):
+            raise Failure('%s does not run NEO %s: %s' % (host, release, lines))
+    site.expect_ok()
+
+
+def _expect_uninstalled(site: Site, host: str) -> None:
+    site.on(host, '! pgrep -a -u neo', '! command -v neoctl', 'test ! -e /opt/neo',
+            'ls /var/lib/neo/main/*.sqlite')
+
+
+def _add_second_site(site: Site) -> None:
+    site.create(LYON)
+    site.follow('second-site', 'With bundles')
+    site.follow('second-site', 'With bundles', 1)
+    site.expect('ly1', SUMMARY, ' 0 transactions behind')
+    site.back_up(LYON[-1], '/srv/backup/lyon')
+    site.expect_ok(HOSTS + LYON)
+
+
+def _switch_over(site: Site, old: str, new: str) -> None:
+    site.traffic.verify()       # puts every blob into Zope's caches
+    site.lab.follow(site.lab.machines[old], 'second-site', 'Switchover')
+    site.expect(new, SUMMARY, r'site +active')
+    site.expect(old, SUMMARY, r'site +standby')
+    site.traffic.verify()
