@@ -4,6 +4,7 @@ What is decided is decided in core/; data are compressed, checked and merged, an
 without the lock of the core, by the objects that a Storage is made of.
 """
 import atexit
+import logging
 import os
 import random
 import socket
@@ -35,6 +36,7 @@ from .cache_file import CacheFile
 from .commits import Commits
 from .core.client import Client
 from .core.sites.choice import Sites
+from .core.sites.state import OTHER_SITE
 from .current import CurrentRecords
 from .exception import NEOStorageError
 from .history import History
@@ -155,7 +157,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._reads = Reads(self._access, self._restoring)
         self._history = History(self._access, self._restoring, self._reads)
         self._current = CurrentRecords(self._history, self._reads)
-        self._packing = Packer(self._access, self._history, self._log)
+        self._packing = Packer(self._access, self._history, self._log, folder.scratch)
         self._commits = Commits(self, self._access, self._restoring, compress,
                                 self.tryToResolveConflict, retry_after_vote)
         self._undo = Undo(self._commits, self._reads, self._history, self.tryToResolveConflict,
@@ -171,7 +173,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             if self._cache_file is not None:
                 self._cache_file.begin_anew()
             if wait:
-                self._access.ready()
+                self._warn_of_one_list(self._access.ready().core.table)
                 if self._cache_file is not None:
                     self._cache_file.wait()
             if pack_gc is False:
@@ -179,6 +181,14 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         except BaseException:
             self.close()
             raise
+
+    def _warn_of_one_list(self, table):
+        """Warn if `master_nodes` may list two sites: the first one that answers is used forever."""
+        site, *others = self._listed
+        is_namesake = table.follows and table.upstream.cluster == site.name
+        if is_namesake and len(site.masters) > 1 and not others and not self._read_only:
+            self._log(logging.WARNING, 'connected to the standby of cluster %s, which is read-only.'
+                                       ' %s' % (site.name, OTHER_SITE))
 
     # -- about the storage --------------------------------------------------------------------
     def close(self):
@@ -385,7 +395,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             self._access.run(Client.check_promotion)
             table = self._history.table()
             if table.follows:
-                raise ReadOnlyError(read_only_text(table))
+                raise ReadOnlyError('%s. %s' % (read_only_text(table), OTHER_SITE))
 
     def tpc_begin(self, transaction, tid=None, status=' '):
         """Begin a two-phase commit; with `tid`, which must be above the last one, impose its

@@ -20,7 +20,7 @@ from ZODB.blob import rename_or_copy_blob, set_not_writable
 from ...protocol.limits import MiB
 from ...runtime.locks import Once
 from ..exception import NEOStorageError
-from .temporary_directory import ProcessDirectory, remove_abandoned
+from .temporary_directory import ProcessDirectory, remove_abandoned, standard_directory
 
 MARK = '.layout'                # a file that ZODB looks for too, with what the folder is for
 LAYOUT = 'neo'
@@ -78,7 +78,10 @@ class BlobDir:
 
     @property
     def path(self):
-        return self._given or self._temporary_folder().path
+        try:
+            return self._given or self._temporary_folder().path
+        except OSError as error:
+            raise self._not_writable(error)
 
     def _temporary_folder(self):
         """That of this process, and not of the one that it was forked from."""
@@ -104,9 +107,19 @@ class BlobDir:
                 os.makedirs(path, exist_ok=True)
                 own.relock()
         except OSError as error:
-            raise NEOStorageError('the blob-dir %s is not writable: %s' % (
-                self._given or 'of this process', error.strerror))
+            raise self._not_writable(error)
         return path
+
+    def scratch(self):
+        """Return a directory for other temporary files: the standard one, if there is one."""
+        return standard_directory() or self.temporary()
+
+    def _not_writable(self, error):
+        if self._given:
+            return NEOStorageError('the blob-dir %s is not writable: %s' % (
+                self._given, error.strerror))
+        return NEOStorageError('the blob-dir of this process is not writable: %s. Set blob-dir or'
+                               ' TMPDIR to a writable directory' % error.strerror)
 
     @contextmanager
     def new_file(self):

@@ -33,13 +33,21 @@ def places(environment: Mapping[str, str], standard: str) -> list[str]:
     return [standard] if standard != '/tmp' or standard in configured else [LARGE, standard]
 
 
+def standard_directory() -> str | None:
+    """Return Python's temporary directory; None if none is writable, as in many containers."""
+    try:
+        return tempfile.gettempdir()
+    except FileNotFoundError:
+        return None
+
+
 class ProcessDirectory:
     """Created in the first usable one of `parents`; removed with this object or its process."""
 
     def __init__(self, parents: Iterable[str] | None = None, mode: int = 0o700) -> None:
         self._mode = mode
         parents = list(parents or places(os.environ, tempfile.gettempdir()))
-        for parent in {*parents, tempfile.gettempdir()}:
+        for parent in filter(None, {*parents, standard_directory()}):
             remove_abandoned(parent)
         while True:
             try:

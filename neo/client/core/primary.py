@@ -10,7 +10,7 @@ from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, HoldFinish, MastersKnown, NodesChanged,
                                  TableChanged)
-from ...protocol.types import MAX_ID, ClusterState, NodeKind
+from ...protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
 from ...protocol.versions import NEO_2_2
 from ..exception import ClusterRefused
 from .commit import finish, retry
@@ -37,11 +37,13 @@ class Greeting(Context):
             client.activity.connections += 1
             client.cluster_id, client.term = answer.cluster_id, answer.term
             finish.welcomed(client, answer.history, answer.last_tid)
-            client.has_moved = False
+            client.has_moved = client.met_another_cluster = False
             client.holds.repeat(client)
 
     def refused(self, client, peer, error):
         client.close(peer)
+        if error.error == ErrorCode.ANOTHER_CLUSTER and client.cluster_id is not None:
+            client.met_another_cluster = True
         lost(client, error.message, error.error in FINAL)
 
 

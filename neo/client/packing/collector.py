@@ -46,7 +46,7 @@ oids, as integers."""
 
 class Collector:
     """`history` is that of the storage, `referencesf(data)` gives a list of the oids that data
-    refer to, and `say(message)` logs a line."""
+    refer to, and `say(message)` logs a line.  Its temporary file is in `directory`."""
 
     deleted_at_once = DELETED_AT_ONCE
 
@@ -55,7 +55,7 @@ class Collector:
     background = False              # True: storages serve other clients first
     only_blobs = False              # True: storages of 2.2 send no ordinary records
 
-    def __init__(self, access, history, referencesf, say):
+    def __init__(self, access, history, referencesf, say, directory=None):
         self._access = access
         self.past = access.ready().core.past
         self._groups = history.groups
@@ -66,7 +66,8 @@ class Collector:
         self._referencesf = fast(referencesf)
         self._fingerprint = None if self.only_blobs else fingerprint(referencesf)
         self._say = say
-        self._marks = Marks()
+        self._directory = directory
+        self._marks = Marks(directory)
         self.known = 0                  # the tid up to which all is taken into account
         self._completed = self._table().last_pack.collected     # up to there nothing comes back
         self.interrupted = False        # another pack has deleted something, and has not ended
@@ -114,7 +115,7 @@ class Collector:
             self._say('every record is read: the reference index has other references for %s than'
                       ' this pack finds' % error)
             self._marks.close()
-            self._marks, self.interrupted = Marks(), False
+            self._marks, self.interrupted = Marks(self._directory), False
             count = self._mark_blocks(index.scan(tid, trusted=False))
         if index.position == CHUNKS:
             self._say('%d objects were scanned, and %d records read' % (count, index.loaded))
@@ -324,8 +325,8 @@ class ChunkCollector(Collector):
     collects = False
     only_blobs = True
 
-    def __init__(self, access, history, say):
-        super().__init__(access, history, lambda data: (), say)
+    def __init__(self, access, history, say, directory=None):
+        super().__init__(access, history, lambda data: (), say, directory)
 
     def _may_delete(self):
         self._marks.keep(CHUNKS)        # also objects of which it has only seen the deletion

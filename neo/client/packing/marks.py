@@ -33,8 +33,8 @@ _ALL_SLOTS = array('H', range(PAGE))
 
 class Marks:
 
-    def __init__(self):
-        self._file = TemporaryFile(prefix='neo-pack-')
+    def __init__(self, directory=None):
+        self._file = TemporaryFile(prefix='neo-pack-', dir=directory)
         self._end = 0                   # of the file
         self._pages = {}                # number -> bytearray, what is known of each oid
         self._places = {}               # number -> array of (offset, length) of its segments

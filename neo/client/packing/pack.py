@@ -3,6 +3,7 @@ import logging
 import threading
 import time
 from contextlib import closing, suppress
+from functools import partial
 
 from ...cluster.ids import tid_at, tid_text, time_of, utc
 from ...protocol.limits import CLOCK_TOLERANCE
@@ -20,9 +21,11 @@ UNKNOWN_AGE = ('pack: unreferenced objects are kept: keep-history has removed th
 
 
 class Packer:
-    """One pack at a time; `history` is that of the storage, and `log` its log."""
+    """One pack at a time; `history` is that of the storage, and `log` its log.  `scratch()`
+    returns the directory for temporary files, if that may not be the standard one."""
 
-    def __init__(self, access, history, log):
+    def __init__(self, access, history, log, scratch=None):
+        self._scratch = scratch
         self._access = access
         self._history = history
         self._log = log
@@ -116,6 +119,8 @@ class Packer:
             for found in chunks(self._access, fetch, self._history.groups(), start))
 
     def _collect(self, tid, dry_run, kind, *args):
+        if self._scratch is not None:
+            kind = partial(kind, directory=self._scratch())
         try:
             return self._collect_with(kind(self._access, self._history, *args, self._say), tid,
                                       dry_run)

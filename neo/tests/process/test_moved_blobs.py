@@ -1,4 +1,4 @@
-"""Blobs that an application has loaded before it moves to the other site, used as Plone does."""
+"""An application with two sites of the same name, and its loaded blobs when it moves."""
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -9,8 +9,10 @@ import pytest
 import transaction
 import ZODB
 from ZODB.blob import Blob
+from ZODB.POSException import ReadOnlyError
 
-from ...client.exception import TimelineChanged
+from ...client.exception import ClusterUnavailable, TimelineChanged
+from ...client.Storage import Storage
 from ...simulation.two_sites import START
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
@@ -100,6 +102,23 @@ def test_loaded_blobs_outlive_switchovers(sites: Sites, in_bucket: bool) -> None
     request.transaction_manager.savepoint()
     request.transaction_manager.commit()
     assert download(root['at lyon']) == b'at lyon, and later'
+
+
+def test_both_sites_in_master_nodes_name_the_right_options(sites: Sites, tmp_path: Path) -> None:
+    put(sites.open(), logo=b'logo')
+    sites.wait_for_lyon()
+    name = sites.lyon.name
+    advice, log = 'other-masters and other-name', tmp_path / 'log'
+    with closing(Storage([sites.lyon.masters, sites.paris.masters], name, logfile=log,
+                         wait_timeout=2)) as storage:
+        assert advice in log.read_text()
+        with pytest.raises(ReadOnlyError, match=advice):
+            storage.new_oid()
+        with pytest.raises(ClusterUnavailable, match=advice):
+            Storage(sites.lyon.masters, name, read_only_fallback=False, wait_timeout=1)
+        sites.lyon.kill()
+        with pytest.raises(ClusterUnavailable, match=advice):       # it never joins Paris
+            storage.ping()
 
 
 def test_a_fallback_and_a_takeover_that_loses_a_transaction(sites: Sites) -> None:

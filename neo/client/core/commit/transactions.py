@@ -14,6 +14,7 @@ from ....protocol.packets import Conflict, DoesWait, GiveWay, Vote
 from ....protocol.types import Ballot, Imported, Metadata, NodeKind, ObjectSerial, Record, Spent
 from ...exception import NEOStorageError, PrimaryLost, ReadOnlyError, StoreAgain, TransactionFailed
 from ..operation import DONE, Operation, failed, succeeded
+from ..sites.state import OTHER_SITE
 from ..reads.loads import keep
 from . import outages
 from .part import RECORD_OVERHEAD, Part, pointer, size_of
@@ -239,8 +240,8 @@ class Transaction:
         if self.table.site.fenced and client.table.site.fenced and self.promise is None:
             # A switchover waits only for the transactions that began before the fence.
             text = read_only_text(client.table)
-            error = ReadOnlyError(text) if client.sites is None else StoreAgain(
-                text, client.outcomes.era)
+            error = (ReadOnlyError('%s. %s' % (text, OTHER_SITE)) if client.sites is None
+                     else StoreAgain(text, client.outcomes.era))
             self.fail(client, error)
             return failed(error)
         self.worked = client.now

@@ -4,6 +4,10 @@ from typing import Any, NamedTuple, cast
 from ....cluster.sites import SiteRole, role_of
 from ....protocol.types import Site, TableKey, Upstream
 
+OTHER_SITE = ('An application follows a switchover only if master_nodes lists the masters of one'
+              ' site, and other-masters and other-name list the other site, even if both have the'
+              ' same name')
+
 
 class SiteState(NamedTuple):
     """The fields of DescribeRole.Answer."""
