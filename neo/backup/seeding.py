@@ -8,7 +8,7 @@ from ..client.blobs import pins
 from ..client.blobs.bucket import BucketClient
 from ..cluster.blob_settings import pin_of
 from ..cluster.ids import time_of
-from ..cluster.policies import period_text
+from ..cluster.policies import period_words
 from ..cluster.roles import may_send_commands
 from ..migrate.progress import Progress
 from ..protocol.packets import DescribeSite, FinishSeeding
@@ -69,7 +69,7 @@ class Seeding(ClusterRestore):
         if self._blobs.buckets and time.time() - self._as_of > self._blobs.grace:
             self._notify('this state is older than the blob-grace of %s, so blobs that were'
                          ' replaced since may be gone from the bucket. Do not promote the standby'
-                         ' before it has caught up' % period_text(self._blobs.grace))
+                         ' before it has caught up' % period_words(self._blobs.grace))
         self._is_pinned = True
 
     def _mark(self, restoring: bool) -> None:

@@ -7,6 +7,7 @@ from ..cluster.blob_settings import CLUSTER, exact_size, parse_endpoint, parse_s
 from ..cluster.formatting import size_text
 from ..cluster.summary import Data
 from ..protocol.types import NO_BUCKETS
+from .policies import value_words
 from .show import count
 
 RATE = 50                       # MB/s of a move
@@ -64,7 +65,7 @@ def lines(found: Data) -> list[str]:
     if deletion:
         problems = (deletion['problem'] or '').split('; ')      # the status repeats a suspension
         status = [it for it in (deletion['status'] or '').split('; ') if it not in problems]
-        rows += [('grace', deletion['value']), ('deletion', '; '.join(status)),
+        rows += [('grace', value_words(deletion)), ('deletion', '; '.join(status)),
                  ('trouble', deletion['problem'])]
     for bucket in found['buckets']:
         owner = bucket['owner']

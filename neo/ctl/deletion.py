@@ -3,8 +3,9 @@ import argparse
 from collections.abc import Callable
 from typing import Any
 
-from ..cluster.policies import BLOB_GRACE, LONGEST, period_text, seconds_in
+from ..cluster.policies import BLOB_GRACE, LONGEST, months_advice, period_text, seconds_in
 from ..protocol.packets import SetDeletion
+from .policies import add_duration
 
 Add = Callable[..., argparse.ArgumentParser]
 Message = Callable[[SetDeletion], Any]
@@ -13,15 +14,15 @@ Message = Callable[[SetDeletion], Any]
 def _grace(text: str) -> int:
     seconds = seconds_in(text)
     if not seconds or seconds > LONGEST:
-        raise argparse.ArgumentTypeError('%r is not a duration from 1s to %s, such as 7d' % (
-            text, period_text(LONGEST)))
+        raise ValueError('%r is not a duration from 1s to %s, such as 7d%s' % (
+            text, period_text(LONGEST), months_advice(text)))
     return seconds
 
 
 def add_set(what: Any, add: Add, message: Message) -> None:
     sub = add(what, BLOB_GRACE, lambda options: message(SetDeletion(options.seconds, None, None)),
               'how long an object stays in the bucket after nothing needs it any more')
-    sub.add_argument('seconds', type=_grace, metavar='DURATION', help='such as 7d, the default')
+    add_duration(sub, BLOB_GRACE, _grace, 'DURATION', 'such as 7d, the default')
 
 
 def add_commands(what: Any, add: Add, message: Message) -> None:

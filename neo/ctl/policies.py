@@ -1,8 +1,10 @@
 """The policies in neoctl: their values as typed, and their lines in the summary."""
 import argparse
+from collections.abc import Callable
+from typing import Any
 
 from ..cluster.policies import (BLOB_GRACE, CHECK_EVERY, COLLECT_EVERY, KEEP_HISTORY, POLICIES,
-                                REBUILD_AFTER, period_text, seconds_in)
+                                REBUILD_AFTER, ambiguity, period_text, period_words, seconds_in)
 from ..cluster.summary import Data
 from ..protocol.limits import LONGEST_MAINTENANCE
 
@@ -14,18 +16,35 @@ HELP = {
 }
 LABELS = {REBUILD_AFTER: 'rebuild', CHECK_EVERY: 'check', KEEP_HISTORY: 'history',
           COLLECT_EVERY: 'garbage', BLOB_GRACE: 'bucket'}
+DELETING = KEEP_HISTORY, COLLECT_EVERY, BLOB_GRACE      # a value that is too short costs data
+
+
+def add_duration(parser: argparse.ArgumentParser, name: str, parse: Callable[[str], int | None],
+                 metavar: str, help: str) -> None:
+    """Add the value of a setting as `seconds`.  One that deletes data also sets `ambiguity`."""
+    class Duration(argparse.Action):
+        def __call__(self, parser: argparse.ArgumentParser, options: argparse.Namespace, text: Any,
+                     option_string: str | None = None) -> None:
+            try:
+                options.seconds = parse(text)
+            except ValueError as error:
+                raise argparse.ArgumentError(self, str(error)) from None
+            options.ambiguity = ambiguity(text) if name in DELETING else None
+
+    parser.add_argument('seconds', action=Duration, metavar=metavar, help=help)
+    if name in DELETING and name != KEEP_HISTORY:       # which has -y together with -n
+        parser.add_argument('-y', '--yes', action='store_true', help='do not ask for confirmation')
 
 
 def add_value(parser: argparse.ArgumentParser, name: str) -> None:
     policy = POLICIES[name]
+    add_duration(parser, name, policy.parse, policy.syntax, 'such as ' + policy.example)
 
-    def value(text: str) -> int | None:
-        try:
-            return policy.parse(text)
-        except ValueError as error:
-            raise argparse.ArgumentTypeError(str(error)) from None
-    parser.add_argument('seconds', type=value, metavar=policy.syntax,
-                        help='such as ' + policy.example)
+
+def value_words(policy: Data) -> str:
+    """Return the value of a policy of the summary, for people."""
+    seconds = seconds_in(policy['value'])
+    return str(policy['value']) if seconds is None else period_words(seconds)
 
 
 def maintenance_period(text: str) -> int:
@@ -41,6 +60,6 @@ def summary_lines(policies: dict[str, Data], prunes: bool | None) -> list[tuple[
     if not policies:
         return []
     lines = [('policies', ', '.join([
-        *['%s %s%s' % (name, it['value'], ' (suspended)' * it['suspended'])
+        *['%s %s%s' % (name, value_words(it), ' (suspended)' * it['suspended'])
           for name, it in policies.items()], 'pack-metadata ' + str(prunes).lower()]))]
     return lines + [(LABELS[name], it['status']) for name, it in policies.items() if it['status']]

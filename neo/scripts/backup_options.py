@@ -7,6 +7,7 @@ from .. import __version__
 from ..backup.branches import Span
 from ..backup.seals import read_key
 from ..cluster.blob_settings import parse_endpoint, parse_url
+from ..cluster.policies import months_advice, period_words, seconds_in
 from ..ctl import tids
 from ..protocol.types import MAX_OID
 from .client_options import (ENVIRONMENT, Converters, add_client_options, check_config,
@@ -59,9 +60,9 @@ def oid(text: str) -> int:
 
 def time_to_keep(text: str) -> int:
     """Parse a retention period.  Minutes are refused, because 2m would be meant as months."""
-    if not text.endswith(('h', 'd', 'w')) or not text[:-1].strip().lstrip('0').isdigit():
-        raise ValueError('%r is not a period in hours, days or weeks, such as 26h, 90d or 8w'
-                         % text)
+    if not seconds_in(text) or not text.lstrip('0123456789 ').startswith(('h', 'd', 'w')):
+        raise ValueError('%r is not a period in hours, days or weeks, such as 26h, 90d or 8w%s'
+                         % (text, months_advice(text)))
     return period(text)
 
 
@@ -190,9 +191,8 @@ def show_config(options: argparse.Namespace) -> int:
     if options.encryption_key is not None:
         read_key(options.encryption_key)
     if options.keep is not None:
-        days, hours = divmod(options.keep // 3600, 24)
         options.settings['keep'] = options.settings['keep']._replace(
-            text='%dh' % (24 * days + hours) if hours else '%dd' % days)
+            text=period_words(options.keep))
     return check_config('neobackup', options.settings, credentials(options), {
         'cluster': 'none', 'masters': 'none', 'keep': 'all', 'background-share': 'adaptive',
         'compress': 'no', 'encryption-key': 'none', 'logfile': 'stderr', 'verbose': 'no'})

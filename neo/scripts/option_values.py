@@ -4,7 +4,7 @@ from collections.abc import Callable
 from configparser import ConfigParser
 
 from ..cluster.addresses import parse
-from ..cluster.policies import UNITS, seconds_in
+from ..cluster.policies import UNITS, months_advice, seconds_in
 from ..protocol import limits
 
 MASTER_PORT, ADMIN_PORT, PAGE_PORT = 10000, 9999, 9998
@@ -47,8 +47,8 @@ def period(text: str) -> int:
     """In seconds."""
     found = seconds_in(text)
     if not found or found > 1e6 * UNITS['w']:
-        raise ValueError('%r is not a duration: use a value such as 90s, 30m, 26h, 90d or 8w'
-                         % text)
+        raise ValueError('%r is not a duration: use a value such as 90s, 30m, 26h, 90d or 8w%s'
+                         % (text, months_advice(text)))
     return found
 
 

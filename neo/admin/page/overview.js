@@ -34,10 +34,13 @@ function overview(summary) {
   })
 }
 
+const UNITS = {s: 'second', m: 'minute', h: 'hour', d: 'day'}
+const inWords = value => value.replace(/^(\d+)([smhd])$/, (_, n, unit) => count(+n, UNITS[unit]))
+
 function policy([name, it]) {
   const made = element('tr'), title = element('th', name)
   title.scope = 'row'
-  made.append(title, element('td', it.value + (it.suspended ? ' (suspended)' : '')),
+  made.append(title, element('td', inWords(it.value) + (it.suspended ? ' (suspended)' : '')),
               prose('td', it.status || ''))
   return made
 }

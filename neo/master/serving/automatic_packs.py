@@ -12,7 +12,7 @@ from ...cluster.context import Gathering
 from ...cluster.formatting import duration
 from ...cluster.ids import tid_at, tid_text, time_of, utc
 from ...cluster.node import Node, Peer, handles, refused
-from ...cluster.policies import KEEP_HISTORY, POLICIES, period_text
+from ...cluster.policies import KEEP_HISTORY, POLICIES, period_words
 from ...protocol.limits import PackCadence
 from ...protocol.packets import MeasureGrowth, PlanHistory
 from ...protocol.types import MAX_ID, Figure, NodeKind, PolicyStatus
@@ -161,7 +161,7 @@ class AutomaticPacks:
         if node.now >= self._log_at:
             unlogged = self._count - self._logged_count - 1
             node.log('an automatic pack up to %s begins: keep-history is %s, and %s%s',
-                     tid_text(tid), period_text(kept), reason,
+                     tid_text(tid), period_words(kept), reason,
                      ' (%d more since the last message)' % unlogged if unlogged else '')
             self._log_at, self._logged_count = node.now + LOG_EVERY, self._count
         self._packing.start_automatic(tid)

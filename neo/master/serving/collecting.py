@@ -9,7 +9,7 @@ from ...cluster.context import Context
 from ...cluster.formatting import printable, size_text
 from ...cluster.ids import utc
 from ...cluster.node import Node, Peer, handles
-from ...cluster.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES, period_text
+from ...cluster.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES, period_words
 from ...protocol.limits import MAX_MESSAGE, CollectLimits
 from ...protocol.packets import Collect, CollectProgress, Error, Finish, OrderPack, StopCollecting
 from ...protocol.types import (CHUNKS, MAX_ID, MAX_TIME, ClusterState, Collected, Figure, NodeKind,
@@ -228,7 +228,7 @@ class Collecting:
         run = self._run = Run(self, admins[self._turn % len(admins)], job, node.now,
                               self._transactions.last_told)
         node.log('collecting %s on %s: %s', run.subject, run.admin.id, (
-            'collect-every is ' + period_text(self._period() or 0) if objects else
+            'collect-every is ' + period_words(self._period() or 0) if objects else
             'a garbage collection did not finish' if job.resumes else
             'a pack may have removed revisions of blobs'))
         if objects:
@@ -281,7 +281,7 @@ class Collecting:
         garbage = self._garbage
         return '%d objects removed (%s), %d unreferenced ones spared for at least %s' % (
             garbage.objects, size_text(garbage.bytes), garbage.spared,
-            period_text(max(1, round(self._limits.grace))))
+            period_words(max(1, round(self._limits.grace))))
 
     def _problem(self) -> str:
         if self._run is None and self._due()[0] <= self._node.now and not (

@@ -5,7 +5,7 @@ from ...cluster.blob_settings import pin_of
 from ...cluster.formatting import printable
 from ...cluster.node import Peer, Refused, handles, refused
 from ...cluster.partition_table import read_only_text
-from ...cluster.policies import LONGEST, period_text
+from ...cluster.policies import LONGEST, period_text, period_words
 from ...cluster.roles import may_send_commands
 from ...protocol.limits import MAX_NAME, MAX_STANDBYS
 from ...protocol.packets import CommitRound, PinStandby, SetDeletion
@@ -23,8 +23,8 @@ def _changed(settings: BlobSettings, packet: SetDeletion) -> tuple[BlobSettings,
     if packet.grace is not None:
         if not 0 < packet.grace <= LONGEST:
             raise refused('blob-grace is a duration from 1s to %s', period_text(LONGEST))
-        texts.append('blob-grace is ' + period_text(packet.grace) + (
-            '; it was ' + period_text(settings.grace)) * (packet.grace != settings.grace))
+        texts.append('blob-grace is ' + period_words(packet.grace) + (
+            '; it was ' + period_words(settings.grace)) * (packet.grace != settings.grace))
         settings = settings._replace(grace=packet.grace)
     if packet.suspends is not None:
         if not settings.buckets:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from ...cluster.ids import node_order, utc
 from ...cluster.machines import nodes_at
 from ...cluster.node import Node, Peer, handles, refused
-from ...cluster.policies import period_text
+from ...cluster.policies import period_words
 from ...protocol.limits import LONGEST_MAINTENANCE, MAX_NODES
 from ...protocol.packets import SetMaintenance
 from ...protocol.types import Maintenance, NodeInfo, NodeKind, as_reason
@@ -69,7 +69,7 @@ def set_maintenance(master: 'Master', peer: Peer, packet: SetMaintenance, reques
     members, table = master.members, master.tables.newest
     if packet.seconds > LONGEST_MAINTENANCE:
         raise refused('maintenance lasts %s at most: for longer work, use neoctl drain',
-                      period_text(LONGEST_MAINTENANCE))
+                      period_words(LONGEST_MAINTENANCE))
     announced = {it.node for it in table.maintenance}
     ids = {packet.target} & announced or _nodes_called(
         packet.target, master.announcements.describe_daemons())
@@ -86,7 +86,7 @@ def set_maintenance(master: 'Master', peer: Peer, packet: SetMaintenance, reques
         if len(entries) > MAX_NODES:
             raise refused('at most %d nodes can be in maintenance', MAX_NODES)
         text = '%s in maintenance for %s, until %s: no rebuild and no alerts' % (
-            _are(ids), period_text(packet.seconds), utc(master.now + packet.seconds))
+            _are(ids), period_words(packet.seconds), utc(master.now + packet.seconds))
     elif ids & announced:
         text = '%s no longer in maintenance' % _are(ids & announced)
     else:

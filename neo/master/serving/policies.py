@@ -50,9 +50,9 @@ def _with_policy(before: Policies, packet: SetPolicy) -> tuple[Policies, str]:
         raise refused('there is no such policy: use one of %s', ', '.join(POLICIES))
     if not policy.allows(packet.seconds):
         raise refused('%s', policy.refusal('%ss' % packet.seconds))
-    text = '%s is %s' % (policy.name, policy.text(packet.seconds))
+    text = '%s is %s' % (policy.name, policy.words(packet.seconds))
     if policy.of(before) != packet.seconds:
-        text += '; it was ' + policy.text(policy.of(before))
+        text += '; it was ' + policy.words(policy.of(before))
     elif policy.name in before.suspended:
         text += ', and no longer suspended'
     return policy.changed(before, packet.seconds), text

@@ -17,7 +17,7 @@ from ...cluster.formatting import rows_text
 from ...cluster.moves import moves_text
 from ...cluster.node import Node, Peer
 from ...cluster.partition_table import PartitionTable
-from ...cluster.policies import POLICIES, REBUILD_AFTER, period_text
+from ...cluster.policies import POLICIES, REBUILD_AFTER, period_words
 from ...protocol.limits import SPACE_BACK
 from ...protocol.types import ClusterState, PolicyStatus
 from ..members import Members
@@ -209,7 +209,7 @@ class Rebuilding:
         if self._replacing.advance(self._maintenance.left(), may_retire=not self._is_most_away()):
             return
         lost = [id for id, it in absences.items() if not it.due and not it.in_maintenance]
-        reason = 'rebuild-after is ' + period_text(period)
+        reason = 'rebuild-after is ' + period_words(period)
         if not (self._adopt(table) or lost and not self._is_most_away() and (
                 self._replace(table, lost, reason) or self._rebuild(table, lost, reason))
                 or self._release(table)):

@@ -1,5 +1,9 @@
 """Confirmation before an irreversible action."""
 import sys
+from argparse import Namespace
+
+from ...cluster.policies import period_words
+from ...cluster.summary import Nothing
 
 
 def is_terminal() -> bool:
@@ -12,3 +16,14 @@ def confirmed(question: str) -> bool:
     except EOFError:
         print()
         return False
+
+
+def confirm_minutes(options: Namespace) -> None:
+    """Warn about a duration that may be meant as months.  On a terminal, ask, and raise Nothing if
+    the operator declines."""
+    if getattr(options, 'ambiguity', None) is None:
+        return
+    print('neoctl: ' + options.ambiguity, file=sys.stderr)
+    asks = not options.yes and not getattr(options, 'dry_run', False) and is_terminal()
+    if asks and not confirmed('Do you mean %s?' % period_words(options.seconds)):
+        raise Nothing('nothing was changed')

@@ -62,7 +62,7 @@ class Loss:
             ' be removed' % ('more than ' * more, count(self.number, 'transaction'),
                              utc(time_of(self.upto if more else self.last))))
         return [lost, 'from then on, undo, truncation and historical reads would %s' % (
-            'reach back ' + POLICY.text(self._seconds) if self._seconds else 'not be available'),
+            'reach back ' + POLICY.words(self._seconds) if self._seconds else 'not be available'),
             *map(printable, self.copies or ['the cluster knows of no backup and no standby'])]
 
     def data(self) -> dict[str, Any]:
@@ -99,7 +99,7 @@ def is_meant(options: Namespace, ask: Ask, tls: dict[str, Any]) -> bool:
     if loss.is_shorter:
         print('\n'.join(['%s%s.' % (line[0].upper(), line[1:]) for line in loss.lines()]),
               file=sys.stderr if as_json else sys.stdout)
-        if asks and not confirmed('Set keep-history to %s?' % POLICY.text(options.seconds)):
+        if asks and not confirmed('Set keep-history to %s?' % POLICY.words(options.seconds)):
             raise Nothing('nothing was changed')
     return True
 

@@ -23,7 +23,7 @@ def test_values(name: str, text: str, seconds: int | None) -> None:
 
 @pytest.mark.parametrize('name, text', [
     ('rebuild-after', '0'), ('rebuild-after', '5'), ('check-every', 'all'), ('check-every', '1.5d'),
-    ('keep-history', 'never'), ('keep-history', '7 days'), ('keep-history', '10001d'),
+    ('keep-history', 'never'), ('keep-history', '7 months'), ('keep-history', '10001d'),
     ('collect-every', ''), ('collect-every', '\N{ARABIC-INDIC DIGIT SEVEN}d')])
 def test_a_bad_value_is_refused_with_a_good_one(name: str, text: str,
                                                 capsys: pytest.CaptureFixture[str]) -> None:
@@ -35,7 +35,7 @@ def test_a_bad_value_is_refused_with_a_good_one(name: str, text: str,
 def test_the_primary_validates_too() -> None:
     desk = Desk()
     assert 'no such policy' in desk.refusal(SetPolicy('replicas', 1))
-    assert 'such as 15m' in desk.refusal(SetPolicy('rebuild-after', 0))
+    assert 'such as 15min' in desk.refusal(SetPolicy('rebuild-after', 0))
     assert 'such as 7d' in desk.refusal(SetPolicy('keep-history', LONGEST + 1))
     assert desk.table.policies == NO_POLICIES
 
@@ -59,7 +59,8 @@ def test_older_nodes_are_not_locked_out() -> None:
 def test_settings_and_notes_survive_a_restart_of_everything() -> None:
     sim = Simulation(storages=2, replicas=1).start()
     ctl = Neoctl(sim)
-    assert ctl.ask(SetPolicy('rebuild-after', 90)).message == 'rebuild-after is 90s; it was never'
+    assert ctl.ask(SetPolicy('rebuild-after', 90)).message == (
+        'rebuild-after is 90 seconds; it was never')
     sim.primary().notes.put('progress', 1, 2)
     sim.run_for(2)
     sim.kill('S2')

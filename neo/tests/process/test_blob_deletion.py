@@ -38,7 +38,7 @@ def test_unreferenced_objects_go_and_referenced_ones_stay() -> None:
             bucket._request('create_multipart_upload', Reference(b'', bytes(32), 0).key)
             pins.create(bucket, 'backup-1', 'a lost backup')
             db.pack()
-            assert 'it was 7d' in ctl('set', 'blob-grace', '1s')
+            assert 'it was 7 days' in ctl('set', 'blob-grace', '1s')
             wait_for(lambda: 'neoctl blobs unpin backup-1' in status(), 'the pin blocks', 90)
             assert len(digests()) == 3 and not [*bucket.unfinished()]
             assert 'has the pin backup-2' in cluster.ctl('blobs', 'unpin', 'backup-2')[0]

@@ -179,7 +179,7 @@ def test_each_policy_has_a_line(pages: Pages, browser: Browser) -> None:
     rows = browser.value('show(%s), [...$("policies").rows].map(it => it.innerText)'
                          % json.dumps(found))
     assert [' '.join(row.split()) for row in rows[2:]] == [
-        'keep-history 7d (suspended) see neoctl print pack', 'collect-every never']
+        'keep-history 7 days (suspended) see neoctl print pack', 'collect-every never']
 
 
 @pytest.mark.parametrize('width', [320, 768, 1400])

@@ -22,7 +22,7 @@ def test_a_lost_disk_is_rebuilt_and_replaced() -> None:
         assert cluster.ctl('set', 'rebuild-after', '1s')[1] == 0
         said, status = cluster.ctl('maintenance', 'machine-2', '--for', 'soon')
         assert status and 'such as 30m' in said
-        assert cluster.ctl('maintenance', 'machine-2')[0].startswith('S2 is in maintenance for 2h')
+        assert 'S2 is in maintenance for 2 hours' in cluster.ctl('maintenance', 'machine-2')[0]
         second.kill()
         wait_for(lambda: copies(cluster) == {1, 2}, 'S2 is left behind')
         assert cluster.ctl('print', 'summary', '--check') == (

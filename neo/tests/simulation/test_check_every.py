@@ -181,7 +181,7 @@ def test_a_pass_that_cannot_finish_is_overdue() -> None:
     sim.run_for(200)
     sim.restart()
     assert sim.run_for(60, sim.running)
-    assert 'not all compared within 20s' in part(sim).status().problem
+    assert 'not all compared within 20 seconds' in part(sim).status().problem
     assert sim.run_for(30, lambda: part(sim).last) and not report(sim)['problem']
 
 

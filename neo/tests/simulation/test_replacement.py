@@ -178,7 +178,8 @@ def test_a_storage_that_a_forced_start_left_out_is_replaced() -> None:
 def test_maintenance_holds_back_rebuilds_and_warnings_until_it_expires() -> None:
     site = Site(**MASTERS)
     site.lose('S2')
-    assert site.ask(SetMaintenance('s2', 100)).message.startswith('S2 is in maintenance for 100s')
+    assert site.ask(SetMaintenance('s2', 100)).message.startswith(
+        'S2 is in maintenance for 100 seconds')
     site.sim.kill()
     site.sim.restart(*set(site.sim.world.permanent()) - {'S2'})
     site.run_for(3 * PERIOD)
@@ -226,7 +227,7 @@ def test_what_maintenance_can_name() -> None:
         assert [it.node for it in site.table.maintenance] == ids.split()
         site.ask(SetMaintenance(target, 0))
     assert 'no storage, master, machine or zone A1' in site.neoctl.refused(SetMaintenance('A1', 9))
-    assert '30d at most' in site.neoctl.refused(SetMaintenance('S1', 1 << 40))
+    assert '30 days at most' in site.neoctl.refused(SetMaintenance('S1', 1 << 40))
 
 
 def test_maintenance_prevents_a_downgrade_until_it_ends() -> None:

@@ -3,7 +3,7 @@ import logging
 
 from ....cluster.formatting import duration, rows_text
 from ....cluster.node import Node
-from ....cluster.policies import CHECK_EVERY, POLICIES, period_text
+from ....cluster.policies import CHECK_EVERY, POLICIES, period_words
 from ....protocol.packets import DigestRows
 from ....protocol.types import MAX_ID, ClusterState, Figure, PolicyStatus, RecordPosition
 from ...members import Members
@@ -109,7 +109,7 @@ class ContinuousCheck:
     # -- a pass -------------------------------------------------------------------------------
     def _begin(self) -> Pass:
         assert self._period is not None
-        self._node.log('check-every is %s: comparing all copies', period_text(self._period))
+        self._node.log('check-every is %s: comparing all copies', period_words(self._period))
         self.running = Pass(int(self._node.now), self._transactions.last_told)
         self._followed = set(range(self._partitions))
         self._findings.doubted.clear()
@@ -267,7 +267,7 @@ class ContinuousCheck:
                             ' are down, or run `neoctl check :`' % rows_text(sorted(corrupt)))
         if self._is_overdue():
             problems.append('the copies were not all compared within %s: lengthen check-every, or'
-                            ' raise background-share' % period_text(self._period))
+                            ' raise background-share' % period_words(self._period))
         return '; '.join(problems)
 
     def _is_overdue(self) -> bool:
