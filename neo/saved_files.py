@@ -43,11 +43,13 @@ def normalized(data: bytes) -> bytes:
 
 
 def _is_text(data: bytes) -> bool:
+    if data.startswith(BOM_UTF8):
+        return True
     encoding = encoding_of(data)
     try:
         text = data.decode(encoding)
     except UnicodeDecodeError:
-        return data.startswith(BOM_UTF8)
+        return False
     if encoding == 'utf-8':
         return not CONTROL.search(text)
     # Most random bytes are valid UTF-16, but hardly any of those characters are ASCII.

@@ -21,7 +21,8 @@ SHORTEST = 16                   # bytes; a caller learns enough to brute-force a
 # Nodes know all secrets, so they share one role.  A role is sent as its position here.
 ROLES = NODE, OPERATOR, CLIENT, READER, MONITOR
 UNKNOWN = 255                   # as a role: the peer's secret is unknown here
-COMMENT = re.compile(r'[\s\u200b-\u200f\u2060\ufeff]*#')
+# Pasted text may begin with invisible characters, or with a terminal's color codes.
+COMMENT = re.compile(r'([\s\u200b-\u200f\u2060\ufeff]|\x1b\[[0-9;]*m)*#')
 
 Known = dict[str, list[bytes]]
 

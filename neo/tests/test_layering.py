@@ -16,12 +16,14 @@ ROOT = Path(__file__).parents[1]                    # of the package
 
 # Each floor may import itself and what is listed.  The longest matching name decides.
 BASE = {'neo.protocol', 'neo.cluster'}
-ENGINE_BASE = BASE | {'neo.storage.engine', 'neo.disk'}
+FILES = {'neo.disk', 'neo.saved_files'}
+ENGINE_BASE = BASE | FILES | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
-                      'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', 'neo.disk'}
+                      'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES}
 MAY_IMPORT = {
     'neo.disk': set(),
+    'neo.saved_files': set(),
     'neo.protocol': {'neo.protocol'},
     'neo.cluster': BASE,
     'neo.master': BASE | {'neo.master'},
@@ -31,10 +33,10 @@ MAY_IMPORT = {
     'neo.client.core': BASE | {'neo.client.core', 'neo.client.exception'},
     'neo.admin': BASE | {'neo.admin'},
     'neo.ctl': BASE | {'neo.ctl'},
-    'neo.runtime': BASE | ROLES | {'neo.runtime', 'neo.disk'},
+    'neo.runtime': BASE | ROLES | {'neo.runtime', *FILES},
     'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby'},
     'neo.migrate': BASE | {'neo.client', 'neo.migrate'},
-    'neo.backup': BASE | {'neo.client', 'neo.migrate', 'neo.backup', 'neo.disk'},
+    'neo.backup': BASE | {'neo.client', 'neo.migrate', 'neo.backup', *FILES},
     'neo.standby': BASE | {'neo.client', 'neo.migrate', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local'},
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},

@@ -75,6 +75,11 @@ def test_a_comment_is_no_secret(tmp_path: Path, form: str) -> None:
         secret.read(save(tmp_path / 'secret', COMMENT, form))
 
 
+def test_a_colored_comment_is_no_secret(tmp_path: Path) -> None:
+    path = save(tmp_path / 'secret', '\x1b[32m%s\x1b[0m\n%s' % (COMMENT, SECRET), 'utf-8')
+    assert secret.read(path) == {NODE: [SECRET.encode()]}
+
+
 def test_the_comment_that_2_2_proves_is_refused(tmp_path: Path, previous: ModuleType) -> None:
     path = save(tmp_path / 'secret', '%s\n%s\n' % (COMMENT, SECRET), 'utf-8')
     old, new = previous.Secrets(path), secret.Secrets(path)

@@ -29,6 +29,7 @@ from ...cluster.roles import (ADMIN, CLIENT, MASTER, NODE, NODES, READER, STORAG
                               with_article)
 from ...ctl.commands import CERTIFICATES
 from ...ctl.show import aligned, count, without_end
+from ...saved_files import read_normalized
 from ..conf_syntax import UsageError
 
 if not hasattr(x509.Certificate, 'not_valid_after_utc'):
@@ -161,7 +162,7 @@ def revoke(directory: Path, name: str, now: datetime) -> str:
 def replaced_certificates(directory: Path, now: datetime) -> list[x509.Certificate]:
     """Return the replaced certificates that have not expired."""
     try:
-        found = x509.load_pem_x509_certificates((directory / REPLACED).read_bytes())
+        found = x509.load_pem_x509_certificates(read_normalized(directory / REPLACED))
     except FileNotFoundError:
         return []
     except ValueError:
@@ -181,7 +182,7 @@ def authority(directory: Path, now: datetime | None = None) -> Authority:
     if not is_authority(certificate):
         raise UsageError('%s is not a CA certificate' % path)
     try:
-        key = load_pem_private_key(private.read_bytes(), None)
+        key = load_pem_private_key(read_normalized(private), None)
     except FileNotFoundError:
         raise UsageError('%s is missing: it is needed to sign certificates' % private)
     except (TypeError, ValueError):
@@ -334,7 +335,7 @@ def is_of_another(private: Path, certificate: x509.Certificate) -> bool:
     """Return whether the key belongs to another certificate; False if it is absent or unreadable.
     """
     try:
-        key = load_pem_private_key(private.read_bytes(), None)
+        key = load_pem_private_key(read_normalized(private), None)
     except (OSError, TypeError, ValueError):
         return False
     return key.public_key() != certificate.public_key()
@@ -397,7 +398,7 @@ def secret(key: ec.EllipticCurvePrivateKey) -> tuple[bytes, int]:
 
 def read_certificate(path: Path) -> x509.Certificate:
     try:
-        return x509.load_pem_x509_certificate(path.read_bytes())
+        return x509.load_pem_x509_certificate(read_normalized(path))
     except ValueError:
         raise UsageError('%s is not a certificate' % path)
 
@@ -447,7 +448,7 @@ def like(path: Path, descriptor: int, mode: int) -> None:
 
 def revoked(path: Path) -> set[int]:
     """Return the serial numbers that this ca.crt revokes."""
-    return {entry.serial_number for text in LIST.findall(path.read_bytes())
+    return {entry.serial_number for text in LIST.findall(read_normalized(path))
             for entry in x509.load_pem_x509_crl(text)}
 
 

@@ -20,6 +20,7 @@ from ...admin.node import Admin
 from ...admin.watch import Watch
 from ...cluster.addresses import readable
 from ...cluster.formatting import printable
+from ...saved_files import normalized_path, read_normalized
 from ..options import IMPLICIT, NO_TLS, STARTTLS, UsageError
 
 TIMEOUT = 60.0                 # for a command or a mail server
@@ -90,7 +91,10 @@ def _tls_mode(options: Namespace) -> str:
 
 def _tls(options: Namespace) -> ssl.SSLContext:
     try:
-        return ssl.create_default_context(cafile=options.smtp_ca)
+        if options.smtp_ca is None:
+            return ssl.create_default_context()
+        with normalized_path(options.smtp_ca) as ca:
+            return ssl.create_default_context(cafile=ca)
     except OSError as error:
         raise Failed('--smtp-ca: %s: %s' % (options.smtp_ca, error.strerror)) from None
 
@@ -98,8 +102,7 @@ def _tls(options: Namespace) -> ssl.SSLContext:
 def _password(path: str) -> str:
     """Read the file for each mail, so that a new password needs no restart."""
     try:
-        with open(path, encoding='latin-1') as file:
-            password = file.read().rstrip('\n')
+        password = read_normalized(path).decode('latin-1').rstrip('\n')
     except OSError as error:
         raise Failed('--smtp-password-file: %s: %s' % (path, error.strerror)) from None
     if not (password and password.isascii() and password.isprintable()):

@@ -13,10 +13,11 @@ import ssl
 import time
 from base64 import b64encode
 from collections import namedtuple
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from urllib.parse import parse_qsl
 
 from ...protocol.limits import MiB
+from ...saved_files import normalized_path
 from .interface import EngineError
 
 LOGGER = logging.getLogger(__name__)
@@ -164,10 +165,12 @@ def _tls_files(settings):
 def _tls_context(files):
     """Return the context for PyMySQL, whose own checks differ from version to version."""
     try:
-        context = ssl.create_default_context(cafile=files.get('ca'))
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT     # as before Python 3.13
-        if 'cert' in files:
-            context.load_cert_chain(files['cert'], files.get('key'))
+        with ExitStack() as stack:
+            paths = {key: stack.enter_context(normalized_path(path)) for key, path in files.items()}
+            context = ssl.create_default_context(cafile=paths.get('ca'))
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT     # as before Python 3.13
+            if 'cert' in paths:
+                context.load_cert_chain(paths['cert'], paths.get('key'))
     except OSError as error:
         raise EngineError('--database: cannot load %s: %s' % (', '.join(files.values()), error))
     return context
