@@ -15,7 +15,7 @@ from ..cluster.quotes_and_comments import plain, understood
 from ..runtime.protection import ProtectionError, protection
 from . import option_sources as sources
 from .conf_syntax import DEFAULT, OtherHosts, UsageError
-from .option_sources import CREDENTIALS, Layer, Setting, Settings
+from .option_sources import CREDENTIALS, TLS, Layer, Setting, Settings
 from .option_values import admin_addresses, cluster_name, path
 from .options import ADMIN, BIND, KEYS, MASTER, tls_options
 
@@ -47,6 +47,7 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
             if given.section is not None or where not in {*found, *settings}:
                 raise
         found.setdefault('admin', found.get('bind') or Setting(BIND[ADMIN], 'default', ''))
+        _use_own_certificates(file, found)
         return {key: found[key] for key in keys if key in found}
 
     if given.file is not None:
@@ -66,6 +67,21 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
     elif given.file is None and given.section is not None and where == 'masters':
         raise UsageError('--section needs a configuration file: specify it with -f')
     return settings
+
+
+def _use_own_certificates(file: str, found: Layer) -> None:
+    """The `neoctl.conf` of `neoctl init` has absolute paths into `ca/`.  Use the `ca/` beside it,
+    so that its directory can be moved or copied."""
+    directory, name = os.path.split(os.path.realpath(file))
+    if name != 'neoctl.conf' or not os.path.exists(os.path.join(directory, 'cluster.json')):
+        return
+    for key in found.keys() & TLS:
+        written = found[key].text
+        parent, base = os.path.split(written)
+        beside = os.path.join(directory, 'ca', base)
+        is_in_ca = os.path.isabs(written) and os.path.basename(parent) == 'ca'
+        if is_in_ca and (os.path.exists(beside) or not os.path.exists(written)):
+            found[key] = found[key]._replace(text=beside)
 
 
 def _add_if_meant(settings: Settings, layer: Layer, where: str, name: str) -> None:

@@ -30,6 +30,7 @@ DATABASE = './%s-%s.sqlite'     # cluster, node
 # For a database server that is not there yet: who starts this process again by habit (as supervisor
 # does, three times) would give it up, where a server needs longer after a power cut.
 WAIT = 60
+YES_OR_NO = 'yes', 'no', 'true', 'false', 'on', 'off'       # NEO_WAIT as applications read it
 
 
 # -- the table ------------------------------------------------------------------------------
@@ -269,6 +270,9 @@ def _for_daemon(variables, settings):
     """Leave out the variables that were set for a client, or for another cluster."""
     if 'cert' in variables and variables['cert'].text == os.environ.get(sources.NEOSIMPLE_CERT):
         variables = {key: variables[key] for key in variables if key not in sources.TLS}
+    if 'wait' in variables and plain(variables['wait'].text).lower() in YES_OR_NO:
+        del variables['wait']
+        settings.unused.append('NEO_WAIT: yes or no is for applications; a storage takes seconds')
     if 'cluster' in settings and {'cluster', 'masters'} <= variables.keys() and (
             plain(settings['cluster'].text) != plain(variables['cluster'].text)):
         del variables['masters']

@@ -1,9 +1,11 @@
 """`neobackup -f` and `neomigrate -f` read the cluster's configuration file."""
+import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from neo.scripts import neobackup, neomigrate
+from neo.scripts import neobackup, neoctl, neomigrate
 
 CONF = '''
 [DEFAULT]
@@ -63,3 +65,17 @@ def test_usage_errors(typed: str, said: str, capsys: pytest.CaptureFixture[str])
     with pytest.raises(SystemExit, match='2'):
         neomigrate.parse(typed.split())
     assert said in capsys.readouterr().err
+
+
+@pytest.mark.parametrize('relocate', [shutil.move, shutil.copytree])
+def test_the_directory_of_a_cluster_can_move(tmp_path: Path,
+                                             relocate: Callable[[str, str], object]) -> None:
+    assert not neoctl.main(['init', '127.0.0.1'])
+    relocate('neo-cluster', 'elsewhere')
+    Path('link.conf').symlink_to('elsewhere/neoctl.conf')
+    for file in 'elsewhere/neoctl.conf', 'link.conf':
+        assert not neoctl.main(['-f', file, '--check-config'])
+        for options in (neobackup.parse(['directory', '-f', file])[1],
+                        neomigrate.parse(['-s', 'Data.fs', '-f', file])):
+            paths = options.ca, options.cert, options.key
+            assert {Path(path).parent for path in paths} == {tmp_path / 'elsewhere/ca'}

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from neo.client import environment
 from neo.scripts import neoadmin, neobackup, neoctl, neomigrate, neostorage
 from neo.scripts.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, options_of, read
 
@@ -290,7 +291,7 @@ def test_neoctl_reads_its_file_once(capsys: Capture) -> None:
 
 @pytest.mark.parametrize('main, typed, key, row', [
     (neoctl.main, '--check-config stop', 'admin', ('c:2, d:2', 'ctl.conf: [DEFAULT]')),
-    (neobackup.main, 'd --keep 8w --check-config', 'keep', ('56d', 'command line')),
+    (neobackup.main, 'd --keep 8w --check-config', 'keep', ('56 days', 'command line')),
     (neomigrate.main, '--check-config', 'masters', ('c:1 d:1', 'ctl.conf: [DEFAULT]')),
     (neomigrate.main, '-s a.fs --check-config', 'compress', ('no', 'default'))])
 def test_check_config_of_commands(main: Any, typed: str, key: str, row: tuple[str, str],
@@ -308,3 +309,12 @@ def test_a_wrong_host_name(export: Export) -> None:
     export('NEO_HOSTNAME="a b"')
     with pytest.raises(UsageError, match="NEO_HOSTNAME: 'a b' is not a host name"):
         parsed(ADMIN, '-c c')
+
+
+@pytest.mark.parametrize('value, seconds, waits', [
+    ('120', 120, None), ('0', 0, None), ('no', 60, False), ('True', 60, True)])
+def test_storages_and_applications_share_neo_wait(export: Export, value: str, seconds: int,
+                                                  waits: bool | None) -> None:
+    export('NEO_CLUSTER=c NEO_MASTERS=m:1 NEO_WAIT=' + value)
+    assert read(STORAGE, '', []).wait == seconds
+    assert environment.options(os.environ).get('wait') is waits
