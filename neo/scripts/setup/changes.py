@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from stat import S_IMODE
+from stat import S_IMODE, S_IROTH
 from typing import Any
 
 from ...disk import fsync_path, make_directories
@@ -151,12 +151,15 @@ class Changes:
         return os.path.exists(path) and sha256(
             Path(path).read_bytes()).hexdigest() not in self._checksums.get(path, ())
 
-    def write(self, path: str, data: bytes, mode: int = 0o644) -> None:
-        """Plan to write a file that belongs to the operator."""
+    def write(self, path: str, data: bytes, mode: int, user: str = 'root') -> None:
+        """Plan to write a file that belongs to the operator, and keep it private if it is."""
         def write() -> None:
             found = os.stat(path) if os.path.exists(path) else None
-            write_file(os.path.realpath(path), data, S_IMODE(found.st_mode) if found else mode,
-                       (found.st_uid, found.st_gid) if found else (-1, -1))
+            if found and not found.st_mode & S_IROTH:
+                access = S_IMODE(found.st_mode), (found.st_uid, found.st_gid)
+            else:
+                access = mode, ids(user)
+            write_file(os.path.realpath(path), data, *access)
 
         self._contents[path] = data
         self.add('write ' + path, write)
@@ -245,4 +248,4 @@ class Changes:
 
     def save(self) -> None:
         if self.record != read_json(self._path):
-            write_file(self._path, json.dumps(self.record, indent=2).encode(), 0o644)
+            write_file(self._path, json.dumps(self.record, indent=2).encode(), 0o600)

@@ -28,13 +28,29 @@ def _parsed(path: str, text: str) -> Sections:
     return parse_sections(path, text.encode())
 
 
+def _access(text: str) -> tuple[int, str]:
+    """Return the mode and the owner of a file: other users may read it unless it has secrets."""
+    has_secrets = re.search(r'(?im)^(alert[-_]command\b|database\s*[=:].*:.*@)', text)
+    return (0o600, checks.USER) if has_secrets else (0o644, 'root')
+
+
+def options_of(service: str, directory: str = ETC) -> Any:
+    """Return the options of a kind of node, or of the storage in the section of this name."""
+    daemon = 'neo' + (service if service in SECTIONS else STORAGE)
+    try:
+        return options.read(daemon, '', ['-f', directory + '/neo.conf',
+                                         '-s', SECTIONS.get(service, service)])
+    except UsageError as error:
+        raise UsageError(str(error).replace(directory, ETC))
+
+
 class Configuration:
-    """`version` is the release that will read the files.  Unless it `moves_edits` into local.conf,
-    an edited neo.conf is kept."""
+    """Puts the files into `scratch` too.  `version` is the oldest release that may read them.
+    Unless it `moves_edits` into local.conf, an edited neo.conf is kept."""
 
     def __init__(self, bundle: Bundle, changes: Changes, version: str, moves_edits: bool,
                  scratch: str) -> None:
-        self._changes, self._scratch = changes, scratch
+        self._changes = changes
         text = bundle.files[NEO_CONF].decode()
         if checks.uses_ipv6(bundle.layout):
             text = re.sub('(?m)(?<=^bind = )' + re.escape(EVERYWHERE), '[::]', text)
@@ -43,12 +59,13 @@ class Configuration:
         if moves_edits and changes.is_edited(NEO_CONF):
             local = self._move_edits(local, _parsed(NEO_CONF, text))
         if local != present:
-            changes.write(LOCAL_CONF, local.encode())
+            changes.write(LOCAL_CONF, local.encode(), *_access(local))
         own = _parsed(LOCAL_CONF, local)
         self._note_overrides(own, _parsed(NEO_CONF, text))
-        if order(version) < FIRST_WITH_INCLUDES:
+        self.is_flattened = order(version) < FIRST_WITH_INCLUDES and any(own.values())
+        if self.is_flattened:
             text = settings.merged(text, own)
-        changes.file(NEO_CONF, text.encode(), replaces_edits=moves_edits)
+        changes.file(NEO_CONF, text.encode(), *_access(text), replaces_edits=moves_edits)
         if NEO_CONF in changes.kept:
             text = _read(NEO_CONF) or ''
             if ETC + OTHER + '/ca.crt' in bundle.files and 'upstream-cluster' not in text:
@@ -88,12 +105,3 @@ class Configuration:
         if settings.listed(overridden):
             self._changes.notes.append('local.conf overrides the bundle: '
                                        + settings.listed(overridden))
-
-    def options_of(self, service: str) -> Any:
-        """Return the options of a kind of node, or of the storage in the section of this name."""
-        daemon = 'neo' + (service if service in SECTIONS else STORAGE)
-        try:
-            return options.read(daemon, '', ['-f', self._scratch + '/neo.conf',
-                                             '-s', SECTIONS.get(service, service)])
-        except UsageError as error:
-            raise UsageError(str(error).replace(self._scratch, ETC))

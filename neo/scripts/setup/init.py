@@ -15,7 +15,7 @@ from ...ctl.commands import AUTHORITY_LIFETIME, LIFETIME
 from ...disk import fsync_path, make_directories
 from ..ctl import certificates
 from ..options import MASTER_PORT, UsageError
-from . import sites, writing
+from . import contents, sites, writing
 from .changes import locked
 from .grammar import CLUSTER, DATA, OUT
 from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MASTERS, MONITOR, OPERATOR,
@@ -226,8 +226,10 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
         holders = [*layout.hosts, *HOLDERS]
     if options.backup is not None:
         set_backup(layout, options.backup)
-    for site in filter(None, (own, other)):
-        read_settings(*site)            # a mistake in them must not leave the change half done
+    for site in filter(None, (own, other)):     # before a certificate is changed
+        found = read_settings(*site)
+        for each in site.layout.hosts:
+            found.apply(contents.neo_conf(site.layout, each, None), site.layout, each)
     if other:
         sites.check_hosts(layout, other.layout)
         certificates.authority(other.out / CA, now)

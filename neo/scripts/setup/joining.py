@@ -7,6 +7,7 @@ from ...cluster import health, summary
 from ...cluster.addresses import readable
 from ...cluster.partition_table import PartitionTable
 from ...cluster.policies import REBUILD_AFTER
+from ...ctl.policies import value_words
 from ...protocol.packets import AddStorages, ChangeMasters, DescribeCluster, SetReplicas, Tweak
 from ...protocol.types import Address, ClusterState, NodeInfo, NodeKind, NodeState
 from ...runtime.ask import NoAnswer, NotReady, ask
@@ -154,7 +155,7 @@ class Joining:
                               'neoctl tweak'])
         if policy['seconds'] is not None and len(lost) == 1:
             print('The new storage %s takes the place of %s once that has been away for %s. To do'
-                  ' it now: %s' % (new, lost[0], policy['value'], commands))
+                  ' it now: %s' % (new, lost[0], value_words(policy), commands))
         else:
             print('The new storage %s is waiting. If the old database is lost for good, run: %s'
                   % (new, commands))

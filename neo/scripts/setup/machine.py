@@ -4,6 +4,7 @@ import json
 import os
 import pwd
 import time
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -16,12 +17,13 @@ from . import checks, programs, restarts
 from .bundle import Bundle
 from .changes import Changes, check_identity, identity, is_owner, read_json, write_file
 from .checks import USER
-from .configuration import Configuration
+from .configuration import Configuration, options_of
 from .contents import CURRENT, ETC, NEO_CONF, OTHER, PROGRAMS, SECTIONS, tls_paths
 from .joining import Joining
 from .layout import ADMIN, MASTER, STORAGE
 from .peers import Peers
 from .programs import Programs
+from .release import order
 from .services import JOBS, RUNNING, UNKNOWN, Supervisor, call, must, service_manager
 
 RECORD, NEOCTL_CONF = ETC + '/installed.json', ETC + '/neoctl.conf'
@@ -69,13 +71,18 @@ class Machine:
         further = self._manager.further_storages()
         self._services = [*self._nodes[:-1], *further, ADMIN, *(JOBS if self._has_backup else ())]
         self.running = [name for name in self._services if self._manager.state(name) == RUNNING]
+        self.runs_all_nodes = all(name in self.running for name in self._services
+                                  if name not in JOBS)
+        self._away: list[NodeInfo] | None = None    # those that stop, if the cluster was serving
         self._choose_programs()
         self._check_surroundings()
         self._plan_retirement()
         self._plan_directories()
         self._plan_files()
         configuration = Configuration(bundle, self.changes, self._version, mode.restarts, scratch)
-        self._options = {name: configuration.options_of(name) for name in self._services
+        # Whether neo.conf has the settings of local.conf only for the release that is replaced.
+        self.is_in_transition = configuration.is_flattened and self._new_programs is not None
+        self._options = {name: options_of(name, scratch) for name in self._services
                          if name not in JOBS}
         self._plan_services()
 
@@ -102,7 +109,7 @@ class Machine:
                       joining=sorted({*record.get('joining', ()), *new} & {*self._nodes}))
 
     def _choose_programs(self) -> None:
-        """Find the directory and the version of the nodes' programs, and any new release."""
+        """Find the directory and the oldest version of the nodes' programs, and any new release."""
         release, mode = self._bundle.release, self._mode
         is_sandboxed = not isinstance(self._manager, Supervisor)
         self._new_programs: Programs | None = None
@@ -110,7 +117,7 @@ class Machine:
             wanted = Programs(release, self._bundle.extras, mode.downgrade)
             wanted.check(not self.changes.is_first, is_sandboxed)
             self._new_programs = None if wanted.is_current else wanted
-            self._directory, self._version = PROGRAMS, release.version
+            self._directory, self._version = PROGRAMS, min(wanted.versions(), key=order)
             self._build = '%s %s' % (wanted.directory, release.digest)
             return
         self._directory = PROGRAMS if mode.has_programs else checks.programs_directory()
@@ -243,12 +250,11 @@ class Machine:
         new.switch()
 
     # -- the cluster ----------------------------------------------------------------------------
-    def _stopping(self, description: restarts.Description) -> list[NodeInfo]:
-        """Return the masters and storages of the cluster that the plan stops."""
+    def _members(self, services: list[str], description: restarts.Description) -> list[NodeInfo]:
+        """Return the masters and storages that these services are to the cluster."""
         kinds = {NodeKind.MASTER if name == MASTER else NodeKind.STORAGE
-                 for name in self.restarted if name not in (ADMIN, *JOBS)}
-        aliases = {(options.advertise or options.bind)[0] for options in self._options.values()}
-        return [node for node in restarts.nodes_of(description, self._host, aliases)
+                 for name in services if name not in (ADMIN, *JOBS)}
+        return [node for node in restarts.nodes_of(description, self._host, self._options.values())
                 if node.kind in kinds]
 
     @property
@@ -265,19 +271,19 @@ class Machine:
         description = self._peers.describe()
         if description is None or not restarts.serves(description):
             return restarts.NOT_SERVING
-        return ' and '.join(restarts.pauses(description, self._stopping(description)).values()
-                            ) or None
+        reasons = restarts.pauses(description, self._members(self.restarted, description))
+        return ' and '.join(reasons.values()) or None
 
     def obstacle(self, pause: str | None) -> str | None:
         """Return why the nodes cannot stop now, or None.  The operator has accepted the `pause`."""
-        self._away: list[NodeInfo] | None = None
+        self._away = None
         if not self.restarted:
             return None
         description = self._peers.describe()
         if description is None or not restarts.serves(description):
             is_harmless = pause == restarts.NOT_SERVING or not self._stops_nodes
             return None if is_harmless else restarts.missing(description, [])
-        self._away = self._stopping(description)
+        self._away = self._members(self.restarted, description)
         return restarts.obstacle(description, self._away, pause is not None)
 
     # -- carrying it out ------------------------------------------------------------------------
@@ -301,8 +307,7 @@ class Machine:
         restore_files = self.changes.snapshot()
         try:
             self.changes.apply(dry_run=False)
-            self._await_nodes([name for name in self._options
-                               if name in self._starting or name in self._nodes])
+            self._await_nodes()
         except (UsageError, OSError) as error:
             if not self._mode.restarts or not self.changes.was_complete:
                 raise
@@ -313,26 +318,42 @@ class Machine:
                 raise UsageError('%s. Restoring the previous state failed too: %s'
                                  % (error, second))
             raise UsageError('%s. The machine is back in its previous state' % error)
+        if self._mode.has_programs:
+            programs.confirm_switch()
         self.changes.record['started'].update(
             {name: self._fingerprints[name] for name in self._starting})
         self.changes.save()
         return None
 
-    def _roll_back(self, restore_files: Any) -> None:
+    def _roll_back(self, restore_files: Callable[[], None]) -> None:
         self._manager.stop(self._starting)
-        if self._new_programs:
-            self._new_programs.switch_back()
+        programs.undo_switch()
         restore_files()
         self._manager.reload()
-        if self.restarted:
-            self._manager.start(self.restarted)
-        self._await_cluster(self._peers.describe)
+        known = [*read_json(RECORD)['nodes'], *self._manager.further_storages(), *self.restarted]
+        self._starting = [name for name in self._starting if name in known]
+        self._options = {name: options_of(name) for name in self._options if name in known}
+        if self._starting:
+            self._manager.start(self._starting)
+        self._await_nodes()
 
-    def _await_nodes(self, names: list[str]) -> None:
-        for name in names:
-            if self._options[name].bind[1]:
-                self._await_node(name, _local(self._options[name].bind))
-        self._await_cluster(partial(self._peers.describe, self._admin))
+    def _await_nodes(self) -> None:
+        """Wait until the nodes answer, and the cluster has them back."""
+        for name, options in self._options.items():
+            if options.bind[1]:
+                self._await_node(name, _local(options.bind))
+        returning = [name for name in self._starting if name not in self.changes.record['joining']]
+        until = time.monotonic() + self._timeout
+        while returning:
+            found = self._peers.describe(self._admin)
+            why = restarts.absent(found, partial(self._members, returning))
+            if self._away is not None:
+                why = restarts.missing(found, self._away) or why
+            if why is None:
+                return
+            if time.monotonic() > until:
+                raise UsageError('%g s after the start, %s' % (self._timeout, why))
+            time.sleep(.3)
 
     def _await_node(self, name: str, address: Address) -> None:
         until = time.monotonic() + self._timeout
@@ -346,14 +367,6 @@ class Machine:
                 raise UsageError('the %s does not start%s. Correct that, and repeat this command'
                                  % (name, ': ' + one_line(check.stdout) if check.returncode else
                                     '; see `%s`' % self._manager.log_command(name)))
-            time.sleep(.3)
-
-    def _await_cluster(self, describe: Any) -> None:
-        """Wait until a cluster that was serving does so again, with the nodes that were stopped."""
-        until = time.monotonic() + self._timeout
-        while self._away is not None and (why := restarts.missing(describe(), self._away)):
-            if time.monotonic() > until:
-                raise UsageError('%g s after the restart, %s' % (self._timeout, why))
             time.sleep(.3)
 
     @property

@@ -16,7 +16,7 @@ from .release import Release, check_step
 from .services import call, must
 
 PREVIOUS = RELEASES + '/previous'       # a link to the release that ran before
-OPERATOR = RELEASES + '/neoctl'         # where tools/install puts a newer neoctl
+FALLBACK = RELEASES + '/fallback'       # the same, until the current one is known to work
 LINKS = '/usr/local/bin'
 COMPLETE = 'neo-complete'               # the last file that is written into an environment
 SPACE = 400 << 20                       # bytes for an environment, with pip's temporary files
@@ -24,6 +24,29 @@ SPACE = 400 << 20                       # bytes for an environment, with pip's t
 
 def inspect(directory: str) -> Environment | None:
     return environments.inspect(directory + '/bin/python')
+
+
+def previous() -> Environment | None:
+    return inspect(FALLBACK if os.path.islink(FALLBACK) else PREVIOUS)
+
+
+def confirm_switch() -> None:
+    """Keep the release that was replaced, for a downgrade."""
+    if os.path.islink(FALLBACK):
+        replaced, current = inspect(FALLBACK), inspect(CURRENT)
+        if replaced and current and replaced.digest != current.digest:
+            os.replace(FALLBACK, PREVIOUS)
+        else:
+            os.unlink(FALLBACK)
+        fsync_path(RELEASES)
+
+
+def undo_switch() -> None:
+    """Return to the programs before any switch that was not confirmed, even by an earlier run."""
+    if os.path.islink(FALLBACK):
+        if os.path.exists(FALLBACK):
+            _link(CURRENT, os.readlink(FALLBACK))
+        os.unlink(FALLBACK)
 
 
 def _link(path: str, target: str) -> None:
@@ -42,8 +65,7 @@ class Programs:
         self.release, self._extras = release, extras
         self.current = current = inspect(CURRENT)
         self._additions = current.additions(release.constraints) if current else []
-        self._links_before: dict[str, str | None] = {}
-        candidates = [current, inspect(PREVIOUS) if may_downgrade else None]
+        candidates = [current, previous() if may_downgrade else None]
         for found in filter(None, candidates):
             # A downgrade takes what is known to work, and needs no download.
             if found.has(release, extras) and (may_downgrade or found.follows(release.constraints)):
@@ -57,6 +79,11 @@ class Programs:
                 inspect(self.directory))
         self.is_current = current is not None and current.directory == self.directory
         self._may_downgrade = may_downgrade
+
+    def versions(self) -> list[str]:
+        """Return all releases that may run on this machine until the switch is confirmed."""
+        others = self.current, inspect(FALLBACK)
+        return [self.release.version, *[found.version for found in others if found]]
 
     def check(self, has_nodes: bool, is_sandboxed: bool) -> None:
         """Raise UsageError if the release cannot become the current one."""
@@ -90,7 +117,7 @@ class Programs:
         self.is_built = True
 
     def _remove_unused(self) -> None:
-        used = {os.path.realpath(path) for path in (CURRENT, PREVIOUS, OPERATOR, sys.prefix)}
+        used = {*map(os.path.realpath, (CURRENT, PREVIOUS, FALLBACK, sys.prefix))}
         for path in Path(RELEASES).glob('[0-9]*'):
             if os.path.realpath(path) not in used and (path / 'pyvenv.cfg').exists():
                 shutil.rmtree(path)
@@ -104,10 +131,8 @@ class Programs:
             # Its scripts name /opt/neo, so they work again whenever the link points to it.
             version = self.current.version if self.current else '0'
             replaced = '%s/%s-%d' % (RELEASES, version, os.stat(CURRENT).st_ino)
-        self._links_before = {CURRENT: replaced, PREVIOUS: os.path.realpath(PREVIOUS)
-                              if os.path.islink(PREVIOUS) else None}
-        if replaced and self.current and self.current.digest != self.release.digest:
-            _link(PREVIOUS, replaced)
+        if replaced and not os.path.exists(FALLBACK):
+            _link(FALLBACK, replaced)
         if replaced and must_move:
             os.rename(CURRENT, replaced)
         _link(CURRENT, self.directory)
@@ -116,13 +141,6 @@ class Programs:
             link = os.path.join(LINKS, command.name)
             if not os.path.exists(link):
                 _link(link, str(command))
-
-    def switch_back(self) -> None:
-        for path, target in self._links_before.items():
-            if target is None and os.path.islink(path):
-                os.unlink(path)
-            elif target is not None and os.path.exists(target):
-                _link(path, target)
 
 
 def _install_venv_module() -> None:

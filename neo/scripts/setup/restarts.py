@@ -2,7 +2,7 @@
 import math
 import re
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Iterable
 from copy import copy
 from hashlib import sha256
 from typing import Any
@@ -12,6 +12,7 @@ from ...cluster.partition_table import PartitionTable
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeInfo, NodeKind, NodeState
 from ..conf_syntax import UsageError
+from ..daemon.advertising import address_of
 from .contents import ETC
 from .layout import MASTER, MASTERS, STORAGE
 from .settings import AWS, INITIAL
@@ -56,11 +57,13 @@ def serves(description: Description | None) -> bool:
                 and not description.reason and summary.may_lose(description))
 
 
-def nodes_of(description: Description, host: str, aliases: Collection[str] = ()) -> list[NodeInfo]:
-    """Return the master and the storages of a machine, the master first."""
+def nodes_of(description: Description, host: str, configured: Iterable[Any] = ()) -> list[NodeInfo]:
+    """Return the master and the storages of a machine.  The options of its nodes say under
+    which other addresses they are known."""
+    aliases = {address_of(options)[0] for options in configured}
     names = '%s-%s' % (host, MASTER), '%s-%s' % (host, STORAGE)
-    return [node for kind in (NodeKind.MASTER, NodeKind.STORAGE) for node in description.nodes
-            if node.kind == kind and (
+    return [node for node in description.nodes
+            if node.kind in (NodeKind.MASTER, NodeKind.STORAGE) and (
                 node.name in names or node.address and node.address.host in (host, *aliases))]
 
 
@@ -80,7 +83,8 @@ def obstacle(description: Description, nodes: list[NodeInfo], may_pause: bool) -
     """Return why these nodes cannot stop together now, or None."""
     accepted = pauses(description, nodes) if may_pause else {}
     remaining = copy(description)
-    for node in nodes:
+    # The primary comes last: those that remain must be able to elect its successor.
+    for node in sorted(nodes, key=lambda node: node.id == description.primary):
         if node.kind not in accepted:
             if why := health.why_not_stop(remaining, node.id):
                 return why
@@ -97,6 +101,18 @@ def missing(description: Description | None, nodes: list[NodeInfo]) -> str | Non
         return health.check(description)[1]
     running = {node.id for node in description.nodes if node.state == NodeState.RUNNING}
     away = [node.id for node in nodes if node.state == NodeState.RUNNING and node.id not in running]
+    return '%s has not rejoined the cluster' % ', '.join(away) if away else None
+
+
+def absent(description: Description | None, nodes: Callable[[Description], list[NodeInfo]]
+           ) -> str | None:
+    """Return which of a machine's `nodes` a serving cluster still misses, or None.  One node of
+    each kind is enough: a storage with a new disk does not bring back its predecessor."""
+    if description is None or not serves(description):
+        return None
+    own = nodes(description)
+    present = {node.kind for node in own if node.state != NodeState.DOWN}
+    away = [node.id for node in own if node.kind not in present]
     return '%s has not rejoined the cluster' % ', '.join(away) if away else None
 
 

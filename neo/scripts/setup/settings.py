@@ -4,6 +4,7 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
+from ...saved_files import normalized
 from ...storage.engine import adapter_of
 from .. import options
 from ..conf_syntax import DEFAULT, INCLUDE, UsageError, check_keys, parse_sections, split_header
@@ -80,8 +81,9 @@ class Settings(NamedTuple):
     def extras(self) -> list[str]:
         """Return the extras of NEO that these settings need."""
         extras = ['s3'] if AWS in self.files else []
-        if any(adapter_of(None, values['database']) == 'MySQL'
-               for values in self.sections.values() if 'database' in values):
+        if any(values.get('adapter', '').lower() == 'mysql'
+               or adapter_of(None, values.get('database', '')) == 'MySQL'
+               for values in self.sections.values()):
             extras.append('pymysql')
         return extras
 
@@ -96,8 +98,8 @@ def read_settings(layout: Layout, out: Path) -> Settings:
         if RESERVED.fullmatch(path.name):
             raise UsageError('%s has the name of one of NEO\'s own files: rename it' % path)
         with path.open('rb') as file:
-            files[path.name] = file.read(MAX_SIZE + 1)
-        if sum(map(len, files.values())) > MAX_SIZE:
+            files[path.name] = normalized(file.read(MAX_SIZE + 1))
+        if max(path.stat().st_size, sum(map(len, files.values()))) > MAX_SIZE:
             raise UsageError('the files in %s exceed 1 MiB: move %s away'
                              % (path.parent, path.name))
     path = out / DIRECTORY / CONF

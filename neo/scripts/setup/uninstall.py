@@ -15,6 +15,7 @@ from ...runtime.tls import Certificates
 from ..conf_syntax import DEFAULT, UsageError, parse_sections
 from . import restarts
 from .changes import read_json, write_file
+from .configuration import options_of
 from .contents import CURRENT, ETC, NEO_CONF, RELEASES, tls_paths
 from .layout import ADMIN, MASTER, STORAGE
 from .machine import LOGS, RECORD
@@ -35,9 +36,10 @@ def uninstall(dry_run: bool, force: bool) -> None:
                          ' hand' % NEO_CONF)
     steps: Steps = []
     if record.get('nodes'):
+        manager = service_manager()
         if not force:
-            _check_unneeded(record['host'])
-        steps += _services(record, service_manager())
+            _check_unneeded(record['host'], manager.further_storages())
+        steps += _services(record, manager)
     steps += _programs()
     for description, action in steps:
         print(('would ' if dry_run else '') + description, flush=True)
@@ -52,7 +54,7 @@ def uninstall(dry_run: bool, force: bool) -> None:
             print('kept: %s in %s' % (what, path))
 
 
-def _check_unneeded(host: str) -> None:
+def _check_unneeded(host: str, further_storages: list[str]) -> None:
     monitor = ETC + '/monitor.conf'
     admins = parse_sections(monitor, Path(monitor).read_bytes())[DEFAULT].get('admin', '')
     paths = tls_paths(ETC, 'node')
@@ -62,7 +64,8 @@ def _check_unneeded(host: str) -> None:
         raise UsageError('the cluster cannot confirm that it no longer needs %s: repeat this'
                          ' command when it is running, %s' % (host, FORCE))
     table = PartitionTable.unpack(found.table)
-    needed = [node.id for node in restarts.nodes_of(found, host) if (
+    configured = map(options_of, [STORAGE, *further_storages])
+    needed = [node.id for node in restarts.nodes_of(found, host, configured) if (
         table.rows_of(node.id) if node.kind == NodeKind.STORAGE else
         node.id in (found.primary, *table.voters()))]
     if needed:
@@ -86,7 +89,7 @@ def _services(record: dict[str, Any], manager: Manager) -> Steps:
         manager.forget(services)
         # Nodes that are installed again count as new, so that they join.
         write_file(RECORD, json.dumps({**record, 'nodes': [], 'started': {}}, indent=2).encode(),
-                   0o644)
+                   0o600)
 
     return [('stop all services of NEO, now and at boot', partial(manager.disable, services)),
             *[('remove ' + path, partial(remove, path)) for path in files],
@@ -94,8 +97,7 @@ def _services(record: dict[str, Any], manager: Manager) -> Steps:
 
 
 def _programs() -> Steps:
-    """Return the steps that remove the programs; the links to them, which may be needed to repeat
-    this command, come last."""
+    """Return the steps that remove the programs, and with them this command: they come last."""
     def remove(path: str) -> None:
         (os.unlink if os.path.islink(path) else shutil.rmtree)(path)
 

@@ -24,6 +24,7 @@ from ..bundle import unpack_bundle
 from ..changes import read_json
 from ..commands import changing_machine, os_error_text
 from ..contents import CURRENT, ETC
+from ..environments import Environment
 from ..machine import RECORD, Machine, Mode
 
 MARK = 'neo-deploy '            # begins each answer: a login may print other lines
@@ -46,6 +47,10 @@ class _Output(io.TextIOBase):
         return len(text)
 
 
+def _environment(path: str) -> Environment | None:
+    return programs.inspect(CURRENT) if path == CURRENT else programs.previous()
+
+
 class Agent:
     """Each public method is a request."""
 
@@ -56,12 +61,12 @@ class Agent:
         """Return what is installed: the record, the CA, and the version and digest of releases."""
         record, ca = read_json(RECORD), Path(ETC, 'ca.crt')
         releases = {path: [found.version, found.digest] for path in (CURRENT, programs.PREVIOUS)
-                    if record and (found := programs.inspect(path))}
+                    if record and (found := _environment(path))}
         return {'id': record.get('id'), 'serial': record.get('serial', 0), 'releases': releases,
                 'ca': ca.read_text() if ca.exists() else None}
 
     def release(self, directory: str) -> list[str]:
-        found = programs.inspect(directory)
+        found = _environment(directory)
         if found is None:
             raise UsageError('%s no longer has NEO' % directory)
         version, digest, wheel, constraints = found.release()
@@ -72,7 +77,7 @@ class Agent:
         self._machine = machine = self._planned()
         return {'preparation': machine.preparation(), 'steps': machine.changes.steps(),
                 'notes': machine.changes.notes, 'pause': machine.pause(),
-                'is_running': bool(machine.running),
+                'is_running': machine.runs_all_nodes,
                 'joins': bool(machine.changes.record['joining'])}
 
     def _planned(self) -> Machine:
@@ -106,7 +111,12 @@ class Agent:
             return why
         self._machine = self._planned()
         self._machine.changes.shows_notes = False
-        return self._machine.apply(pause)
+        why = self._machine.apply(pause)
+        if why is None and self._machine.is_in_transition:
+            final = self._planned()
+            final.changes.shows_notes = False
+            return final.apply(pause)
+        return why
 
     def join(self) -> bool:
         return self._planned().joining().finish()

@@ -184,6 +184,7 @@ def _on_each(machines: list[Connection], action: Callable[[Connection], Any]
 
 def _name_applications(report: dict[str, Any], release: Release) -> None:
     """Name the clients that speak an older protocol than the release that is deployed."""
-    if report.get('older') and release is own_release():
+    own = own_release()
+    if report.get('older') and own and release.digest == own.digest:
         _say('These applications still run an older release of NEO: %s. Upgrade them as'
              ' docs/upgrades.md shows' % ', '.join(report['older']))

@@ -1,0 +1,215 @@
+"""`neoctl deploy` with wrong input, failures and interruptions, on clusters without Plone."""
+import re
+
+from .cache import Failure
+from .lab import Lab, wait_until
+from .machine import Machine
+
+HOSTS = 'db1', 'db2', 'db3'
+SETTINGS = 'neo-cluster/settings/neo.conf'
+CTL = 'neoctl -f neo-cluster/neoctl.conf '
+# Differs after any change that matters, and after any restart.
+STATE = ('find /etc/neo /etc/passwd /etc/supervisor /opt /var/lib/neo /usr/local/bin -maxdepth 2'
+         ' ! -name "*.sqlite*" ! -name "*.state*" ! -name "*.extent" -printf "%p %u %m %i %l\\n"'
+         ' 2>/dev/null | sort; supervisorctl pid all || true')
+
+
+class Operator:
+    """Types on the machine `admin`."""
+
+    def __init__(self, lab: Lab) -> None:
+        self.lab = lab
+        self.admin = lab.machine('admin', [lab.with_packages('git')])
+        self.type('git clone REPOSITORY neo', 'neo/tools/install')
+
+    def __getitem__(self, host: str) -> Machine:
+        return self.lab.machines[host]
+
+    def type(self, *commands: str) -> str:
+        return self.lab.type(self.admin, commands)
+
+    def state(self) -> dict[str, str]:
+        return {name: machine.run(STATE) for name, machine in self.lab.machines.items()
+                if machine.pid and machine is not self.admin}
+
+    def pids(self) -> dict[str, str]:
+        """Return the process id of each node, such as `db1 admin`."""
+        return {'%s %s' % (host, node): pid for host in HOSTS if self[host].pid
+                for node, pid in re.findall(r'neo:(\w+) +RUNNING +pid (\d+)',
+                                            self[host].attempt('supervisorctl status')[1])}
+
+    def refuses(self, command: str, expected: str) -> None:
+        """Check that a command prints one line, and changes no machine."""
+        before = self.state()
+        status, output = self.admin.attempt(command)
+        self.lab.say('admin# %s\n%12s%s' % (command, '', output.strip()))
+        expect(status == 1 and re.fullmatch('neoctl: .*%s.*\n' % expected, output), output)
+        expect(self.state() == before, 'a machine was changed')
+
+    def restarts(self, command: str, nodes: set[str]) -> str:
+        before = self.pids()
+        output = self.type(command)
+        after = self.pids()
+        expect(after.keys() == before.keys(), 'running: %s' % sorted(after))
+        restarted = {node for node in after if after[node] != before[node]}
+        expect(restarted == nodes, 'restarted: %s' % sorted(restarted))
+        return output
+
+    def sees(self, command: str, pattern: str) -> None:
+        def matches() -> None:
+            output = self.admin.attempt(command)[1]
+            expect(re.search(pattern, output, re.S), output)
+        wait_until(matches, 90)
+
+
+def expect(condition: object, failure: str) -> None:
+    if not condition:
+        raise Failure(failure)
+
+
+def mishaps(lab: Lab) -> None:
+    """Refusals, settings, a restart that fails, and interruptions, on three machines."""
+    operator = Operator(lab)
+    _refuse_unfit_machines(operator)
+    expect('The cluster main is RUNNING' in operator.type('neoctl deploy'), 'it does not run')
+    modes = operator['db2'].run('stat -c "%U:%G %a" /etc/neo/*.key /var/lib/neo/main').split('\n')
+    expect(modes == ['root:neo 640', 'neo:neo 600', 'neo:neo 700', ''], str(modes))
+    operator.restarts('neoctl deploy', set())
+    _change_settings(operator)
+    _fail_and_interrupt(operator)
+    _lose_a_machine(operator)
+
+
+def _refuse_unfit_machines(operator: Operator) -> None:
+    lab = operator.lab
+    db1, db2 = lab.machine('db1'), lab.machine('db2', [lab.with_packages('sudo')])
+    lab.address('db3')
+    operator.type('neoctl init db1 db2 db3 --backup /srv/backup')
+    operator.refuses('neoctl deploy', 'db3: cannot connect')
+    db3 = lab.machine('db3')
+    db2.run('useradd -m -p "*" ops; cp -r .ssh ~ops; chown -R ops ~ops/.ssh')
+    operator.admin.write('.ssh/config', 'Host db2\nUser ops\n')
+    operator.refuses('neoctl deploy', 'db2: the SSH user is not root, and cannot use sudo')
+    db2.write('/etc/sudoers.d/ops', 'ops ALL=(ALL) NOPASSWD: ALL\n', 0o440)
+    db3.run('mount -t tmpfs -o size=10m tmpfs /opt')
+    operator.refuses('neoctl deploy', 'db3: the disk of /opt/neo-releases has 10 MiB free')
+    db3.run('umount /opt; mkdir -p /srv/backup/main/photos')
+    operator.refuses('neoctl deploy', 'db3: .* has files that are not backups, such as photos')
+    db3.run('rm -r /srv/backup')
+    db1.run('mkdir -p /var/lib/neo/main; touch /var/lib/neo/main/storage.sqlite')
+    operator.refuses('neoctl deploy', 'db1: .*storage.sqlite exists')
+    db1.run('rm -r /var/lib/neo; /usr/sbin/sshd -h /etc/ssh/ssh_host_ed25519_key -p 10010 -o'
+            ' PidFile=/run/other.pid')
+    operator.refuses('neoctl deploy', 'db1: port 10010 is in use')
+    db1.run('kill $(cat /run/other.pid)')
+    before = operator.state()
+    expect('db3: would create the user neo' in operator.type('neoctl deploy -n'), 'no plan')
+    expect(operator.state() == before, '-n has changed a machine')
+
+
+def _change_settings(operator: Operator) -> None:
+    operator.type('cp -a neo-cluster old-copy')
+    operator.admin.write(SETTINGS, '[admin]\nalert-emial = x@example.com\n')
+    operator.refuses('neoctl deploy', 'did you mean alert-email')
+    operator.admin.write(SETTINGS, '[storage on db2]\nfill-rate = 50\n')
+    operator.restarts('neoctl deploy', {'db2 storage_1'})
+    operator.refuses('neoctl deploy --dir old-copy', 'db1 already has a later bundle')
+    operator.type('neoctl init db1 db2 db3 --out other')
+    operator.refuses('neoctl deploy --dir other', 'belongs to another cluster named main')
+
+    operator['db1'].run('sed -i "/^.admin.$/a alert-from = mine@example.com" /etc/neo/neo.conf')
+    operator.restarts('neoctl init --renew && neoctl deploy', {'db1 admin'})
+    operator['db1'].run('grep mine@ /etc/neo/local.conf; ! grep mine@ /etc/neo/neo.conf')
+
+
+def _fail_and_interrupt(operator: Operator) -> None:
+    # A storage that cannot start with its new settings gets its previous ones back.
+    operator.admin.write(SETTINGS, '[storage]\ndatabase = /srv/nowhere/storage.sqlite\n')
+    before = operator.pids()
+    status, output = operator.admin.attempt('neoctl deploy')
+    operator.lab.say(output)
+    expect(status == 1 and 'back in its previous state' in output, output)
+    after = operator.pids()
+    expect(after.keys() == before.keys() and len(after.items() - before.items()) == 1, str(after))
+    for host in HOSTS:
+        operator[host].run('! grep nowhere /etc/neo/neo.conf')
+
+    # Another build, which does not run: the machine returns to its previous programs.
+    operator.admin.write(SETTINGS, '')
+    source = '$(ls /opt/neo/lib/*/site-packages/neo/scripts/neostorage.py)'
+    operator.admin.run('cp %s intact.py; sed -i "1a import sys; sys.exit(-int(\'-s\' in sys.argv))"'
+                       ' %s' % (source, source))
+    programs = [operator[host].run('readlink /opt/neo') for host in HOSTS]
+    status, output = operator.admin.attempt('neoctl deploy')
+    operator.lab.say(output)
+    expect(status == 1 and 'back in its previous state' in output, output)
+    expect([operator[host].run('readlink /opt/neo') for host in HOSTS] == programs, 'not restored')
+    operator.admin.run('cp intact.py ' + source)
+
+    # A run is killed during a restart. A second one is refused meanwhile, and completes it later.
+    operator.admin.write(SETTINGS, '[DEFAULT]\nverbose = yes\n')
+    running = operator.admin.start('echo $$ >deploy.pid; exec neoctl deploy')
+    assert running.stdout is not None
+    expect(any(': stop master' in line for line in running.stdout), 'nothing was restarted')
+    operator.admin.run('cp -a neo-cluster copy')
+    output = operator.admin.attempt('neoctl deploy --dir copy')[1]
+    expect('another `neoctl deploy`' in output, output)
+    operator.admin.run('kill -9 $(cat deploy.pid)')
+    running.communicate()
+    operator.sees('neoctl deploy', 'The cluster main is RUNNING')
+    operator.restarts('neoctl deploy', set())
+
+
+def _lose_a_machine(operator: Operator) -> None:
+    operator.refuses('ssh db3 neoctl uninstall', 'the cluster still needs db3')
+    operator['db1'].power_off()
+    operator.admin.write(SETTINGS, '')
+    before = operator.pids()
+    status, output = operator.admin.attempt('neoctl deploy db2 -t 3')
+    expect(status == 1 and 'the nodes cannot be stopped' in output, output)
+    expect(operator.pids() == before, 'db2 was restarted while db1 was away')
+
+    operator.admin.write(SETTINGS, '[DEFAULT]\nverbose = yes\n')
+    db1 = operator.lab.machine('db1')
+    operator.refuses('neoctl deploy', 'db1: its SSH host key has changed.*ssh-keygen -R db1')
+    output = operator.type('ssh-keygen -R db1', 'neoctl deploy')
+    expect('takes the place of' in output and 'does not vote' not in output, output)
+    db1.run('grep verbose /etc/neo/neo.conf; supervisorctl stop neo:*; mv /var/lib/neo /var/away')
+    operator.refuses('neoctl deploy', 'db1: /var/lib/neo/main has disappeared: mount its disk')
+
+
+def growth(lab: Lab) -> None:
+    """From the operator's own machine to two machines, and back."""
+    operator = Operator(lab)
+    admin = operator.admin
+    operator.type('neoctl init %s --port 20000' % lab.address('admin'), 'neoctl deploy')
+    admin.write(SETTINGS, '[storage]\nreaders = 0\n')
+    status, output = admin.attempt('neoctl deploy')
+    expect(status == 1 and 'on no other machine' in output and 'add -y' in output, output)
+    operator.type('neoctl deploy -y')
+
+    db2 = lab.machine('db2')
+    output = operator.type('neoctl init --add db2', 'neoctl deploy')
+    expect('two copies' in output and 'added the master' in output, output)
+    operator.sees(CTL + 'print summary', 'any 1 storage, any 1 machine')
+
+    # Nodes that were dropped are started again, and stay out.
+    operator.type(CTL + 'set replicas 0', CTL + 'drop S2', CTL + 'drop M2')
+    db2.run('supervisorctl stop neo:*')
+    expect('added' not in operator.type('neoctl deploy'), 'a dropped node has joined')
+    output = operator.type('neoctl init --remove db2 --master', 'neoctl deploy -y')
+    expect('stop the master' in output, output)
+    expect('kept: the database in' in operator.type('ssh db2 neoctl uninstall'), 'no word of it')
+    db2.run('! pgrep -u neo && ! ls -d /opt/neo*')
+
+    # Both ways to install a bundle by hand.
+    for copied, command in [('neo-cluster/install.pyz', 'python3 install.pyz'),
+                            ('neo', 'neo/tools/install')]:
+        output = operator.type('scp -r %s neo-cluster/db2.tar db2:' % copied,
+                               'ssh db2 %s db2.tar' % command, 'ssh db2 neoctl uninstall --force')
+        expect('The cluster main is RUNNING' in output, output)
+
+    # An application's environment has no pip.
+    admin.run('python3 -m venv --without-pip /opt/app')
+    operator.type('neoctl install neo-cluster/application.tar --user root --python'
+                  ' /opt/app/bin/python', '/opt/app/bin/python -c "import neo.client.Storage"')
