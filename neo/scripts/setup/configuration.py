@@ -85,16 +85,16 @@ class Configuration:
         new = {header: {key: value for key, value in values.items()
                         if key not in own.get(header, ())} for header, values in edits.items()}
         changes.write(EDITED, Path(NEO_CONF).read_bytes(), 0o600)
-        changes.notes.append('neo.conf was edited; its previous version is ' + EDITED)
+        changes.notes.append('neo.conf was edited; that version is kept as ' + EDITED)
         if settings.listed(new):
-            changes.notes.append('these edits are now in local.conf: %s. To keep them for a'
+            changes.notes.append('these edits move to local.conf: %s. To keep them for a'
                                  ' replacement machine, move them to the site\'s settings'
                                  % settings.listed(new))
         lacking = {header: {key: value for key, value in values.items()
                             if key not in edited.get(header, ()) and key != 'files'}
                    for header, values in wanted.items()}
         if settings.listed(lacking):
-            changes.notes.append('the edited neo.conf lacked these keys, which are now set: '
+            changes.notes.append('the edited neo.conf lacks these keys, which the bundle sets: '
                                  + settings.listed(lacking))
         return settings.merged(local, new)
 

@@ -117,9 +117,9 @@ def _change_settings(operator: Operator) -> None:
     operator.type('neoctl init db1 db2 db3 --out other')
     operator.refuses('neoctl deploy --dir other', 'belongs to another cluster named main')
 
-    operator['db1'].run('sed -i "/^.admin.$/a alert-from = mine@example.com" /etc/neo/neo.conf')
+    operator['db1'].run('sed -i "/^.admin.$/a alert-email = mine@example.com" /etc/neo/neo.conf')
     operator.restarts('neoctl init --renew && neoctl deploy', {'db1 admin'})
-    operator['db1'].run('grep mine@ /etc/neo/local.conf; ! grep mine@ /etc/neo/neo.conf')
+    operator['db1'].run('grep mine@ /etc/neo/local.conf && ! grep mine@ /etc/neo/neo.conf')
 
 
 def _fail_and_interrupt(operator: Operator) -> None:
