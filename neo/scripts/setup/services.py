@@ -43,7 +43,7 @@ class Systemd:
     NAMES = {MASTER: 'neo-master', STORAGE: 'neo-storage@' + SECTIONS[STORAGE], ADMIN: 'neo-admin',
              BACKUP: 'neobackup.timer', CHECK: 'neobackup-check.timer'}
     STATES = {'running': RUNNING, 'start': RUNNING, 'waiting': RUNNING, 'auto-restart': FAILING,
-              'auto-restart-queued': FAILING}
+              'auto-restart-queued': FAILING, 'reload': RUNNING}
 
     def _unit(self, service: str) -> str:
         return self.NAMES.get(service, 'neo-storage@' + service)
