@@ -218,10 +218,12 @@ class Machine:
         self.restarted = [*outdated] if self._mode.restarts else []
         if not self._mode.restarts:
             self._note_outdated(outdated)
+        self._has_stopped = not self.restarted      # whether a rollback has to start nodes
         if self.restarted:
+            changes.add('check the settings of the nodes', self._check_settings)
             why = 'new programs' if self._new_programs else outdated[self.restarted[0]]
             changes.add('stop %s (%s)' % (', '.join(self.restarted), why),
-                        partial(manager.stop, self.restarted))
+                        self._stop)
         if new := self._new_programs:
             # Stopped services may be between two attempts to start.
             changes.add('switch %s to NEO %s in %s' % (CURRENT, new.release.version, new.directory),
@@ -244,6 +246,23 @@ class Machine:
         if manager.state(MASTER) == UNKNOWN != manager.state(STORAGE) and MASTER in self._stopped:
             changes.notes.append('supervisor restarts the other nodes of this machine when it gets'
                                  ' a master')
+
+    def _check_settings(self) -> None:
+        """Let the programs that will run look at the files, while the nodes are still running."""
+        for name in self._options.keys() & self.restarted:
+            if problem := self._problem_of(name):
+                raise UsageError('the %s would not start: %s' % (name, problem))
+
+    def _problem_of(self, name: str) -> str | None:
+        new = self._new_programs
+        python = (new.directory + '/bin' if new else self._directory) + '/python'
+        check = call(python, '-I', '-m', 'neo.scripts.' + self._options[name].daemon, '-f',
+                     NEO_CONF, '-s', SECTIONS.get(name, name), '--check-config', **checks.as_user())
+        return one_line(check.stdout) if check.returncode else None
+
+    def _stop(self) -> None:
+        self._has_stopped = True
+        self._manager.stop(self.restarted)
 
     def _switch(self, new: Programs) -> None:
         self._manager.stop(self._stopped)
@@ -311,7 +330,7 @@ class Machine:
         except (UsageError, OSError) as error:
             if not self._mode.restarts or not self.changes.was_complete:
                 raise
-            print('%s; restoring the previous state' % one_line(error), flush=True)
+            print('restoring the previous state', flush=True)
             try:
                 self._roll_back(restore_files)
             except (UsageError, OSError) as second:
@@ -326,6 +345,10 @@ class Machine:
         return None
 
     def _roll_back(self, restore_files: Callable[[], None]) -> None:
+        if not self._has_stopped:
+            restore_files()
+            self._manager.reload()
+            return
         self._manager.stop(self._starting)
         programs.undo_switch()
         restore_files()
@@ -361,11 +384,9 @@ class Machine:
             if address in self._peers.refusals:
                 raise UsageError(self._peers.refusals[address])
             if time.monotonic() > until or self._manager.has_failed(name):
-                check = call('%s/%s' % (self._directory, self._options[name].daemon), '-f',
-                             NEO_CONF, '-s', SECTIONS.get(name, name), '--check-config',
-                             **checks.as_user())
+                problem = self._problem_of(name)
                 raise UsageError('the %s does not start%s. Correct that, and repeat this command'
-                                 % (name, ': ' + one_line(check.stdout) if check.returncode else
+                                 % (name, ': ' + problem if problem else
                                     '; see `%s`' % self._manager.log_command(name)))
             time.sleep(.3)
 

@@ -117,28 +117,28 @@ def _change_settings(operator: Operator) -> None:
     operator.type('neoctl init db1 db2 db3 --out other')
     operator.refuses('neoctl deploy --dir other', 'belongs to another cluster named main')
 
-    operator['db1'].run('sed -i "/^.admin.$/a alert-email = mine@example.com" /etc/neo/neo.conf')
+    operator['db1'].run('sed -i "/^.admin.$/a alert-command = echo mine@" /etc/neo/neo.conf')
     operator.restarts('neoctl init --renew && neoctl deploy', {'db1 admin'})
+    expect(operator['db1'].run('stat -c %a /etc/neo/local.conf') == '600\n', 'a secret is public')
     operator['db1'].run('grep mine@ /etc/neo/local.conf && ! grep mine@ /etc/neo/neo.conf')
 
 
 def _fail_and_interrupt(operator: Operator) -> None:
-    # A storage that cannot start with its new settings gets its previous ones back.
+    # Settings with which a storage cannot start are taken back before it is stopped.
     operator.admin.write(SETTINGS, '[storage]\ndatabase = /srv/nowhere/storage.sqlite\n')
     before = operator.pids()
     status, output = operator.admin.attempt('neoctl deploy')
     operator.lab.say(output)
     expect(status == 1 and 'back in its previous state' in output, output)
-    after = operator.pids()
-    expect(after.keys() == before.keys() and len(after.items() - before.items()) == 1, str(after))
+    expect(operator.pids() == before, 'a node was restarted')
     for host in HOSTS:
         operator[host].run('! grep nowhere /etc/neo/neo.conf')
 
     # Another build, which does not run: the machine returns to its previous programs.
     operator.admin.write(SETTINGS, '')
     source = '$(ls /opt/neo/lib/*/site-packages/neo/scripts/neostorage.py)'
-    operator.admin.run('cp %s intact.py; sed -i "1a import sys; sys.exit(-int(\'-s\' in sys.argv))"'
-                       ' %s' % (source, source))
+    operator.admin.run('cp %s intact.py; sed -i "1a import sys; assert \'-l\' not in sys.argv" %s'
+                       % (source, source))
     programs = [operator[host].run('readlink /opt/neo') for host in HOSTS]
     status, output = operator.admin.attempt('neoctl deploy')
     operator.lab.say(output)
