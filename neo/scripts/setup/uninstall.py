@@ -84,6 +84,9 @@ def _services(record: dict[str, Any], manager: Manager) -> Steps:
             write_file(EDITED + path, data, 0o600)
             print('kept: the edited file in ' + EDITED + path)
         os.unlink(path)
+        directory = Path(path).parent
+        if directory.name.endswith('.service.d') and not any(directory.iterdir()):
+            directory.rmdir()
 
     def forget() -> None:
         manager.forget(services)
