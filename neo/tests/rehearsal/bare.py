@@ -1,0 +1,74 @@
+"""README's first steps, on a Debian that has only the packages that README names."""
+from .cache import Failure
+from .lab import APT_INSTALL, Lab, wait_until
+from .machine import Machine
+
+SECTION = 'README', 'NEO'
+NAMED = 'you need git, make and Python'
+ONLY_NAMED_PACKAGES = '''
+apt-get -qq update
+%s git make python3
+apt-mark auto $(apt-mark showmanual) >/dev/null
+apt-mark manual apt git make python3
+DEBIAN_FRONTEND=noninteractive apt-get -qq autoremove -y --purge \\
+    -o APT::AutoRemove::RecommendsImportant=false -o APT::AutoRemove::SuggestsImportant=false
+apt-get clean
+rm -r /var/lib/apt/lists/*
+if command -v cc curl ip openssl ps ssh supervisord; then exit 1; fi
+''' % APT_INSTALL
+# The flags are IFF_UP, IFF_LOOPBACK and IFF_RUNNING. This machine has no `ip`.
+LOOPBACK_UP = '''
+import fcntl, socket, struct
+SIOCSIFFLAGS = 0x8914
+fcntl.ioctl(socket.socket(), SIOCSIFFLAGS, struct.pack('16sH22x', b'lo', 0x49))
+'''
+BESIDE_THE_CLUSTER = 'cd neo; nsenter --net --target $(cat ../make.pid) '
+# One for each kind of program that the set-up installs.
+TESTS = ['engine/test_mysql.py::test_the_driver_is_named_with_its_own_version',
+         'process/test_page.py::test_names_are_text',
+         'process/test_install.py::test_units']
+S3_TESTS = 'client/test_pins.py'
+
+
+def rehearse(lab: Lab) -> None:
+    if NAMED not in lab.manual.section(*SECTION):
+        raise Failure('README no longer says "%s"' % NAMED)
+    machine = lab.machine('laptop', [lab.layer('bare', ONLY_NAMED_PACKAGES)], online=True)
+    lab.type(machine, ['git clone --quiet REPOSITORY neo'])
+    run, test = lab.manual.block(*SECTION)
+    _run_cluster(lab, machine, run)
+    _run_tests(lab, machine, test)
+    if obstacles := machine.run('find neo -type l -xtype d -o ! -type l ! -type d ! -type f'):
+        raise Failure('`scp -r` cannot copy these:\n' + obstacles)
+
+
+def _run_cluster(lab: Lab, machine: Machine, command: str) -> None:
+    lab.substitute('`make install` downloads first, and `make run` then gets a network of its own')
+    lab.type(machine, ['make -C neo install'])
+    machine.write('loopback.py', LOOPBACK_UP)
+    example = [*lab.manual.block(*SECTION, 1), *lab.manual.block(*SECTION, 2), 'db.close()']
+    machine.write('example.py', '\n'.join(example))
+    lab.say('%s# %s' % (machine.name, command))
+    make = machine.start(
+        'cd neo; exec setsid unshare --net sh -ec "python3 ../loopback.py;'
+        ' echo \\$\\$ >../make.pid; exec env --default-signal %s" >../make.log 2>&1' % command)
+    summary = BESIDE_THE_CLUSTER + lab.manual.quoted(*SECTION, '.venv/bin/neoctl')
+    wait_until(lambda: make.poll() is not None or machine.run(summary + ' | grep RUNNING'))
+    if make.poll() is not None:
+        raise Failure('`%s` has exited:\n%s' % (command, machine.run('cat make.log')))
+    lab.type(machine, [BESIDE_THE_CLUSTER + '.venv/bin/python ../example.py', summary])
+    machine.run('kill -INT -- -$(cat make.pid)')        # as Ctrl-C does
+    make.communicate(timeout=60)
+    lab.type(machine, ['cat make.log'])
+    wait_until(lambda: machine.run('! grep -s "neo[.]scripts" /proc/[0-9]*/cmdline'), timeout=60)
+
+
+def _run_tests(lab: Lab, machine: Machine, command: str) -> None:
+    lab.substitute('`make test` runs only a few tests')
+    tests = ' '.join('neo/tests/' + name for name in [*TESTS, S3_TESTS])
+    output = lab.type(machine, ["cd neo; %s JOBS=1 ARGS='%s'" % (command, tests)])
+    last_line = output.splitlines()[-1]
+    if not (last_line.startswith('SKIPPED') and 'install micromamba' in last_line):
+        raise Failure('the last line does not say how to get the tests of S3: ' + last_line)
+    if any(test.partition('::')[0].rpartition('/')[2] in last_line for test in TESTS):
+        raise Failure('the set-up has missed something: ' + last_line)
