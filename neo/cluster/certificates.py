@@ -1,12 +1,13 @@
 """When a certificate is due for renewal, and how the status says so of an application."""
 import re
-import time
+from datetime import datetime, timezone
 
 from ..protocol.limits import EXPIRY_NOTICE, EXPIRY_NOTICE_SHARE
 from ..protocol.types import Certificate
 
 WARNING = re.compile(r'the application certificate "([^"]*)" ')
 SEPARATORS = re.compile(r'[;:"]')       # conditions and alerts are split at these
+LAST_DATE = 253402300799                # the end of 9999: a peer may report a later expiry
 
 
 def is_due(start: int, end: int, now: float) -> bool:
@@ -17,7 +18,7 @@ def is_due(start: int, end: int, now: float) -> bool:
 def expiry_date(start: int, end: int) -> str:
     is_short_lived = end - start < EXPIRY_NOTICE
     pattern = '%Y-%m-%d %H:%M UTC' if is_short_lived else '%Y-%m-%d'
-    return time.strftime(pattern, time.gmtime(end))
+    return datetime.fromtimestamp(min(end, LAST_DATE), timezone.utc).strftime(pattern)
 
 
 def application_warning(certificate: Certificate, process: str, now: float) -> str:
