@@ -1,0 +1,190 @@
+"""The safety rules of `neoctl deploy`, on described clusters and in temporary directories."""
+import getpass
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ...protocol.types import ClusterState
+from ...scripts import neoctl
+from ...scripts.conf_syntax import UsageError
+from ...scripts.setup import configuration, programs, restarts
+from ...scripts.setup.bundle import Bundle, read_bundle
+from ...scripts.setup.changes import Changes
+from ...scripts.setup.contents import CURRENT, RELEASES
+from ...scripts.setup.release import PACKAGE, Release
+from ..cluster.test_health import described
+
+HOST = '192.0.2.1'              # nothing connects to it
+
+
+# -- when a machine may stop ----------------------------------------------------------------------
+def nodes(description: Any, ids: str) -> Any:
+    return [node for node in description.nodes if node.id in ids.split()]
+
+
+def test_an_accepted_pause_covers_only_its_own_reason() -> None:
+    cluster = described(rows='S1,S2,S3', replicas=0, down='M2 M3')
+    assert restarts.obstacle(cluster, nodes(cluster, 'S1'), True) is None
+    assert 'only running master' in str(restarts.obstacle(cluster, nodes(cluster, 'M1 S1'), True))
+
+
+def test_one_node_of_each_kind_must_be_back() -> None:
+    def absent(own: str, **state: Any) -> str | None:
+        return restarts.absent(described(**state), lambda found: nodes(found, own))
+
+    assert absent('M2 S2') is None
+    assert absent('M2 S2', down='S2') == 'S2 has not rejoined the cluster'
+    assert absent('M2 S2', down='M2') == 'M2 has not rejoined the cluster'
+    assert absent('M2 S2 S3', down='S2') is None        # S3 has the new disk
+
+
+def test_a_restart_is_not_over_until_the_cluster_serves() -> None:
+    waiting = described(state=ClusterState.RECOVERING, reason='waiting for S3')
+    assert 'waiting for S3' in str(restarts.missing(waiting, []))
+    assert restarts.missing(None, []) == 'no admin node answers'
+
+
+# -- what restarts --------------------------------------------------------------------------------
+def test_what_restarts_a_node(tmp_path: Path) -> None:
+    secret = tmp_path / 'secret'
+    secret.write_text('0123456789abcdef' * 2)
+    (tmp_path / 'neo.conf').write_text(
+        '[DEFAULT]\ncluster = main\nmasters = 127.0.0.1:1\nsecret-file = %s\n'
+        '[master]\nbind = 127.0.0.1:1\n[admin]\nbind = 127.0.0.1:2\n' % secret)
+
+    def reason(kind: str, path: str, content: bytes) -> str | None:
+        options = configuration.options_of(kind, str(tmp_path))
+        started = restarts.fingerprint('build', ['unit'], options, lambda name: b'')
+        return restarts.reason(started, restarts.fingerprint(
+            'build', ['unit'], options, lambda name: content if name == path else b''))
+
+    assert reason('master', str(secret), b'another') == 'new settings'
+    assert reason('admin', '/etc/neo/aws.conf', b'[default]') == 'new settings'
+    assert reason('master', '/etc/neo/aws.conf', b'[default]') is None
+    assert reason('master', 'unit', b'Nice=5') == 'new service files'
+    assert reason('master', 'unit', b'# a comment\n\n') is None
+
+
+def test_a_node_restarts_if_its_start_was_not_recorded() -> None:
+    assert restarts.reason(None, restarts.fingerprint('build', [], None, lambda name: b''))
+
+
+# -- files ----------------------------------------------------------------------------------------
+@pytest.fixture
+def bundle(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bundle:
+    monkeypatch.chdir(tmp_path)
+    assert neoctl.main(['init', HOST]) == 0
+    return read_bundle('neo-cluster/%s.tar' % HOST)
+
+
+def test_a_machine_refuses_an_earlier_bundle(bundle: Bundle) -> None:
+    assert neoctl.main(['init', '--renew']) == 0
+    Changes('record', read_bundle('neo-cluster/%s.tar' % HOST)).apply(dry_run=False)
+    with pytest.raises(UsageError, match='already has a later bundle'):
+        Changes('record', bundle)
+
+
+@pytest.mark.parametrize('line, mode', [
+    ('database = neo:password@neo', 0o600), ('alert-command = notify --token 1', 0o600),
+    ('database = neo@neo', 0o644), ('# alert-command = notify', 0o644)])
+def test_a_configuration_with_secrets_is_private(line: str, mode: int) -> None:
+    assert configuration._access('[DEFAULT]\n%s\n' % line)[0] == mode
+
+
+@pytest.mark.parametrize('before, wanted, after', [(0o640, 0o644, 0o640), (0o644, 0o600, 0o600)],
+                         ids=['stays private', 'gets a secret'])
+def test_the_mode_of_local_conf(bundle: Bundle, before: int, wanted: int, after: int) -> None:
+    path, changes = Path('local.conf'), Changes('record', bundle)
+    path.touch()
+    path.chmod(before)
+    changes.write(str(path), b'new', wanted, getpass.getuser())
+    changes.apply(dry_run=False)
+    assert (path.read_bytes(), path.stat().st_mode & 0o777) == (b'new', after)
+
+
+def test_an_edited_file_is_not_removed(bundle: Bundle) -> None:
+    first = Changes('record', bundle)
+    first.file('aws.conf', b'from the site', user=getpass.getuser())
+    first.apply(dry_run=False)
+    Path('aws.conf').write_bytes(b'mine')
+    second = Changes('record', bundle)
+    second.remove('aws.conf')
+    second.apply(dry_run=False)
+    assert Path('aws.conf').read_bytes() == b'mine'
+
+
+def test_a_missing_data_directory_is_not_created_again(bundle: Bundle, tmp_path: Path) -> None:
+    data, first = str(tmp_path / 'data'), Changes('record', bundle)
+    first.disk(data, getpass.getuser(), 0o700)
+    first.apply(dry_run=False)
+    os.rmdir(data)
+    with pytest.raises(UsageError, match='has disappeared: mount its disk'):
+        Changes('record', bundle).disk(data, getpass.getuser(), 0o700)
+
+
+# -- the links to releases ------------------------------------------------------------------------
+def environment(directory: str, version: str) -> str:
+    """Create the smallest virtual environment that has a release."""
+    packages = 'lib/python%d.%d/site-packages/' % sys.version_info[:2]
+    python = Path(sys.executable).resolve()
+    files = {'pyvenv.cfg': 'home = %s\ninclude-system-site-packages = false\n' % python.parent,
+             packages + 'neo/__init__.py': '__version__ = %r\n' % version,
+             packages + 'neo_zodb-0.dist-info/METADATA': 'Name: neo-zodb\nVersion: 0\n'}
+    for name, text in files.items():
+        Path(directory, name).parent.mkdir(parents=True, exist_ok=True)
+        Path(directory, name).write_text(text)
+    Path(directory, 'bin').mkdir()
+    Path(directory, 'bin/python').symlink_to(python)
+    return directory
+
+
+def switch(version: str, constraints: str = '') -> programs.Programs:
+    wanted = programs.Programs(Release(version, version, b'', constraints), (), False)
+    environment(wanted.directory, version)
+    wanted.switch()
+    return wanted
+
+
+def version_in(link: str) -> str | None:
+    found = programs.inspect(link)
+    return found and found.version
+
+
+def undo_unconfirmed_switches() -> None:
+    environment(CURRENT, '2.2')         # a directory, as tools/install makes it
+    switch('2.3')
+    assert '2.2' in switch('2.3.1').versions()
+    assert version_in(CURRENT) == '2.3.1'
+    programs.undo_switch()
+    assert version_in(CURRENT) == '2.2' and not os.path.lexists(programs.FALLBACK)
+
+
+def keep_the_previous_release() -> None:
+    environment(CURRENT, '2.2')
+    for constraints in 'ZODB==6.0', 'ZODB==6.1':
+        latest = switch('2.3', constraints)
+        programs.confirm_switch()
+    programs.undo_switch()
+    assert os.path.realpath(CURRENT) == latest.directory
+    latest._remove_unused()
+    assert (version_in(CURRENT), version_in(programs.PREVIOUS)) == ('2.3', '2.2')
+    assert len([*Path(RELEASES).glob('2.*')]) == 2
+
+
+@pytest.mark.parametrize('scenario', [undo_unconfirmed_switches, keep_the_previous_release])
+def test_switches(scenario: Any) -> None:
+    """Run a scenario in a mount namespace, where the directories for programs are empty."""
+    hidden = os.path.dirname(CURRENT), programs.LINKS
+    needed = Path(sys.executable), Path(sys.executable).resolve(), PACKAGE
+    if any(path.is_relative_to(directory) for path in needed for directory in hidden):
+        pytest.skip('Python or NEO is in %s or %s' % hidden)
+    confined = ['unshare', '--map-root-user', '--mount', 'sh', '-c',
+                'mount -t tmpfs none %s && mount -t tmpfs none %s && exec "$@"' % hidden, 'sh']
+    if subprocess.run([*confined, 'true'], capture_output=True).returncode:
+        pytest.skip('mount namespaces are not available')
+    code = 'from %s import %s as scenario; scenario()' % (__name__, scenario.__name__)
+    subprocess.run([*confined, sys.executable, '-c', code], cwd=PACKAGE.parent, check=True)
