@@ -1,4 +1,5 @@
 """Plans a machine's neo.conf and local.conf, and reads the options that its nodes will have."""
+import os
 import re
 from pathlib import Path
 from typing import Any
@@ -30,7 +31,7 @@ def _parsed(path: str, text: str) -> Sections:
 
 def _access(text: str) -> tuple[int, str]:
     """Return the mode and the owner of a file: other users may read it unless it has secrets."""
-    has_secrets = re.search(r'(?im)^(alert[-_]command\b|database\s*[=:].*:.*@)', text)
+    has_secrets = re.search(r'(?im)^(alert[-_]command\b|database\s*[=:]\s*.*:.*@)', text)
     return (0o600, checks.USER) if has_secrets else (0o644, 'root')
 
 
@@ -54,6 +55,8 @@ class Configuration:
         text = bundle.files[NEO_CONF].decode()
         if checks.uses_ipv6(bundle.layout):
             text = re.sub('(?m)(?<=^bind = )' + re.escape(EVERYWHERE), '[::]', text)
+        if moves_edits and os.path.islink(NEO_CONF):
+            raise UsageError('%s is a link: replace it by a copy of its target' % NEO_CONF)
         present = _read(LOCAL_CONF)
         local = settings.LOCAL if present is None else present
         if moves_edits and changes.is_edited(NEO_CONF):

@@ -296,7 +296,7 @@ class Machine:
     def obstacle(self, pause: str | None) -> str | None:
         """Return why the nodes cannot stop now, or None.  The operator has accepted the `pause`."""
         self._away = None
-        if not self.restarted:
+        if not self._starting:
             return None
         description = self._peers.describe()
         if description is None or not restarts.serves(description):
@@ -332,25 +332,30 @@ class Machine:
                 raise
             print('restoring the previous state', flush=True)
             try:
-                self._roll_back(restore_files)
+                self._roll_back(restore_files, pause)
             except (UsageError, OSError) as second:
                 raise UsageError('%s. Restoring the previous state failed too: %s'
                                  % (error, second))
             raise UsageError('%s. The machine is back in its previous state' % error)
-        if self._mode.has_programs:
-            programs.confirm_switch()
+        programs.confirm_switch()
         self.changes.record['started'].update(
             {name: self._fingerprints[name] for name in self._starting})
         self.changes.save()
         return None
 
-    def _roll_back(self, restore_files: Callable[[], None]) -> None:
+    def _roll_back(self, restore_files: Callable[[], None], pause: str | None) -> None:
         if not self._has_stopped:
             restore_files()
             self._manager.reload()
             return
+        found = self._peers.describe()          # another machine may have failed meanwhile
+        if found is not None and restarts.serves(found):
+            nodes = self._members(self._starting, found)
+            if why := restarts.obstacle(found, nodes, pause is not None):
+                raise UsageError('the nodes cannot be stopped again, because ' + why)
         self._manager.stop(self._starting)
-        programs.undo_switch()
+        if self._options.keys() <= {*self._starting}:
+            programs.undo_switch()
         restore_files()
         self._manager.reload()
         known = [*read_json(RECORD)['nodes'], *self._manager.further_storages(), *self.restarted]

@@ -50,6 +50,7 @@ class Peers:
 
     def greets(self, address: Address) -> bool:
         """Return whether a node answers there, and both sides accept the other's certificate."""
+        self.refusals.pop(address, None)
         session = self.certificates.session(address[0])
         try:
             with socket.create_connection(address, TIMEOUT) as connection:

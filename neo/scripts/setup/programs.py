@@ -75,8 +75,10 @@ class Programs:
             recipe = release.digest, release.constraints, extras, self._additions, sys.version
             self.directory = '%s/%s-%s' % (RELEASES, release.version,
                                            sha256(repr(recipe).encode()).hexdigest()[:8])
-            self.is_built = Path(self.directory, COMPLETE).exists() and bool(
-                inspect(self.directory))
+            if current and current.directory == self.directory:         # changed by hand
+                self.directory += '-again'
+            built = inspect(self.directory) if Path(self.directory, COMPLETE).exists() else None
+            self.is_built = built is not None and built.has(release, extras)
         self.is_current = current is not None and current.directory == self.directory
         self._may_downgrade = may_downgrade
 

@@ -118,7 +118,9 @@ def _change_settings(operator: Operator) -> None:
     operator.refuses('neoctl deploy --dir other', 'belongs to another cluster named main')
 
     operator['db1'].run('sed -i "/^.admin.$/a alert-command = echo mine@" /etc/neo/neo.conf')
+    operator.admin.write('neo-cluster/settings/password', 'secret')
     operator.restarts('neoctl init --renew && neoctl deploy', {'db1 admin'})
+    expect(operator['db2'].run('stat -c %U%a /etc/neo/password') == 'neo600\n', 'it is public')
     expect(operator['db1'].run('stat -c %a /etc/neo/local.conf') == '600\n', 'a secret is public')
     operator['db1'].run('grep mine@ /etc/neo/local.conf && ! grep mine@ /etc/neo/neo.conf')
 
@@ -194,7 +196,9 @@ def growth(lab: Lab) -> None:
     operator.sees(CTL + 'print summary', 'any 1 storage, any 1 machine')
 
     # Nodes that were dropped are started again, and stay out.
-    operator.type(CTL + 'set replicas 0', CTL + 'drop S2', CTL + 'drop M2')
+    operator.type(CTL + 'set replicas 0', CTL + 'drop S2')
+    operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl drop M2`')
+    operator.type(CTL + 'drop M2')
     db2.run('supervisorctl stop neo:*')
     expect('added' not in operator.type('neoctl deploy'), 'a dropped node has joined')
     output = operator.type('neoctl init --remove db2 --master', 'neoctl deploy -y')

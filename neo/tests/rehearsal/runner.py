@@ -55,7 +55,8 @@ def main() -> int:
         parser.error('there is no part %s: choose from %s' % (min(unknown), ', '.join(PARTS)))
     if os.geteuid():
         parser.error('namespaces and debootstrap need root')
-    results, substitutions, used = [], [], set()
+    results, substitutions = [], []
+    used: set[tuple[str, str, int]] = set()
     for part in options.parts or ALL:
         print('==== %s' % part, flush=True)
         began = time.monotonic()
