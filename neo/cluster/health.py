@@ -13,7 +13,10 @@ from .quorum import agree, half, majority
 from .summary import Data, Security, drained, has_room, may_lose, security, summary
 
 RESTORING = 'a restore has not finished: keep the applications stopped'
-MIGRATING = 'a migration has not finished: keep the applications stopped'
+UNFINISHED = 'a migration has not finished'
+MIGRATING = UNFINISHED + ': keep the applications stopped'
+MIGRATION_IN_USE = ('a migration did not finish, and applications have committed since, so data may'
+                    ' be missing: this warning ends with the next backup')
 BACKUP_CHECK, MIGRATION = 'backup check', 'migration'       # jobs
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
@@ -168,12 +171,16 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if is_restoring(description):
         result.append('If `neobackup --restore` or `neomigrate` is no longer running, repeat it. To'
                       ' abandon the restore, run `neoctl truncate 0x0`.')
-    if MIGRATION in found['jobs']:
+    migration = found['jobs'].get(MIGRATION)
+    if migration == MIGRATION_IN_USE:
+        result.append('Keep the source of the migration, and check that the applications have its'
+                      ' latest changes. Then run `neobackup`.')
+    elif migration == MIGRATING:
         result.append('If `neomigrate` is no longer running, repeat it. To abandon the migration'
                       ' and delete all data of the cluster, run `neoctl truncate 0x0`.')
     if BACKUP_CHECK in found['jobs']:
-        result.append('Run `neobackup --check` with the cluster again, and follow its advice until'
-                      ' it passes.')
+        result.append('Run `neobackup --check` with the cluster again for each directory that'
+                      ' failed, and follow its advice until it passes.')
     if _lacks_backup(found):
         result.append('Make a backup with `neobackup`, once no migration or restore is running.'
                       if _why_obsolete(description) else

@@ -7,18 +7,20 @@ from ..cluster.formatting import printable
 from ..cluster.ids import tid_text, time_of, utc
 from ..cluster.node import Node, Peer, Refused, handles, refused
 from ..cluster.timelines import is_removed
-from ..protocol.limits import CLOCK_TOLERANCE, FOLLOWER_LAG
+from ..protocol.limits import CLOCK_TOLERANCE, FOLLOWER_LAG, MAX_NAME
 from ..protocol.packets import BackupKept, KeepBackup, ReportBackup, ReportBackupCheck
 from ..protocol.types import MAX_TID, Backup, BackupAge, ClusterState, ErrorCode, NodeKind
 from .imports import Imports, TimelineNote, answer_when_durable
 from .members import Members
-from .notes import Notes
+from .notes import Notes, Record
 from .tables import Tables
 
 if TYPE_CHECKING:
     from .node import Master
 
 TIMELINE, FAILED_CHECK = 'backup timeline', 'failed backup check'       # notes
+MAX_FAILURES = 8                # directories; their descriptions have to fit in one Text
+FAILURE_LIFETIME = 30 * 86400   # seconds; several weekly checks, so only a retired directory ends
 
 
 class Backups:
@@ -50,7 +52,7 @@ class Backups:
             return self._timeline.remaining() < tid
         return bool(is_removed(self._tables.cuts, tid))
 
-    def importing(self, first: int, last: int) -> None:
+    def importing(self, previous: int, first: int, last: int) -> None:
         """Record an import of these tids, unless a standby merely keeps up with its upstream."""
         if self._tables.in_force.follows:
             self._imports.end_migration()       # the upstream cluster completes the data
@@ -59,19 +61,27 @@ class Backups:
             tolerance = 0 if backup and not backup.tid else FOLLOWER_LAG
             if time_of(first) >= covered - tolerance:
                 return
-        self._imports.last.put(last)
+        self._imports.record(previous, last)
 
     def checked(self, directory: str, passed: bool) -> None:
-        if passed:
-            self._notes.put(FAILED_CHECK)
-        else:
-            self._notes.put(FAILED_CHECK, int(self._node.now), texts=(directory,))
+        failures = [(texts, numbers) for texts, numbers in self._failures()
+                    if texts != (directory,)]
+        if not passed:
+            failures.append(((directory,), (int(self._node.now),)))
+        self._notes.put_records(FAILED_CHECK, failures[-MAX_FAILURES:])
+
+    def _failures(self) -> list[Record]:
+        """Return the directory and time of recent failures, oldest first.  An earlier primary's
+        clock may have been ahead, but a time in the far future is invalid."""
+        return [(texts, times) for texts, times in self._notes.records(FAILED_CHECK, 1, 1)
+                if abs(self._node.now - times[0]) < FAILURE_LIFETIME][-MAX_FAILURES:]
 
     def failed_check(self) -> str:
-        """Return a description of the last check if it has failed, otherwise ''."""
-        for (directory,), (time,) in self._notes.records(FAILED_CHECK, 1, 1):
-            return 'the check of the backup in %s failed at %s' % (printable(directory), utc(time))
-        return ''
+        """Return a description of the directories whose last check has failed, or ''."""
+        return ', and '.join(
+            'the check of the backup in %s failed at %s' % (
+                printable(directory)[-MAX_NAME:], utc(time))
+            for (directory,), (time,) in self._failures())
 
     def learn(self, backup: Backup) -> None:
         """Record a backup, unless it is dated in the future: it would hide all later ones."""
@@ -97,6 +107,8 @@ class Backups:
         self.learn(backup)
         if self.last == backup and is_removed(self._tables.cuts, backup.tid):
             self._timeline.put(backup.tid)
+        if self._imports.has_commits_after_migration(backup.tid):
+            self._imports.end_migration()       # it can no longer be resumed
         self._writing = True
         Gathering(self._node, {peer: KeepBackup(self.last or backup)
                                for peer in self._members.obedient()

@@ -12,7 +12,7 @@ from .tables import Tables
 if TYPE_CHECKING:
     from .node import Master
 
-IMPORTED, MIGRATION = 'imported', 'migration'       # notes
+IMPORTED, MIGRATION, BEFORE_COMMITS = 'imported', 'migration', 'imported before commits'    # notes
 
 
 class TimelineNote:
@@ -28,17 +28,23 @@ class TimelineNote:
     def clear(self) -> None:
         self._notes.put(self._name)
 
+    def _read(self) -> tuple[str, int]:
+        """Return the timeline and the tid, which is 0 if the note is missing or invalid."""
+        for (history,), (tid,) in self._notes.records(self._name, 1, 1):
+            if tid <= MAX_TID:
+                return history, tid
+        return '', 0
+
     def written(self) -> int:
         """Return the tid as it was written, or 0."""
-        return next(iter(self._notes.get(self._name)), 0)
+        return self._read()[1]
 
     def remaining(self) -> int:
         """Return the tid, or the lower one to which the cluster was truncated since."""
         cuts = self._tables.cuts
-        for (history,), (tid,) in self._notes.records(self._name, 1, 1):
-            former = next((cut.former for cut in cuts if cut.former.hex() == history), None)
-            return min([tid, *[cut.tid for cut in since(cuts, former)]])
-        return 0
+        history, tid = self._read()
+        former = next((cut.former for cut in cuts if cut.former.hex() == history), None)
+        return min([tid, *[cut.tid for cut in since(cuts, former)]])
 
 
 class Imports:
@@ -46,16 +52,32 @@ class Imports:
     def __init__(self, notes: Notes, tables: Tables) -> None:
         self.last = TimelineNote(IMPORTED, notes, tables)
         self._migration = TimelineNote(MIGRATION, notes, tables)
+        self._before_commits = TimelineNote(BEFORE_COMMITS, notes, tables)
 
     def begin_migration(self) -> None:
         self._migration.put(MAX_TID)
+        self._before_commits.clear()
 
     def end_migration(self) -> None:
         self._migration.clear()
+        self._before_commits.clear()
+
+    def record(self, previous: int, last: int) -> None:
+        """Record an import up to `last`.  It must not hide ordinary commits up to `previous`."""
+        if self.has_commits_after_migration(previous):
+            self._before_commits.put(self._end_of_migrated())
+        self.last.put(last)
 
     def has_unfinished_migration(self) -> bool:
         """Return whether the cluster still has transactions of a migration that has not ended."""
         return bool(self._migration.remaining() and self.last.remaining())
+
+    def has_commits_after_migration(self, last_tid: int) -> bool:
+        """Return whether ordinary commits, up to `last_tid`, follow an unfinished migration."""
+        return self.has_unfinished_migration() and last_tid > self._end_of_migrated()
+
+    def _end_of_migrated(self) -> int:
+        return self._before_commits.remaining() or self.last.remaining()
 
 
 def answer_when_durable(master: 'Master', peer: Peer, request_id: int, answer: object) -> None:

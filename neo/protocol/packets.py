@@ -1116,7 +1116,8 @@ class BackupKept:
 @request(code=376, route='client -> master', since=4)
 class ReportBackupCheck:
     """Report the result of `neobackup --check`.  A failure is a problem of the cluster until a
-    check has passed.  Read-only clients may send this.  Answered once storages have recorded it."""
+    check of that directory has passed, or for 30 days.  Read-only clients may send this.  Answered
+    once storages have recorded it."""
     directory: Label
     passed: Bool
 

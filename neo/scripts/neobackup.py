@@ -66,13 +66,12 @@ class Command:
         self._source: Source | None = None
 
     def run(self, job: str) -> int:
-        path, key = self.options.directory, self.options.encryption_key
-        directory = Directory(path, None if key is None else key_for(path, key))
+        if job == COMPARE:
+            return self.check_with_cluster()
+        directory = self.directory()
         if job == 'a backup' and not self.options.dry_run:
             with writing(directory.path), directory.writing():
                 return self.back_up(directory)
-        if job == COMPARE:
-            return self.check_with_cluster(directory)
         with self.reading(directory):
             if job in ('--list', '--check'):
                 return self.show(directory)
@@ -83,6 +82,10 @@ class Command:
             with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
                 restore = self.restore_object if job == '--object' else self.restore
                 return restore(directory, branch, point, spool)
+
+    def directory(self) -> Directory:
+        path, key = self.options.directory, self.options.encryption_key
+        return Directory(path, None if key is None else key_for(path, key))
 
     @contextmanager
     def reading(self, directory: Directory) -> Iterator[None]:
@@ -194,8 +197,10 @@ class Command:
             print('nothing is damaged in %s' % count(len(directory.intact), 'file'))
         return 1 if problems else 0
 
-    def check_with_cluster(self, directory: Directory) -> int:
+    def check_with_cluster(self) -> int:
+        directory = Directory(self.options.directory)       # to report an unusable key file
         try:
+            directory = self.directory()
             with self.reading(directory):
                 status = self.compare(directory)
         except (ClusterUnavailable, ClusterRefused):

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from ...cluster import balance
 from ...cluster.context import Gathering
 from ...cluster.formatting import rows_text
-from ...cluster.health import BACKUP_CHECK, MIGRATING, MIGRATION
+from ...cluster.health import BACKUP_CHECK, MIGRATING, MIGRATION, MIGRATION_IN_USE, UNFINISHED
 from ...cluster.ids import node_order
 from ...cluster.moves import moves_text
 from ...cluster.node import Node, Peer, Refused, handles, refused
@@ -81,15 +81,23 @@ def describe_ids(master: 'Master', peer: Peer, packet: DescribeIds, request_id: 
         serving.standby.lag() if serving else None,
         tuple(filter(None, [part.status() for part in serving.policies])) if serving else (),
         serving.switching.status() if serving else None,
-        protocols=master.members.protocols(), jobs=job_problems(master.backups, master.imports)))
+        protocols=master.members.protocols(),
+        jobs=job_problems(master.backups, master.imports,
+                          serving.transactions.last_told if serving else None)))
 
 
-def job_problems(backups: Backups, imports: Imports) -> tuple[JobProblem, ...]:
+def job_problems(backups: Backups, imports: Imports,
+                 last_tid: int | None) -> tuple[JobProblem, ...]:
+    """`last_tid` is None while it is unknown, and with it whether applications have committed."""
     found = []
     if failure := backups.failed_check():
         found.append(JobProblem(BACKUP_CHECK, failure))
     if imports.has_unfinished_migration():
-        found.append(JobProblem(MIGRATION, MIGRATING))
+        if last_tid is None:
+            text = UNFINISHED
+        else:
+            text = MIGRATION_IN_USE if imports.has_commits_after_migration(last_tid) else MIGRATING
+        found.append(JobProblem(MIGRATION, text))
     return tuple(found)
 
 

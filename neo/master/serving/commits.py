@@ -100,6 +100,7 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
         outdating.do_without(master, master.members, tables, packet, missing)
         transactions.park(peer, packet, request_id)
         return
+    previous = transactions.last
     try:
         transaction = transactions.finish(
             ttid, packet.oids, packet.imposed, storages, peer, request_id,
@@ -110,7 +111,7 @@ def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> Non
     serving.oids.seen(highest)
     first, last = transaction.changes[0][0], transaction.tid
     if packet.imposed:
-        master.backups.importing(first, last)       # the Lock makes its note durable
+        master.backups.importing(previous, first, last)     # the Lock makes its note durable
     if serving.collecting.watches:
         serving.collecting.committing(peer, packet, last)
     if table.out_of_date:

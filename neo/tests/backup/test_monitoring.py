@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 import ZODB
+from ZODB.Connection import TransactionMetaData
+from ZODB.utils import p64
 
 from neo.admin import alerts, prometheus
 from neo.cluster import health
@@ -107,6 +109,30 @@ def test_a_migration_is_reported_until_it_ends_and_then_needs_a_backup(watched: 
     assert not problems(cluster)
 
 
+def test_commits_after_an_unfinished_migration_are_never_to_be_truncated(tmp_path: Path) -> None:
+    with Cluster(admin=True) as cluster:
+        site = Site(cluster, tmp_path)
+        with subprocess.Popen([*neomigrate(file_storage(tmp_path), cluster), '--follow']) as copy:
+            try:
+                wait_for(lambda: cluster.describe().last_tid, 'something is copied')
+            finally:
+                copy.kill()
+        site.back_up()
+        assert problems(cluster) == {health.MIGRATION: health.MIGRATING}
+        assert 'truncate' in str(health.advice(described(cluster)))
+        tid = site.commit({1: b'an order'})
+        assert problems(cluster) == {health.MIGRATION: health.MIGRATION_IN_USE}
+        transaction = TransactionMetaData()             # a later import does not hide the commit
+        site.storage.tpc_begin(transaction, p64(tid + 1))
+        site.storage.restore(p64(1), p64(tid + 1), b'imported', '', None, transaction)
+        site.storage.tpc_vote(transaction)
+        site.storage.tpc_finish(transaction)
+        assert problems(cluster)[health.MIGRATION] == health.MIGRATION_IN_USE
+        assert 'truncate' not in str(health.advice(described(cluster)))
+        site.back_up()
+        assert not problems(cluster)
+
+
 def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     site, cluster = watched, watched.cluster
     check = '--check', site.folder, *address(cluster)
@@ -135,4 +161,8 @@ def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     succeeds(*check)
     assert not problems(cluster)
     fails('--check', site.directory / 'not mounted', *address(cluster))
-    assert 'not mounted' in problems(cluster)[health.BACKUP_CHECK]
+    fails(*check, '--encryption-key', site.directory / 'missing.key')
+    assert str(site.folder) + ' failed' in problems(cluster)[health.BACKUP_CHECK]
+    succeeds(*check)
+    text = problems(cluster)[health.BACKUP_CHECK]
+    assert 'not mounted' in text and str(site.folder) + ' failed' not in text
