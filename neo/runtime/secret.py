@@ -201,8 +201,7 @@ class Session:
                 self.fault = 'the other side has a different secret'
                 own = self._known[self._own][0]
                 if self._calls and normalized(own) != own:
-                    self.fault += ('; if it runs NEO 2.2, save the secret file here as UTF-8'
-                                   ' without a byte order mark')
+                    self.fault += '; save the secret file here as UTF-8 without a byte order mark'
                 return b'', reply
             self.fault = 'the other side has a different secret%s' % (name and ' as ' + name)
             return b'', reply + bytes([UNKNOWN]) + bytes(PROOF)

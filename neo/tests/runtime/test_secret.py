@@ -154,3 +154,10 @@ def test_a_connection_gets_one_attempt(tmp_path: Path) -> None:
     assert other.fault == 'the other side has a different secret'
     assert other.open(proof) == (b'', b'') and other.role is None
     assert one.open(bytes([255]) + bytes(PROOF)) == (b'', b'')      # a refusal is not answered
+
+
+def test_a_mark_and_a_stray_blank_are_explained_for_any_release(tmp_path: Path) -> None:
+    one, other = session(tmp_path, '\ufeff ' + SECRET, True), session(tmp_path, SECRET, False)
+    assert talk(one, other) == (b'', b'')
+    assert one.fault == ('the other side has a different secret; save the secret file here as'
+                         ' UTF-8 without a byte order mark')
