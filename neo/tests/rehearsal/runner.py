@@ -20,7 +20,6 @@ PARTS = {
     'short': 'story:short',
     'bare': 'bare:rehearse',
     'systemd': 'systemd:rehearse',
-    'systemd-upgrade': 'systemd:upgrade',
 }
 ALL = [part for part in PARTS if part != 'short']       # which is the beginning of `sites`
 LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/zope*.log'

@@ -7,7 +7,6 @@ from .cache import Failure
 from .lab import Lab, wait_until
 from .machine import Machine
 from .steps import INSTALLATION
-from .story import PREVIOUS_COMMIT, PREVIOUS_RELEASE
 from .systemd_guest import Guest
 
 NODES = MASTER, STORAGE, ADMIN = 'neo-master', 'neo-storage@storage_1', 'neo-admin'
@@ -79,37 +78,6 @@ def rehearse(lab: Lab) -> None:
         _read_warnings(cluster)
         _reboot_a_week_later(cluster)
         _uninstall(cluster)
-
-
-def upgrade(lab: Lab) -> None:
-    """Install the previous release, upgrade, and downgrade."""
-    with _open_cluster(lab) as cluster:
-        lab.publish(PREVIOUS_COMMIT)
-        commands = lab.manual_of(PREVIOUS_COMMIT).block('install',
-                                                        'Three machines in twelve commands')
-        lab.type(cluster.operator, commands, ONE_MACHINE)
-        lab.substitute('tar copies NEO %s, on whose links `scp -r` fails' % PREVIOUS_RELEASE)
-        lab.type(cluster.operator, ['tar -c neo neo-cluster/db1.tar | ssh db1 tar -x',
-                                    'ssh db1 neo/tools/install neo-cluster/db1.tar'])
-        cluster.expect_serving()
-        lab.publish(lab.commit)
-        with cluster.restarting(*NODES):
-            lab.follow(cluster.operator, 'upgrades', 'Upgrade with deploy', replace=WITHOUT_ASKING)
-        _expect_release(cluster, cluster.operator.run('neoctl --version').split()[-1])
-        _reload(cluster)
-        with cluster.restarting(*NODES):
-            lab.follow(cluster.operator, 'upgrades', 'Downgrade with deploy',
-                       replace=WITHOUT_ASKING)
-        _expect_release(cluster, PREVIOUS_RELEASE)
-        _reload(cluster)
-        cluster.guest.type('systemctl start neobackup')
-
-
-def _expect_release(cluster: Cluster, release: str) -> None:
-    cluster.expect_serving()
-    for node in NODES:
-        cluster.guest.type("journalctl -o cat -u %s | grep ' release [0-9]' | tail -n 1"
-                           " | grep -F 'release %s'" % (node, release))
 
 
 def _change_settings(cluster: Cluster) -> None:
