@@ -28,6 +28,7 @@ TESTS = ['engine/test_mysql.py::test_the_driver_is_named_with_its_own_version',
          'process/test_page.py::test_names_are_text',
          'process/test_install.py::test_units']
 S3_TESTS = 'client/test_pins.py'
+SETUP_TIMEOUT = 3600.0          # seconds: it downloads, unpacks and compiles a lot
 
 
 def rehearse(lab: Lab) -> None:
@@ -66,7 +67,9 @@ def _run_cluster(lab: Lab, machine: Machine, command: str) -> None:
 def _run_tests(lab: Lab, machine: Machine, command: str) -> None:
     lab.substitute('`make test` runs only a few tests')
     tests = ' '.join('neo/tests/' + name for name in [*TESTS, S3_TESTS])
-    output = lab.type(machine, ["cd neo; %s JOBS=1 ARGS='%s'" % (command, tests)])
+    lab.say('%s# %s' % (machine.name, command))
+    output = machine.run("cd neo; %s JOBS=1 ARGS='%s'" % (command, tests), SETUP_TIMEOUT)
+    print(output, flush=True)
     last_line = output.splitlines()[-1]
     if not (last_line.startswith('SKIPPED') and 'install micromamba' in last_line):
         raise Failure('the last line does not say how to get the tests of S3: ' + last_line)
