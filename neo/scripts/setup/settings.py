@@ -88,6 +88,17 @@ class Settings(NamedTuple):
         return extras
 
 
+def _appended_sections(name: str, data: bytes) -> Sections:
+    """Parse a file to which operators append: a header may be repeated, and the last value wins."""
+    sections: Sections = {}
+    lines_before = b''          # so that an error has the right line number
+    for part in re.split(rb'(?m)^(?=\[)', data):
+        for header, values in parse_sections(name, lines_before + part).items():
+            sections.setdefault(header, {}).update(values)
+        lines_before += b'\n' * part.count(b'\n')
+    return sections
+
+
 def read_settings(layout: Layout, out: Path) -> Settings:
     """Read the settings beside a cluster's bundles; raise UsageError."""
     files = {}
@@ -103,7 +114,7 @@ def read_settings(layout: Layout, out: Path) -> Settings:
             raise UsageError('the files in %s exceed 1 MiB: move %s away'
                              % (path.parent, path.name))
     path = out / DIRECTORY / CONF
-    sections = parse_sections(str(path), files.pop(CONF, b''))
+    sections = _appended_sections(str(path), files.pop(CONF, b''))
     for header, values in sections.items():
         name, hosts = split_header(header)
         if name not in (DEFAULT, STORAGE, *SECTIONS.values()):

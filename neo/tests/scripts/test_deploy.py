@@ -83,7 +83,8 @@ def test_neo_2_2_reads_the_bundles(cluster: None, tmp_path: Path) -> None:
 def test_site_settings(cluster: None) -> None:
     (SETTINGS / 'neo.conf').write_text(
         '[storage on %s]\nreaders = 3\ndatabase = neo@neo\n[storage]\nreaders = 2\n'
-        '[admin]\nhttp = 0.0.0.0:80\nhttp-hosts = one\n  two\n' % HOSTS[1], 'utf-8-sig')
+        '[admin]\nhttp = 0.0.0.0:80\n[admin]\nhttp-hosts = one\n  two\n' % HOSTS[1],
+        'utf-8-sig')
     (SETTINGS / 'aws.conf').write_text('[default]\n')
     (SETTINGS / 'aws.conf~').touch()
     first, second = renewed(HOSTS[0]), read_bundle('%s/%s.tar' % (OUT, HOSTS[1]))
@@ -102,8 +103,9 @@ def test_site_settings(cluster: None) -> None:
     ('neo.conf', '[storage]\nreaders = many', 'settings/neo.conf: [storage_1] readers'),
     ('neo.conf', '[DEFAULT]\nhttp = 0.0.0.0:80', 'move it to [admin]'),
     ('neo.conf', '[DEFAULT]\ncluster = other', 'cannot be renamed'),
+    ('neo.conf', '[admin]\n[admin]\nnonsense', 'line 3 is not'),
     ('node.key', '', "one of NEO's own files"),
-    ('large', 'x' * (settings.MAX_SIZE + 1), 'exceed 1 MiB')], ids=range(7))
+    ('large', 'x' * (settings.MAX_SIZE + 1), 'exceed 1 MiB')], ids=range(8))
 def test_wrong_settings(cluster: None, capsys: pytest.CaptureFixture[str], name: str, content: str,
                         expected: str) -> None:
     (SETTINGS / name).write_text(content)
