@@ -32,7 +32,7 @@ isolate_aws(os.environ)
 # Each takes a minute or more.  They come first, so that at the end nobody waits for one of them.
 LONG = {'test_seeds.py', 'test_plants.py', 'test_zeo.py', 'test_neomigrate.py',
         'test_random.py', 'test_suites.py', 'test_disturbed.py', 'test_neosimple.py',
-        'test_daemons.py', 'test_restart.py', 'test_stress.py', 'test_setup.py'}
+        'test_daemons.py', 'test_restart.py', 'test_stress.py'}
 
 
 def pytest_addoption(parser):

@@ -57,7 +57,7 @@ def machines(lab: Lab) -> None:
         site.expect_ok()
         site.create(['db4'])
         site.follow('install', 'Add a machine')
-        site.expect('db4', 'neoctl print node', r'(?s)(STORAGE.*?RUNNING.*?){4}')
+        site.expect('db4', 'neoctl print node storage', r'(?s)(RUNNING.*){4}')
         site.expect_ok([*HOSTS, 'db4'])
         site.follow('install', 'Remove a machine')
         _expect_uninstalled(site, 'db4')
