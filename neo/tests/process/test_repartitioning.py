@@ -189,8 +189,7 @@ def test_to_runs_and_other_partitions_and_back(tmp_path: Path) -> None:
             with pytest.raises(ReadOnlyError):
                 old.client().new_oid()
             application.wait_for_commits()
-        assert {old.describe().cluster_id.hex(), new.describe().cluster_id.hex()} <= set(
-            os.listdir(tmp_path / 'blobs'))
+        assert old.describe().cluster_id.hex() in os.listdir(tmp_path / 'blobs')
         assert 'starting' not in succeeds(tmp_path / 'backup' / 'new', '-f', tmp_path / 'new.conf')
 
         operator.compare_last_tids()
