@@ -1,10 +1,8 @@
 """Older releases, as the history of this repository has them: their processes beside today's."""
 import os
 import subprocess
-import tarfile
 import tempfile
 from collections.abc import Sequence
-from io import BytesIO
 from pathlib import Path
 
 from ..local.process import ROOT, Child
@@ -21,6 +19,14 @@ def is_there() -> bool:
     return found.returncode == 0
 
 
+def unpack(version: int, directory: Path, *paths: str) -> None:
+    packed = subprocess.run(['git', 'archive', COMMITS[version], *paths], cwd=ROOT, check=True,
+                            capture_output=True).stdout
+    directory.mkdir(exist_ok=True)
+    # Not tarfile: newer Pythons warn without a filter, which that of Debian 12 does not have.
+    subprocess.run(['tar', '-x', '-C', directory], input=packed, check=True)
+
+
 class Releases:
     """Starts processes of a cluster: those whose names are in `upgraded` are of this release, all
     others of an older one.  As a context manager it removes what it has unpacked."""
@@ -29,10 +35,7 @@ class Releases:
         self.version = version
         self.upgraded: set[str] = set()
         self._folder = tempfile.TemporaryDirectory(prefix='neo-former-')
-        packed = subprocess.run(['git', 'archive', COMMITS[version], 'neo'], cwd=ROOT,
-                                check=True, capture_output=True).stdout
-        with tarfile.open(fileobj=BytesIO(packed)) as archive:
-            archive.extractall(self._folder.name, filter='data')
+        unpack(version, Path(self._folder.name), 'neo')
         self._former = type('Former', (Child,), {'root': Path(self._folder.name)})
 
     def __call__(self, module: str, arguments: Sequence[str], directory: str,

@@ -4,9 +4,7 @@ import os
 import re
 import shlex
 import subprocess
-import tarfile
 from importlib import resources
-from io import BytesIO
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +13,6 @@ import pytest
 from ...local.process import Process
 from ...protocol.versions import NEO_2_1
 from .. import former
-from ..forkserver import ROOT
 from ..pages import text
 from .engine import APPLICATION, DEPLOY, Engine, Load, output, parse, until
 
@@ -114,10 +111,7 @@ class ProjectOf21(Project):
 
     def __init__(self, engine: Engine) -> None:
         self.source = engine.directory / 'former'
-        packed = subprocess.run(['git', 'archive', former.COMMITS[NEO_2_1], 'neo', 'deploy'],
-                                cwd=ROOT, check=True, capture_output=True).stdout
-        with tarfile.open(fileobj=BytesIO(packed)) as archive:
-            archive.extractall(self.source, filter='data')
+        former.unpack(NEO_2_1, self.source, 'neo', 'deploy')
         self.compose, = parse((self.source / 'deploy/container/compose.yaml').read_text())
         super().__init__(engine, self.compose)
 
