@@ -12,6 +12,10 @@ from ..client_options import LOOPBACK, admins, connection_settings
 from ..option_sources import CREDENTIALS, SECRET, TLS, Setting, Settings, command_line, host_of
 from ..options import ADMIN, BIND
 
+# Seconds for a request near the time limit, once an admin node has answered.  Cutting it short
+# would blame that node, and hide what the command was waiting for.
+LAST_REQUEST = 2.0
+
 
 def settings_of(options: Namespace, *more: str) -> Settings:
     """Read the settings, only once: the file may be a pipe."""
@@ -61,18 +65,21 @@ class Admins:
         self._addresses, self._certificates = addresses, certificates
         self.until = None if timeout is None else time.monotonic() + timeout
         self._chosen: tuple[str, int] | None = None
+        self._least_timeout = .1
 
     def __call__(self, request: Any) -> Any:
         if self._chosen is None and len(self._addresses) > 1:
             self._chosen = choose(self._addresses, self._timeout(), self._certificates)
         try:
-            return ask(self._chosen or self._addresses[0], request, self._timeout(),
-                       self._certificates)
+            answer = ask(self._chosen or self._addresses[0], request, self._timeout(),
+                         self._certificates)
         except NoAnswer:
             self._chosen = None
             raise
+        self._least_timeout = LAST_REQUEST
+        return answer
 
     def _timeout(self) -> float:
         if self.until is None:
             return TIMEOUT
-        return max(.1, round(self.until - time.monotonic(), 1))
+        return max(self._least_timeout, round(self.until - time.monotonic(), 1))

@@ -76,7 +76,7 @@ def test_drop() -> None:
 
         # It takes longer than neoctl is to wait.
         name = cluster.storages[0].name
-        said, status = cluster.ctl('-t', '.5', 'drain', name)
+        said, status = cluster.ctl('-t', '2', 'drain', name)
         assert status == 1
         assert 'timed out: draining S1 (12 partitions): S3: 12 partitions out' in said
         assert 'drained    S1: waiting' in cluster.ctl('print', 'summary')[0]

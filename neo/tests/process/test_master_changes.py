@@ -74,7 +74,7 @@ def test_all_masters_are_replaced_under_load(tmp_path: Path) -> None:
                            '--state', cluster.directory / ('new%d.state' % number))
             for number, port in enumerate(ports, 1)]
         cluster.others += new
-        said, status = cluster.ctl('-t', '.3', 'add', 'master', ports[0])
+        said, status = cluster.ctl('-t', '2', 'add', 'master', ports[0])
         assert status == 1 and said.endswith('start it. Nothing was changed'), said
         for daemon in new:
             daemon.start()

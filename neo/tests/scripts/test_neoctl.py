@@ -5,7 +5,9 @@ import pytest
 
 from neo.protocol.packets import DescribeCluster, Error, Identify, KillNode
 from neo.protocol.types import ClusterState, ErrorCode
+from neo.runtime.ask import NoAnswer
 from neo.scripts import neoctl
+from neo.scripts.ctl.admin_connection import Admins
 
 from ..ctl.test_show import description
 from ..runtime.toys import Toy, running
@@ -59,8 +61,25 @@ def test_of_several_admin_nodes_one_is_asked_that_can_answer(
         assert said('.2', mute, ('127.0.0.1', 1)).count('no answer within 0.2 s') == 1
 
 
+class Busy(Admin):
+    """It describes the cluster, but never finishes a command."""
+
+    def received(self, connection, packet, request_id):
+        if type(packet) is not KillNode:
+            super().received(connection, packet, request_id)
+
+
+def test_a_request_at_the_time_limit_is_not_cut_short() -> None:
+    with running(Busy()) as (address, _, _):
+        ask = Admins([address], 30, None)
+        ask(DescribeCluster())
+        ask.until = 0
+        with pytest.raises(NoAnswer, match='within 2 s'):
+            ask(KillNode('S1'))
+
+
 @pytest.mark.parametrize('typed, status', [
-    ('print node', 0), ('watch -t .1', 0), ('kill S1', 0), ('tweak', 1),
+    ('print node', 0), ('watch -t 2', 0), ('kill S1', 0), ('tweak', 1),
     ('print summary --check', 2)])
 def test_names_and_messages_are_text(typed: str, status: int,
                                      capsys: pytest.CaptureFixture[str]) -> None:
