@@ -29,6 +29,7 @@ from ..machine import RECORD, Machine, Mode
 
 MARK = 'neo-deploy '            # begins each answer: a login may print other lines
 SILENCE = 120                   # seconds without a request or heartbeat, after which the lock ends
+RECENT = 26 * 3600              # seconds for which a backup counts, without `backup-max-age`
 
 
 def _send(**message: Any) -> None:
@@ -49,6 +50,13 @@ class _Output(io.TextIOBase):
 
 def _environment(path: str) -> Environment | None:
     return programs.inspect(CURRENT) if path == CURRENT else programs.previous()
+
+
+def lacks_backup(description: restarts.Description) -> bool:
+    """Return whether the cluster has data, but no recent backup."""
+    backup = summary.backup(description)
+    is_recent = backup and backup['tid'] and backup['age'] <= (backup['max_age'] or RECENT)
+    return bool(description.last_tid) and not is_recent
 
 
 class Agent:
@@ -89,14 +97,12 @@ class Agent:
         if found is None:
             return None
         status, reason = health.check(found)
-        backup = summary.backup(found)
         older = {entry.id for entry in found.protocols if entry.version < PRESENT}
         return {
             'text': '%s (%s: %s)' % (summary.state_of(found), health.NAMES[status], reason),
             'serves': restarts.serves(found),
             'catches_up': any(entry['state'] == 'RUNNING' for entry in summary.filling(found)),
-            'lacks_backup': bool(found.last_tid) and not (
-                backup and backup['tid'] and not backup['too_old']),
+            'lacks_backup': lacks_backup(found),
             'primary': [host for host in self._bundle.layout.hosts
                         if found.primary in [node.id for node in restarts.nodes_of(found, host)]],
             'older': ['%s (%s)' % (node.name, node.id) if node.name else node.id

@@ -36,6 +36,7 @@ class Unreachable(UsageError):
 
 def explain(host: str, errors: str) -> str:
     """Turn what ssh, sudo or the agent wrote to stderr into one line."""
+    errors = re.sub(r'(?m)^sudo: unable to resolve host .*', '', errors)        # sudo continues
     lines = [line for line in errors.splitlines() if line.strip()]
     last = one_line(lines[-1]) if lines else 'the connection was closed'
     if 'HOST IDENTIFICATION HAS CHANGED' in errors:

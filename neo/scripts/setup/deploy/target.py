@@ -9,7 +9,7 @@ from .. import sites, writing
 from ..contents import CURRENT
 from ..layout import CA, Site
 from ..programs import PREVIOUS
-from ..release import Release, are_consecutive, order, own_release
+from ..release import Release, check_step, order, own_release
 from ..writing import Bundles
 from .ssh import Connection
 
@@ -30,7 +30,7 @@ def bundles_for(site: Site, facts: Facts, downgrade: bool) -> tuple[Bundles, boo
                  for bundle in saved.values())
     if downgrade and not (is_stale and is_own):
         release = _older_release(release, members)
-    _check_mix(release, members)
+    _check_steps(release, members, downgrade)
     bundles = writing.make_bundles(site, sites.other_site(site, None), release, int(time.time()))
     unchanged = {host: bundle for host, bundle in saved.items()
                  if bundle and bundle._replace(created=0) == bundles[host]._replace(created=0)}
@@ -72,10 +72,11 @@ def _older_release(own: Release, members: Facts) -> Release:
                      ' to' % own.version)
 
 
-def _check_mix(release: Release, members: Facts) -> None:
-    """Refuse a release that would not work with some machine, even one that is left out."""
+def _check_steps(release: Release, members: Facts, downgrade: bool) -> None:
+    """Refuse a release that some machine would refuse, even one that is left out."""
     for connection, found in members.items():
         version, _ = found['releases'].get(CURRENT, release[:2])
-        if not are_consecutive(version, release.version):
-            raise UsageError('%s runs NEO %s, and %s would skip a release: deploy each release in'
-                             ' between first' % (connection.host, version, release.version))
+        try:
+            check_step(version, release.version, downgrade)
+        except UsageError as error:
+            raise UsageError('%s: %s' % (connection.host, error))

@@ -1,0 +1,50 @@
+"""What `neoctl deploy` refuses or warns of, and how it explains a lost connection."""
+from contextlib import chdir
+from pathlib import Path
+
+import pytest
+
+from ... import __version__
+from ...cluster.ids import tid_at
+from ...protocol.types import Backup, BackupAge
+from ...scripts import neoctl
+from ...scripts.conf_syntax import UsageError
+from ...scripts.setup.contents import CURRENT
+from ...scripts.setup.deploy import agent, ssh
+from ...scripts.setup.release import order
+from ..cluster.test_health import described
+from .test_deploy import HOSTS, choose
+
+DAY = 86400
+
+
+def test_an_older_release_is_refused_whichever_machines_are_named(tmp_path: Path) -> None:
+    """A new machine has no release of its own with which to compare its bundle."""
+    major, minor, *_ = order(__version__)
+    later = {CURRENT: ['%d.%d' % (major, minor + 1), 'digest']}
+    with chdir(tmp_path):
+        assert neoctl.main(['init', *HOSTS]) == 0
+        with pytest.raises(UsageError, match='db1: .* older .*--downgrade'):
+            choose(releases=later)
+        assert choose(True, releases=later)[0].release.version == __version__
+
+
+@pytest.mark.parametrize('age, max_age, warns', [
+    (DAY, 0, False), (90 * DAY, 0, True), (3 * DAY, 8 * DAY, False), (DAY, 3600, True)])
+def test_an_old_backup(age: int, max_age: int, warns: bool) -> None:
+    backup = BackupAge(Backup(tid_at(1e9 - age), 1e9 - age), age, max_age)
+    assert agent.lacks_backup(described(backup=backup)) == warns
+
+
+def test_no_backup() -> None:
+    assert agent.lacks_backup(described())
+    assert agent.lacks_backup(described(backup=BackupAge(None, 0, 0, 'data was imported')))
+    assert not agent.lacks_backup(described(last_tid=0))
+
+
+def test_a_warning_of_sudo_is_not_the_reason() -> None:
+    warning = 'sudo: unable to resolve host db1: Name or service not known\n'
+    timeout = 'Timeout, server db1 not responding.'
+    assert ssh.explain('db1', warning + timeout + '\r\n') == timeout
+    assert ssh.explain('db1', warning) == 'the connection was closed'
+    assert 'not root' in ssh.explain('db1', warning + 'sudo: a password is required\n')
