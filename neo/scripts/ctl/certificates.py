@@ -446,6 +446,14 @@ def like(path: Path, descriptor: int, mode: int) -> None:
     os.fchmod(descriptor, S_IMODE(previous.st_mode) & (0o640 if mode == PRIVATE else 0o666))
 
 
+def lacks_revocations(path: Path, other_copy: bytes) -> bool:
+    """Return whether another copy of this CA's file revokes a certificate that `path` does not."""
+    key: Any = read_certificate(path).public_key()
+    lists = [x509.load_pem_x509_crl(text) for text in LIST.findall(other_copy)]
+    serials = {entry.serial_number for crl in lists if crl.is_signature_valid(key) for entry in crl}
+    return not serials <= revoked(path)
+
+
 def revoked(path: Path) -> set[int]:
     """Return the serial numbers that this ca.crt revokes."""
     return {entry.serial_number for text in LIST.findall(read_normalized(path))

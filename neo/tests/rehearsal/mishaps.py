@@ -176,7 +176,8 @@ def _lose_a_machine(operator: Operator) -> None:
     operator.refuses('neoctl deploy', 'db1: its SSH host key has changed.*ssh-keygen -R db1')
     output = operator.type('ssh-keygen -R db1', 'neoctl deploy')
     expect('takes the place of' in output and 'does not vote' not in output, output)
-    db1.run('grep verbose /etc/neo/neo.conf; supervisorctl stop neo:*; mv /var/lib/neo /var/away')
+    db1.run('grep verbose /etc/neo/neo.conf; grep secret /etc/neo/password')
+    db1.run('supervisorctl stop neo:*; mv /var/lib/neo /var/away')
     operator.refuses('neoctl deploy', 'db1: /var/lib/neo/main has disappeared: mount its disk')
 
 
@@ -188,7 +189,18 @@ def growth(lab: Lab) -> None:
     admin.write(SETTINGS, '[storage]\nreaders = 0\n')
     status, output = admin.attempt('neoctl deploy')
     expect(status == 1 and 'on no other machine' in output and 'add -y' in output, output)
+    admin.run('cp -a neo-cluster old-copy')
+    output = admin.attempt('echo no | script -qec "neoctl deploy" /dev/null')[1]
+    expect('Continue?' in output and 'nothing was changed' in output, output)
     operator.type('neoctl deploy -y')
+
+    # An old copy of the directory is accepted. Its first run fails, and is repeated.
+    admin.run('rm -r neo-cluster; mv old-copy neo-cluster')
+    admin.write(SETTINGS, '[storage]\ndatabase = /srv/nowhere/storage.sqlite\n')
+    expect(admin.attempt('neoctl deploy -y --downgrade')[0] == 1, 'a wrong path was deployed')
+    admin.write(SETTINGS, '[storage]\nreaders = 0\n')
+    output = operator.type('neoctl deploy -y --downgrade')
+    expect('is now the current copy' in output, output)
 
     db2 = lab.machine('db2')
     output = operator.type('neoctl init --add db2', 'neoctl deploy')

@@ -74,6 +74,7 @@ def upgrade(lab: Lab) -> None:
         if release == PREVIOUS_RELEASE:
             raise Failure('tools/install has kept NEO ' + release)
         _expect_release(site, release)
+        site.expect('zope', 'neoctl deploy -n', 'applications still run an older release')
         site.follow('upgrades', 'Upgrade with deploy', 1)
         site.expect('zope', '/opt/zope/bin/neoctl --version', release)
         site.follow('upgrades', 'Downgrade with deploy')

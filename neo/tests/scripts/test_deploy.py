@@ -202,6 +202,18 @@ def test_which_bundles_are_deployed(cluster: None) -> None:
     assert are_new and bundle.layout.serial == 2
 
 
+def test_a_changed_old_copy_cannot_undo_a_revocation(cluster: None) -> None:
+    ca = OUT / 'ca/ca.crt'
+    before = ca.read_text()
+    assert neoctl.main(['init', '--add', '192.0.2.4']) == 0
+    assert neoctl.main(['init', '--remove', '192.0.2.4']) == 0
+    after = ca.read_text()
+    assert choose(ca=before)[0].files['/etc/neo/ca.crt'].decode() == after
+    ca.write_text(before)
+    with pytest.raises(UsageError, match='undo a revocation'):
+        choose(ca=after)
+
+
 def test_ssh_errors() -> None:
     assert 'ssh db1 true' in ssh.explain('db1', 'Host key verification failed.\r\n')
     assert 'refuses the login' in ssh.explain('db1', 'root@db1: Permission denied (publickey).\n')

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from ...conf_syntax import UsageError
+from ...ctl.certificates import lacks_revocations
 from .. import sites, writing
 from ..contents import CURRENT
 from ..layout import CA, Site
@@ -20,7 +21,7 @@ def bundles_for(site: Site, facts: Facts, downgrade: bool) -> tuple[Bundles, boo
     """Return the bundles, and whether they differ from the saved ones."""
     layout, out = site
     members = {connection: found for connection, found in facts.items() if found['id'] == layout.id}
-    is_stale = _check_serials(site, members, downgrade)
+    is_stale = _check_directory(site, members, downgrade)
     release = own_release()
     if release is None:
         raise UsageError('this neoctl runs from a checkout, and has no wheel to deploy: run'
@@ -40,18 +41,26 @@ def bundles_for(site: Site, facts: Facts, downgrade: bool) -> tuple[Bundles, boo
     return bundles, True
 
 
-def _check_serials(site: Site, members: Facts, downgrade: bool) -> bool:
+def later_bundles(site: Site, facts: Facts) -> list[str]:
+    """Return the hosts whose bundles show that the directory is an old copy."""
+    return [connection.host for connection, found in facts.items()
+            if found['id'] == site.layout.id and found['serial'] > site.layout.serial]
+
+
+def _check_directory(site: Site, members: Facts, downgrade: bool) -> bool:
     """Return whether the directory is an old copy; refuse that unless it is meant, and harmless."""
-    ahead = [connection for connection, found in members.items()
-             if found['serial'] > site.layout.serial]
-    for connection in ahead:
-        problem = '%s already has a later bundle than %s' % (connection.host, site.out)
-        if members[connection]['ca'] != Path(site.out, CA, 'ca.crt').read_text():
-            raise UsageError('%s, whose ca.crt could undo a revocation: use the current copy of'
-                             ' that directory' % problem)
-        if not downgrade:
-            raise UsageError('%s: use the current copy of that directory, or add --downgrade'
-                             % problem)
+    ca, ahead = Path(site.out, CA, 'ca.crt'), later_bundles(site, members)
+    for connection, found in members.items():
+        has_later_ca = connection.host in ahead and found['ca'] != ca.read_text()
+        # Changes of an old copy raise its serial too, so the serial may not reveal it.
+        if has_later_ca or lacks_revocations(ca, (found['ca'] or '').encode()):
+            raise UsageError('%s already has a later bundle than %s, whose ca.crt could undo a'
+                             ' revocation: use the current copy of that directory'
+                             % (connection.host, site.out))
+    if ahead and not downgrade:
+        raise UsageError('%s already has a later bundle than %s: use the current copy of that'
+                         ' directory, or add --downgrade until one run has succeeded'
+                         % (ahead[0], site.out))
     return bool(ahead)
 
 
