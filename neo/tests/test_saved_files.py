@@ -75,6 +75,12 @@ def test_a_comment_is_no_secret(tmp_path: Path, form: str) -> None:
         secret.read(save(tmp_path / 'secret', COMMENT, form))
 
 
+def test_files_that_were_joined_with_cat(tmp_path: Path) -> None:
+    path, lines = tmp_path / 'secret', [SECRET, COMMENT, SECRET.upper()]
+    path.write_bytes(b''.join((line + '\n').encode('utf-8-sig') for line in lines))
+    assert secret.read(str(path)) == {NODE: [SECRET.encode(), SECRET.upper().encode()]}
+
+
 def test_a_colored_comment_is_no_secret(tmp_path: Path) -> None:
     path = save(tmp_path / 'secret', '\x1b[32m%s\x1b[0m\n%s' % (COMMENT, SECRET), 'utf-8')
     assert secret.read(path) == {NODE: [SECRET.encode()]}

@@ -1,6 +1,7 @@
 """The safety rules of `neoctl deploy`, on described clusters and in temporary directories."""
 import getpass
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 from ...protocol.types import ClusterState
 from ...scripts import neoctl
 from ...scripts.conf_syntax import UsageError
-from ...scripts.setup import configuration, programs, restarts
+from ...scripts.setup import checks, configuration, programs, restarts
 from ...scripts.setup.bundle import Bundle, read_bundle
 from ...scripts.setup.changes import Changes
 from ...scripts.setup.contents import CURRENT, RELEASES
@@ -124,6 +125,14 @@ def test_a_missing_data_directory_is_not_created_again(bundle: Bundle, tmp_path:
     os.rmdir(data)
     with pytest.raises(UsageError, match='has disappeared: mount its disk'):
         Changes('record', bundle).disk(data, getpass.getuser(), 0o700)
+
+
+def test_only_the_free_space_of_a_disk_counts(tmp_path: Path) -> None:
+    directory = str(tmp_path / 'not/yet/created')
+    (tmp_path / 'used').write_bytes(b'x' * 8192)
+    checks.check_space(directory, 1)
+    with pytest.raises(UsageError, match='free some space'):
+        checks.check_space(directory, shutil.disk_usage(tmp_path).total)
 
 
 # -- the links to releases ------------------------------------------------------------------------

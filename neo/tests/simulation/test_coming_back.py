@@ -7,6 +7,7 @@ import pytest
 
 from neo.client.exception import NEOStorageError
 from neo.cluster.ids import term_of
+from neo.protocol.types import Backup
 from neo.simulation.simulation import Simulation
 
 from .test_truncation import Order, committed, is_whole, read
@@ -155,3 +156,15 @@ def test_an_old_disk_is_noticed(since: str) -> None:
     sim.restart()
     assert sim.run_for(60, lambda: is_whole(sim))
     is_back(sim, tids[1:])
+
+
+@pytest.mark.parametrize('is_removed', [False, True])
+def test_later_commits_do_not_make_a_backup_of_removed_data_count(is_removed: bool) -> None:
+    sim, (kept, removed, _) = committed(1)
+    bring_back(sim, kept)
+    commit = sim.commit('C1', o0=4)
+    sim.wait(commit)
+    assert commit.tid > removed
+    master = sim.primary()
+    master.backups.learn(Backup(removed if is_removed else kept, master.now))
+    assert ('rolled back' in master.backups.age(commit.tid).obsolete) == is_removed
