@@ -39,7 +39,7 @@ def decoded(file: str, data: bytes) -> str:
     try:
         data = text_bytes(data)
     except UnicodeDecodeError as e:
-        raise UsageError('%s: not a text file, or damaged: %s' % (file, e))
+        raise UsageError('%s: not a text file, or damaged: %s. Save it as UTF-8' % (file, e))
     for number, line in enumerate(data.splitlines(), 1):
         if not line.lstrip().startswith((b'#', b';')):
             try:

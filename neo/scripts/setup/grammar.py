@@ -23,8 +23,8 @@ def add_setup_commands(commands: Any) -> None:
     add('hosts', nargs='*', metavar='HOST', help='name or IP address by which the other machines'
         ' and the applications reach a machine. Three machines survive the loss of one')
     add('-c', '--cluster', dest='name', metavar='NAME', help='cluster name (default: %s)' % CLUSTER)
-    add('--out', metavar='DIR', default=OUT, help='directory for the bundles and the certificate'
-        ' authority (default: ./%s)' % OUT)
+    add('--out', '--dir', metavar='DIR', default=OUT, help='directory for the bundles and the'
+        ' certificate authority (default: ./%s)' % OUT)
     add('--backup', metavar='[HOST:]DIR', help='back up every night into this directory, on this'
         ' host or else on the last one (default: no backup)')
     add('--data', metavar='DIR', help='directory for the database on each machine (default: %s)'

@@ -108,6 +108,8 @@ def read_settings(layout: Layout, out: Path) -> Settings:
                              ' or move it away' % path)
         if RESERVED.fullmatch(path.name):
             raise UsageError('%s has the name of one of NEO\'s own files: rename it' % path)
+        if path.name in (CONF + '.txt', AWS + '.txt'):      # as Notepad saves them
+            raise UsageError('%s would have no effect: rename it to %s' % (path, path.stem))
         with path.open('rb') as file:
             files[path.name] = normalized(file.read(MAX_SIZE + 1))
         if max(path.stat().st_size, sum(map(len, files.values()))) > MAX_SIZE:

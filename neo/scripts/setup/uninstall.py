@@ -69,8 +69,18 @@ def _check_unneeded(host: str, further_storages: list[str]) -> None:
         table.rows_of(node.id) if node.kind == NodeKind.STORAGE else
         node.id in (found.primary, *table.voters()))]
     if needed:
-        raise UsageError('the cluster still needs %s: first run %s, %s' % (
-            host, ' and '.join('`neoctl drop %s`' % id for id in needed), FORCE))
+        raise UsageError('the cluster still needs %s: %s' % (host, removal_advice(table, needed)))
+
+
+def removal_advice(table: PartitionTable, nodes: list[str]) -> str:
+    """Return the commands that take these nodes out of the cluster."""
+    remaining = set(table.storages()) - set(nodes)
+    if not remaining:
+        return 'no other machine has the data. Add --force to shut the cluster down'
+    commands = ['`neoctl drop %s`' % id for id in nodes]
+    if len(remaining) <= table.replicas:
+        commands.insert(0, '`neoctl set replicas %d`' % (len(remaining) - 1))
+    return 'first run %s, %s' % (' and '.join(commands), FORCE)
 
 
 def _services(record: dict[str, Any], manager: Manager) -> Steps:

@@ -208,9 +208,11 @@ def growth(lab: Lab) -> None:
     operator.sees(CTL + 'print summary', 'any 1 storage, any 1 machine')
 
     # Nodes that were dropped are started again, and stay out.
+    operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl set replicas 0` and')
     operator.type(CTL + 'set replicas 0', CTL + 'drop S2')
     operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl drop M2`')
     operator.type(CTL + 'drop M2')
+    operator.refuses('neoctl uninstall', 'no other machine has the data')
     db2.run('supervisorctl stop neo:*')
     expect('added' not in operator.type('neoctl deploy'), 'a dropped node has joined')
     output = operator.type('neoctl init --remove db2 --master', 'neoctl deploy -y')

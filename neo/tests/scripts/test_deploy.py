@@ -105,7 +105,8 @@ def test_site_settings(cluster: None) -> None:
     ('neo.conf', '[DEFAULT]\ncluster = other', 'cannot be renamed'),
     ('neo.conf', '[admin]\n[admin]\nnonsense', 'line 3 is not'),
     ('node.key', '', "one of NEO's own files"),
-    ('large', 'x' * (settings.MAX_SIZE + 1), 'exceed 1 MiB')], ids=range(8))
+    ('neo.conf.txt', '', 'rename it to neo.conf'),
+    ('large', 'x' * (settings.MAX_SIZE + 1), 'exceed 1 MiB')], ids=range(9))
 def test_wrong_settings(cluster: None, capsys: pytest.CaptureFixture[str], name: str, content: str,
                         expected: str) -> None:
     (SETTINGS / name).write_text(content)

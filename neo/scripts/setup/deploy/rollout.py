@@ -28,8 +28,8 @@ SETTLING = 30.0                 # seconds for restarted storages to catch up bef
 def deploy(options: Namespace) -> None:
     out = Path(options.directory)
     if not (out / sites.LAYOUT).exists():
-        raise UsageError('%s has no cluster: run `neoctl init HOST…`, or give the directory that it'
-                         ' wrote with --dir' % out)
+        raise UsageError('%s has no cluster: give the directory that `neoctl init` wrote with'
+                         ' --dir. For a new cluster, first run `neoctl init HOST…`' % out)
     with ExitStack() as stack:
         stack.enter_context(locked(str(out), sites.BUSY % out))
         site = sites.read_site(out)
