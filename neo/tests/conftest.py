@@ -1,6 +1,7 @@
 """What holds for every test."""
 import gc
 import os
+import signal
 import sys
 from collections import defaultdict
 
@@ -18,6 +19,10 @@ settings.load_profile('neo')
 # Else each process that a test starts would compile all modules again.
 sys.dont_write_bytecode = False
 os.environ.pop('PYTHONDONTWRITEBYTECODE', None)
+
+# A script's background job ignores SIGINT, and so would the commands that tests interrupt.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # The developer's own cluster is out of reach.  A test of /etc/neo/neoctl.conf in a private mount
 # namespace removes NEO_CTL_FILE.
