@@ -12,6 +12,9 @@ CTL = 'neoctl -f neo-cluster/neoctl.conf '
 STATE = ('find /etc/neo /etc/passwd /etc/supervisor /opt /var/lib/neo /usr/local/bin -maxdepth 2'
          ' ! -name "*.sqlite*" ! -name "*.state*" ! -name "*.extent" -printf "%p %u %m %i %l\\n"'
          ' 2>/dev/null | sort; supervisorctl pid all || true')
+# supervisor shows no process id during a node's first seconds.
+STATUS = ('while supervisorctl status neo:* | grep -q STARTING; do sleep .2; done;'
+          ' supervisorctl status || true')
 
 
 class Operator:
@@ -35,8 +38,7 @@ class Operator:
     def pids(self) -> dict[str, str]:
         """Return the process id of each node, such as `db1 admin`."""
         return {'%s %s' % (host, node): pid for host in HOSTS if self[host].pid
-                for node, pid in re.findall(r'neo:(\w+) +RUNNING +pid (\d+)',
-                                            self[host].attempt('supervisorctl status')[1])}
+                for node, pid in re.findall(r'neo:(\w+) +RUNNING +pid (\d+)', self[host].run(STATUS))}
 
     def refuses(self, command: str, expected: str) -> None:
         """Check that a command prints one line, and changes no machine."""
@@ -44,7 +46,9 @@ class Operator:
         status, output = self.admin.attempt(command)
         self.lab.say('admin# %s\n%12s%s' % (command, '', output.strip()))
         expect(status == 1 and re.fullmatch('neoctl: .*%s.*\n' % expected, output), output)
-        expect(self.state() == before, 'a machine was changed')
+        for name, after in self.state().items():
+            changes = set(after.splitlines()) ^ set(before[name].splitlines())
+            expect(not changes, '%s was changed: %s' % (name, sorted(changes)))
 
     def restarts(self, command: str, nodes: set[str]) -> str:
         before = self.pids()
@@ -210,10 +214,11 @@ def growth(lab: Lab) -> None:
     # Nodes that were dropped are started again, and stay out.
     operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl set replicas 0` and')
     operator.type(CTL + 'set replicas 0', CTL + 'drop S2')
+    db2.run('supervisorctl stop neo:storage_1')     # or it would exit during the next check
     operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl drop M2`')
     operator.type(CTL + 'drop M2')
-    operator.refuses('neoctl uninstall', 'no other machine has the data')
     db2.run('supervisorctl stop neo:*')
+    operator.refuses('neoctl uninstall', 'no other machine has the data')
     expect('added' not in operator.type('neoctl deploy'), 'a dropped node has joined')
     output = operator.type('neoctl init --remove db2 --master', 'neoctl deploy -y')
     expect('stop the master' in output, output)

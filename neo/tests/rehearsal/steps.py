@@ -73,7 +73,7 @@ class Site:
 
         def is_following() -> None:
             if migration.poll() is None:
-                self.zope.run('grep following: migration.log || ! cat migration.log')
+                self.zope.run('cat migration.log; grep -q following: migration.log')
         wait_until(is_following)
         if migration.poll() is None:
             *switch, restart = connect
