@@ -38,7 +38,8 @@ class Operator:
     def pids(self) -> dict[str, str]:
         """Return the process id of each node, such as `db1 admin`."""
         return {'%s %s' % (host, node): pid for host in HOSTS if self[host].pid
-                for node, pid in re.findall(r'neo:(\w+) +RUNNING +pid (\d+)', self[host].run(STATUS))}
+                for node, pid in re.findall(r'neo:(\w+) +RUNNING +pid (\d+)',
+                                            self[host].run(STATUS))}
 
     def refuses(self, command: str, expected: str) -> None:
         """Check that a command prints one line, and changes no machine."""
