@@ -29,7 +29,8 @@ def read(root: Any) -> tuple[Model, set[int]]:
             links = {key: other for key, other in node.items() if key.startswith('to ')}
             found[node['number']] = node['value'], {
                 key: other['number'] for key, other in links.items()}
-            oids.add(u64(node._p_oid))
+            if node._p_oid is not None:
+                oids.add(u64(node._p_oid))
             left += links.values()
     return found, oids
 
@@ -65,7 +66,7 @@ class Graph:
     # -- changes --------------------------------------------------------------------------------
     def step(self) -> None:
         """Some changes in one transaction, which may fail and leave all as it was."""
-        cut, last = list(self._cut), self._last
+        cut = list(self._cut)
         try:
             self._manager.begin()
             for _ in range(self._random.randrange(1, 4)):
@@ -74,14 +75,17 @@ class Graph:
         except (TransientError, POSKeyError):
             # An object that nothing refers to may be gone: who writes to it is told.
             self._manager.abort()
-            self._cut, self._last = cut, last
+            self._cut = cut
             if self._cut:
                 self._cut.pop(self._random.randrange(len(self._cut)))
             self.retries += 1
 
     def _commit(self) -> None:
+        model, _ = read(self.root)
         self._manager.commit()
-        self.model, _ = read(self.root)
+        self.model = model
+        # This raises POSKeyError while a pack has yet to restore an object that was linked again.
+        assert read(self.root)[0] == model
         tid = self.root._p_serial if not self.past else self._db.storage.lastTransaction()
         self.past.append((u64(tid), TimeStamp(tid).timeTime(), self.model))
         del self.past[:-KEPT]
