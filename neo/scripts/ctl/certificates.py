@@ -449,7 +449,10 @@ def like(path: Path, descriptor: int, mode: int) -> None:
 def lacks_revocations(path: Path, other_copy: bytes) -> bool:
     """Return whether another copy of this CA's file revokes a certificate that `path` does not."""
     key: Any = read_certificate(path).public_key()
-    lists = [x509.load_pem_x509_crl(text) for text in LIST.findall(other_copy)]
+    try:
+        lists = [x509.load_pem_x509_crl(text) for text in LIST.findall(other_copy)]
+    except ValueError:          # a corrupt copy needs to be replaced
+        return False
     serials = {entry.serial_number for crl in lists if crl.is_signature_valid(key) for entry in crl}
     return not serials <= revoked(path)
 

@@ -49,7 +49,9 @@ def add_setup_commands(commands: Any) -> None:
     add('-y', '--yes', action='store_true', help='do not ask before a change of the release, or'
         ' before a restart that makes applications wait')
     add('--downgrade', action='store_true', help='install the release that the machines ran before,'
-        ' or accept bundles that are older than the installed ones')
+        ' or that of an older neoctl')
+    add('--old-copy', action='store_true', help='accept an old copy of the directory, which undoes'
+        ' the changes made since')
     add('--dir', '--out', dest='directory', metavar='DIR', default=OUT, help='directory that'
         ' `neoctl init` wrote (default: ./%s)' % OUT)
 

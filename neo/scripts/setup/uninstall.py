@@ -78,7 +78,8 @@ def removal_advice(table: PartitionTable, nodes: list[str]) -> str:
     if not remaining:
         return 'no other machine has the data. Add --force to shut the cluster down'
     commands = ['`neoctl drop %s`' % id for id in nodes]
-    if len(remaining) <= table.replicas:
+    drops_storage = len(remaining) < len(table.storages())
+    if drops_storage and len(remaining) <= table.replicas:
         commands.insert(0, '`neoctl set replicas %d`' % (len(remaining) - 1))
     return 'first run %s, %s' % (' and '.join(commands), FORCE)
 

@@ -175,22 +175,23 @@ class Host:
         return ['2.2', directory, '', '']
 
 
-def choose(downgrade: bool = False, **differences: Any) -> tuple[Any, bool]:
+def choose(downgrade: bool = False, old_copy: bool = False, **differences: Any) -> tuple[Any, bool]:
     site, own = read_site(OUT), own_release()
     assert own is not None
     facts: Any = {Host(): {'id': site.layout.id, 'serial': 1, 'releases': {CURRENT: own[:2]},
                            'ca': (OUT / 'ca/ca.crt').read_text(), **differences}}
-    bundles, are_new = target.bundles_for(site, facts, downgrade)
+    bundles, are_new = target.bundles_for(site, facts, downgrade, old_copy)
     return bundles[HOSTS[0]], are_new
 
 
 def test_which_bundles_are_deployed(cluster: None) -> None:
     assert not choose()[1]
-    with pytest.raises(UsageError, match='add --downgrade'):
-        choose(serial=5)
+    with pytest.raises(UsageError, match='add --old-copy'):
+        choose(downgrade=True, serial=5)
     with pytest.raises(UsageError, match='undo a revocation'):
-        choose(True, serial=5, ca='another')
-    assert choose(True, serial=5)[0].layout.serial == 6
+        choose(old_copy=True, serial=5, ca='another')
+    assert choose(old_copy=True, serial=5)[0].layout.serial == 6
+    assert not choose(old_copy=True)[1]
     with pytest.raises(UsageError, match='skip a release'):
         choose(releases={CURRENT: ['2.1', 'x']})
     with pytest.raises(UsageError, match='nothing to downgrade to'):
@@ -213,6 +214,8 @@ def test_a_changed_old_copy_cannot_undo_a_revocation(cluster: None) -> None:
     ca.write_text(before)
     with pytest.raises(UsageError, match='undo a revocation'):
         choose(ca=after)
+    corrupt = after.replace('BEGIN X509 CRL-----\n', 'BEGIN X509 CRL-----\nAAAA')
+    assert choose(ca=corrupt)[0].files['/etc/neo/ca.crt'].decode() == before
 
 
 def test_ssh_errors() -> None:

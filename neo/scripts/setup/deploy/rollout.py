@@ -66,8 +66,8 @@ class Rollout:
     def run(self) -> None:
         options, (layout, out) = self._options, self._site
         facts = _on_each(self._connections, lambda machine: machine.ask('facts'))
-        is_old_copy = bool(target.later_bundles(self._site, facts))
-        bundles, are_new = target.bundles_for(self._site, facts, options.downgrade)
+        bundles, are_new = target.bundles_for(self._site, facts, options.downgrade,
+                                              options.old_copy)
         mode = Mode(True, True, options.downgrade, options.timeout)
         plans = _on_each(self._chosen, lambda machine: machine.ask(
             'plan', b64encode(bundles[machine.host].packed()).decode(), mode))
@@ -85,7 +85,7 @@ class Rollout:
             _name_applications(before, release)
             return
         self._confirm(is_upgrade, pauses)
-        if are_new and not is_old_copy:
+        if are_new:
             writing.save(layout, out, out.resolve(), bundles)
         self._prepare([machine for machine in self._chosen if plans[machine]['preparation']], plans)
         for machine in self._chosen:
@@ -97,11 +97,6 @@ class Rollout:
         elif len(self._chosen) == len(layout.hosts):
             raise UsageError('%s cannot reach the other machines: open the ports, and repeat this'
                              ' command' % waiting[0])
-        if is_old_copy:
-            # Only now: with a current directory, a repeated --downgrade would change the release.
-            writing.save(layout, out, out.resolve(), bundles)
-            _say('%s is now the current copy. Another --downgrade would install an older release'
-                 % out)
 
     # -- the plan -------------------------------------------------------------------------------
     def _show(self, plans: dict[Connection, Any], are_new: bool) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 from ...conf_syntax import UsageError
 from ...ctl.certificates import lacks_revocations
 from .. import sites, writing
-from ..contents import CURRENT
+from ..contents import CURRENT, ETC
 from ..layout import CA, Site
 from ..programs import PREVIOUS
 from ..release import Release, check_step, order, own_release
@@ -17,19 +17,18 @@ from .ssh import Connection
 Facts = dict[Connection, dict[str, Any]]        # see Agent.facts
 
 
-def bundles_for(site: Site, facts: Facts, downgrade: bool) -> tuple[Bundles, bool]:
+def bundles_for(site: Site, facts: Facts, downgrade: bool,
+                old_copy: bool = False) -> tuple[Bundles, bool]:
     """Return the bundles, and whether they differ from the saved ones."""
     layout, out = site
     members = {connection: found for connection, found in facts.items() if found['id'] == layout.id}
-    is_stale = _check_directory(site, members, downgrade)
+    is_stale = _check_directory(site, members, old_copy)
     release = own_release()
     if release is None:
         raise UsageError('this neoctl runs from a checkout, and has no wheel to deploy: run'
                          ' tools/install')
     saved = {host: writing.saved_bundle(out, host) for host in (*layout.hosts, None)}
-    is_own = all(bundle and bundle.release and bundle.release.digest == release.digest
-                 for bundle in saved.values())
-    if downgrade and not (is_stale and is_own):
+    if downgrade:
         release = _older_release(release, members)
     _check_steps(release, members, downgrade)
     bundles = writing.make_bundles(site, sites.other_site(site, None), release, int(time.time()))
@@ -41,26 +40,21 @@ def bundles_for(site: Site, facts: Facts, downgrade: bool) -> tuple[Bundles, boo
     return bundles, True
 
 
-def later_bundles(site: Site, facts: Facts) -> list[str]:
-    """Return the hosts whose bundles show that the directory is an old copy."""
-    return [connection.host for connection, found in facts.items()
-            if found['id'] == site.layout.id and found['serial'] > site.layout.serial]
-
-
-def _check_directory(site: Site, members: Facts, downgrade: bool) -> bool:
+def _check_directory(site: Site, members: Facts, old_copy: bool) -> bool:
     """Return whether the directory is an old copy; refuse that unless it is meant, and harmless."""
-    ca, ahead = Path(site.out, CA, 'ca.crt'), later_bundles(site, members)
+    ca = Path(site.out, CA, 'ca.crt')
+    ahead = [connection.host for connection, found in members.items()
+             if found['serial'] > site.layout.serial]
     for connection, found in members.items():
         has_later_ca = connection.host in ahead and found['ca'] != ca.read_text()
         # Changes of an old copy raise its serial too, so the serial may not reveal it.
         if has_later_ca or lacks_revocations(ca, (found['ca'] or '').encode()):
             raise UsageError('%s already has a later bundle than %s, whose ca.crt could undo a'
-                             ' revocation: use the current copy of that directory'
-                             % (connection.host, site.out))
-    if ahead and not downgrade:
+                             ' revocation: use the current copy of that directory, or copy that'
+                             " machine's %s/ca.crt to %s" % (connection.host, site.out, ETC, ca))
+    if ahead and not old_copy:
         raise UsageError('%s already has a later bundle than %s: use the current copy of that'
-                         ' directory, or add --downgrade until one run has succeeded'
-                         % (ahead[0], site.out))
+                         ' directory, or add --old-copy' % (ahead[0], site.out))
     return bool(ahead)
 
 
