@@ -14,7 +14,7 @@ ARGS = neo/tests
 # Many tests wait more than they compute.
 JOBS = 4
 EXTRA = test
-VERSIONS = neo/scripts/setup/files/tested.txt
+VERSIONS = neo/setup/files/tested.txt
 INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
 
 .PHONY: run test test-long test-python rehearsal check install dist clean

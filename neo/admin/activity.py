@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
-from ..cluster.activity import INTERVAL, NONE, all_since, quantile, since
 from ..cluster.ids import utc
+from ..cluster.monitoring.activity import INTERVAL, NONE, all_since, quantile, since
 from ..protocol.limits import SLOW_OF_ALL
 from ..protocol.packets import DescribeActivity
 from ..protocol.types import Durations, SlowOperation, StorageActivity, Vitals

@@ -2,9 +2,9 @@
 import re
 from typing import NamedTuple
 
-from ..cluster import health, summary
 from ..cluster.formatting import printable
-from ..cluster.machines import machines
+from ..cluster.monitoring import health, summary
+from ..cluster.monitoring.machines import machines
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeState
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from ..cluster import certificates, health, summary, wording_2_1
-from ..cluster.machines import machine_names
-from ..cluster.partition_table import PartitionTable
-from ..cluster.policies import BLOB_GRACE, CHECK_EVERY, POLICIES
+from ..cluster.monitoring import certificates, health, summary, wording_2_1
+from ..cluster.monitoring.machines import machine_names
+from ..cluster.table.partition_table import PartitionTable
+from ..cluster.table.policies import BLOB_GRACE, CHECK_EVERY, POLICIES
 from ..protocol.limits import MAX_NAME
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import MAX_TIME, NodeInfo, NodeKind, NodeState, SentAlert

@@ -1,10 +1,11 @@
 """The admin node: it knows what the primary says of the cluster, and passes orders on to it."""
-from ..cluster import discovery, events, health, vitals
-from ..cluster.activity import INTERVAL
 from ..cluster.addresses import readable
-from ..cluster.context import Context
 from ..cluster.ids import node_order, utc
-from ..cluster.node import Node, Refused, handler_table
+from ..cluster.monitoring import health, vitals
+from ..cluster.monitoring.activity import INTERVAL
+from ..cluster.nodes import discovery, events
+from ..cluster.nodes.context import Context
+from ..cluster.nodes.node import Node, Refused, handler_table
 from ..protocol import limits
 from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
                                 Identify, ProtectionTold)

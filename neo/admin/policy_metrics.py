@@ -1,7 +1,7 @@
 """The metrics of the policies."""
 from collections.abc import Iterator
 
-from ..cluster.summary import Data
+from ..cluster.monitoring.summary import Data
 
 Samples = list[tuple[dict[str, str], object]]       # (labels, value)
 

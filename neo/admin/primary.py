@@ -1,7 +1,7 @@
 """What an admin node is told by the primary."""
-from ..cluster import health
-from ..cluster.discovery import FINAL
-from ..cluster.node import check_announced, handles
+from ..cluster.monitoring import health
+from ..cluster.nodes.discovery import FINAL
+from ..cluster.nodes.node import check_announced, handles
 from ..protocol import limits
 from ..protocol.packets import (ClusterStateChanged, Error, Identify, Leave, MastersKnown,
                                 NodesChanged, TableChanged)

@@ -2,11 +2,11 @@
 from collections.abc import Iterator
 from itertools import accumulate
 
-from ..cluster import health, summary
 from ..cluster.formatting import escaped
 from ..cluster.ids import time_of
-from ..cluster.machines import machine_names
-from ..cluster.sites import SiteRole
+from ..cluster.monitoring import health, summary
+from ..cluster.monitoring.machines import machine_names
+from ..cluster.table.sites import SiteRole
 from ..protocol.packets import DescribeActivity, DescribeCluster
 from ..protocol.types import BOUNDS, ClusterState, Durations, NodeKind, NodeState
 from .policy_metrics import Samples, policy_gauges

@@ -3,8 +3,8 @@ delivered (docs/design/operators.md)."""
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from ..cluster.node import Node, Peer, handles
-from ..cluster.sent_alerts import merged
+from ..cluster.monitoring.sent_alerts import merged
+from ..cluster.nodes.node import Node, Peer, handles
 from ..protocol.packets import AlertsKnown, AlertsSent
 from ..protocol.types import MAX_TIME, NodeKind, SentAlert
 

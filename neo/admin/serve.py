@@ -1,6 +1,6 @@
 """What an admin node does for neoctl."""
-from ..cluster.context import Context
-from ..cluster.node import IN_DOUBT, Refused, handles
+from ..cluster.nodes.context import Context
+from ..cluster.nodes.node import IN_DOUBT, Refused, handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
                                 DescribeConflicts, DescribeIds, DropStorage, Error, ForceStart,
                                 ForgetAdmin, KillNode, PlanFollowing, PlanHistory, PlanForcedStart,

@@ -3,7 +3,7 @@ from collections import deque
 from collections.abc import Callable
 from logging import WARNING
 
-from ..cluster.machines import machine_names
+from ..cluster.monitoring.machines import machine_names
 from ..protocol.limits import MAX_SENT_ALERTS
 from .alerts import Alert, Alerts
 from .node import Admin

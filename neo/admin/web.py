@@ -2,9 +2,9 @@
 import re
 from collections.abc import Callable
 
-from ..cluster import health, summary
 from ..cluster.formatting import json_text, printable
-from ..cluster.machines import Machine, machine_names, machines
+from ..cluster.monitoring import health, summary
+from ..cluster.monitoring.machines import Machine, machine_names, machines
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeKind, NodeState
 from . import alerts, prometheus

@@ -4,7 +4,7 @@ pickles or waits for a bucket itself.
 The node asks for a worker with an effect, and receives its reports as WorkerReported."""
 from typing import Any
 
-from ..cluster.node import Node, Peer, handles, refused
+from ..cluster.nodes.node import Node, Peer, handles, refused
 from ..protocol.packets import Collect, CollectProgress, StopCollecting, StopSweeping, Sweep
 from ..protocol.types import ErrorCode, NodeKind
 

@@ -13,17 +13,17 @@ from ..migrate.cluster import report_backup
 from ..migrate.migration import Interrupted
 from ..migrate.progress import Progress
 from ..migrate.sides import reason
-from .branches import Branch
-from .consolidation import consolidate
-from .copying import FILE_SECONDS, Copying
-from .errors import BackupError, Damaged, LostObjects
-from .expiry import new_copy_pays, remove_expired
-from .directory import Directory
-from .losses import check_no_loss
-from .merging import merge, remove_merged, remove_old_extents
-from .repair import repair
-from .source import Source, State
-from .sweep import sweep
+from .retention.consolidation import consolidate
+from .retention.merging import merge, remove_merged, remove_old_extents
+from .retention.old_full_backups import new_copy_pays, remove_expired
+from .retention.unused_contents import sweep
+from .saving.appending import FILE_SECONDS, Copying
+from .saving.repair import repair
+from .source.source import Source, State
+from .store.branches import Branch
+from .store.directory import Directory
+from .store.errors import BackupError, Damaged, LostObjects
+from .verifying.losses import check_no_loss
 
 # Intervals of --follow, in seconds:
 ROUND = .5                      # between two polls of the cluster

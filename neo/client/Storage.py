@@ -22,32 +22,33 @@ from ZODB.UndoLogCompatible import UndoLogCompatible
 from ZODB.utils import p64, u64
 from zope.interface import implementer
 
-from ..cluster.partition_table import read_only_text
-from ..cluster.roles import READER
-from ..cluster.sites import is_paused
+from ..cluster.nodes.roles import READER
+from ..cluster.table.partition_table import read_only_text
+from ..cluster.table.sites import is_paused
 from ..protocol import limits
-from ..runtime.forks import at_first_use, begin_anew, here
-from . import compression, imports
-from .access import Access
+from ..runtime.system.forks import at_first_use, begin_anew, here
 from .blobs.directory import BlobDir
 from .blobs.fshelper import BlobHelper
 from .blobs.transfer import Blobs
-from .cache_file import CacheFile
-from .commits import Commits
 from .core.client import Client
 from .core.sites.choice import Sites
 from .core.sites.state import OTHER_SITE
-from .current import CurrentRecords
+from .encoding import compression
 from .exception import NEOStorageError
-from .history import History
-from .log import Log
 from .packing.pack import Packer
-from .reads import Reads
-from .restoring import Restoring
+from .reading.current import CurrentRecords
+from .reading.history import History
+from .reading.reads import Reads
+from .reading.usage import Usage
+from .session.access import Access
+from .session.cache_file import CacheFile
+from .session.log import Log
 from .sites import listed_site, with_other
 from .statistics import statistics
-from .undo import Undo
-from .usage import Usage
+from .writing import imports
+from .writing.commits import Commits
+from .writing.restoring import Restoring
+from .writing.undo import Undo
 
 _storages = weakref.WeakValueDictionary()       # id -> Storage
 _numbers = count(1)

@@ -6,9 +6,9 @@ from ZODB.config import BaseConfig
 
 from ..cluster.addresses import parse_list
 from ..cluster.quotes_and_comments import question, understood
-from .Storage import Storage
-from .compression import setting
+from .encoding.compression import setting
 from .exception import ClusterRefused
+from .Storage import Storage
 
 
 def masters(text):

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from ..cluster.addresses import parse_list, readable
 from ..protocol import limits
-from ..runtime.protection import Protection, ProtectionError, protection
+from ..runtime.security.protection import Protection, ProtectionError, protection
 
 
 class Listed(NamedTuple):

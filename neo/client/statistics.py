@@ -2,9 +2,9 @@
 from itertools import accumulate
 from typing import Any
 
-from ..cluster.activity import Histogram, quantile
+from ..cluster.monitoring.activity import Histogram, quantile
 from ..protocol.types import BOUNDS
-from .access import Session
+from .session.access import Session
 
 
 def statistics(session: Session) -> dict[str, Any]:

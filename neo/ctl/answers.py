@@ -1,7 +1,7 @@
 """What neoctl hears from the admin node."""
-from ..cluster import wording_2_1
 from ..cluster.addresses import readable
-from ..cluster.node import handles
+from ..cluster.monitoring import wording_2_1
+from ..cluster.nodes.node import handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
                                 DescribeConflicts, DropStorage, Error, ForceStart, ForgetAdmin,
                                 Identify, KillNode, PlanFollowing, PlanHistory, PlanForcedStart,

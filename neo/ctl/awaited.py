@@ -1,8 +1,8 @@
 """What neoctl waits for after a command is accepted, judged from descriptions of the cluster."""
 from typing import Any
 
-from ..cluster import health, summary
-from ..cluster.partition_table import PartitionTable
+from ..cluster.monitoring import health, summary
+from ..cluster.table.partition_table import PartitionTable
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeState
 from . import show

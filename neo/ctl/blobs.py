@@ -3,9 +3,9 @@ import argparse
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from ..cluster.blob_settings import CLUSTER, exact_size, parse_endpoint, parse_size, parse_url
 from ..cluster.formatting import size_text
-from ..cluster.summary import Data
+from ..cluster.monitoring.summary import Data
+from ..cluster.table.blob_settings import CLUSTER, exact_size, parse_endpoint, parse_size, parse_url
 from ..protocol.types import NO_BUCKETS
 from .policies import value_words
 from .show import count

@@ -3,7 +3,7 @@ import argparse
 from collections.abc import Callable
 from typing import Any
 
-from ..cluster.policies import BLOB_GRACE, LONGEST, months_advice, period_text, seconds_in
+from ..cluster.table.policies import BLOB_GRACE, LONGEST, months_advice, period_text, seconds_in
 from ..protocol.packets import SetDeletion
 from .policies import add_duration
 

@@ -1,8 +1,8 @@
 """What `neoctl add master` and `neoctl drop` of a master ask for."""
 from argparse import Namespace
 
-from ..cluster import summary
 from ..cluster.addresses import parse, readable
+from ..cluster.monitoring import summary
 from ..protocol.packets import ChangeMasters, DescribeCluster
 from ..protocol.types import Address, NodeKind
 

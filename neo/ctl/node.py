@@ -1,9 +1,9 @@
 """The node that neoctl is: it connects to an admin node, asks once, and leaves."""
 from typing import Any
 
-from ..cluster import summary
 from ..cluster.addresses import readable
-from ..cluster.node import IN_DOUBT, Node, Peer, handler_table
+from ..cluster.monitoring import summary
+from ..cluster.nodes.node import IN_DOUBT, Node, Peer, handler_table
 from ..protocol.packets import DescribeCluster, DescribeConflicts, Identify, SetClusterState
 from ..protocol.types import ClusterState, NodeKind
 from . import answers

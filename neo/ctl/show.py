@@ -1,11 +1,11 @@
-"""What neoctl prints for people, from the description of a cluster; neo/cluster/summary.py has the
-same for programs."""
+"""What neoctl prints for people, from the description of a cluster;
+neo/cluster/monitoring/summary.py has the same for programs."""
 from ..cluster.formatting import count, duration, rows_text
-from ..cluster.health import RESTORING, is_restoring
-from ..cluster.partition_table import PartitionTable
-from ..cluster.policies import PLACEHOLDERS
-from ..cluster.summary import (Nothing, has_room, ids, nodes, pack, primary, pt, state_of, summary,
-                               table_of)
+from ..cluster.monitoring.health import RESTORING, is_restoring
+from ..cluster.monitoring.summary import (Nothing, has_room, ids, nodes, pack, primary, pt,
+                                          state_of, summary, table_of)
+from ..cluster.table.partition_table import PartitionTable
+from ..cluster.table.policies import PLACEHOLDERS
 from ..protocol.types import NodeState
 from . import policies
 

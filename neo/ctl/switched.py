@@ -1,8 +1,8 @@
 """What `neoctl switchover` waits for, on either site."""
 from collections.abc import Callable
 
-from ..cluster import summary
-from ..cluster.sites import SiteRole, is_paused, role_of
+from ..cluster.monitoring import summary
+from ..cluster.table.sites import SiteRole, is_paused, role_of
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, SiteStatus
 from .awaited import Abandoned, Awaited

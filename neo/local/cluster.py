@@ -7,7 +7,7 @@ from pathlib import Path
 from ..protocol.packets import DescribeCluster, SetClusterState
 from ..protocol.types import ClusterState, NodeKind
 from ..runtime.ask import NoAnswer, ask
-from ..runtime.protection import protection
+from ..runtime.security.protection import protection
 from .ports import Port
 from .process import TIMEOUT, Child, ClusterError, Process
 

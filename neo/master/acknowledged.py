@@ -7,9 +7,9 @@ memory only, on purpose: a cluster that was stopped as a whole may be restored t
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from ..cluster import timelines
-from ..cluster.node import Node, Peer, handles
-from ..cluster.partition_table import PartitionTable
+from ..cluster.nodes.node import Node, Peer, handles
+from ..cluster.table import timelines
+from ..cluster.table.partition_table import PartitionTable
 from ..protocol import limits
 from ..protocol.packets import TidsAcknowledged
 from ..protocol.types import NodeKind, RowTid

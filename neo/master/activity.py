@@ -9,11 +9,11 @@ from collections import deque
 from math import inf
 from typing import TYPE_CHECKING
 
-from ..cluster.activity import INTERVAL, NONE, added, all_added
-from ..cluster.conflicts import ConflictTable
-from ..cluster.context import Context
-from ..cluster.node import Node, Peer, handles
-from ..cluster.vitals import vitals_of
+from ..cluster.monitoring.activity import INTERVAL, NONE, added, all_added
+from ..cluster.monitoring.conflicts import ConflictTable
+from ..cluster.monitoring.vitals import vitals_of
+from ..cluster.nodes.context import Context
+from ..cluster.nodes.node import Node, Peer, handles
 from ..protocol.limits import CONFLICTS_KEPT, CONFLICT_HOURS, MAX_NAME, MAX_NODES, SLOW_OF_ALL
 from ..protocol.packets import (ConflictsMet, DescribeActivity, DescribeConflicts, DescribeVitals,
                                 Error, TellActivity, TellVitals)

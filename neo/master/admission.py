@@ -1,11 +1,11 @@
 """Who comes to the master: it is accepted, refused, or kept waiting until the cluster runs."""
 from typing import Any
 
-from ..cluster.misdirection import ANOTHER_NODE, names_a_storage
-from ..cluster.node import Peer, Refused, make_room
-from ..cluster.partition_table import (MISPLACES, NEEDS_BUCKETS, lacks_buckets, too_old_text,
-                                       why_misreads, would_forget, would_misplace)
-from ..cluster.roles import WATCHER
+from ..cluster.nodes.misdirection import ANOTHER_NODE, names_a_storage
+from ..cluster.nodes.node import Peer, Refused, make_room
+from ..cluster.nodes.roles import WATCHER
+from ..cluster.table.partition_table import (MISPLACES, NEEDS_BUCKETS, lacks_buckets, too_old_text,
+                                             why_misreads, would_forget, would_misplace)
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, ErrorCode, NodeKind

@@ -4,7 +4,7 @@ from typing import Any
 
 from ..cluster.formatting import rows_text
 from ..cluster.ids import LETTERS, utc
-from ..cluster.node import Node, Peer
+from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import ClusterStateChanged, NodesChanged
 from ..protocol.types import NodeInfo, NodeKind, NodeState, Protection, Reach, as_reason
 from .members import KINDS, Members

@@ -3,10 +3,10 @@
 The primary sees the certificate when the client connects.  That connection outlives a renewal, so
 the primary asks a client whose certificate is due which one it would use now.
 """
-from ..cluster import roles
-from ..cluster.certificates import application_warning
-from ..cluster.context import Context
-from ..cluster.node import Node, Peer
+from ..cluster.monitoring.certificates import application_warning
+from ..cluster.nodes import roles
+from ..cluster.nodes.context import Context
+from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import DescribeCertificate, Error
 from .announcements import Announcements
 from .members import Members

@@ -2,11 +2,11 @@
 primaries (docs/design/backups.md)."""
 from typing import TYPE_CHECKING, Any
 
-from ..cluster.context import Gathering
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text, time_of, utc
-from ..cluster.node import Node, Peer, Refused, handles, refused
-from ..cluster.timelines import is_removed
+from ..cluster.nodes.context import Gathering
+from ..cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ..cluster.table.timelines import is_removed
 from ..protocol.limits import CLOCK_TOLERANCE, FOLLOWER_LAG, MAX_NAME
 from ..protocol.packets import BackupKept, KeepBackup, ReportBackup, ReportBackupCheck
 from ..protocol.types import MAX_TID, Backup, BackupAge, ClusterState, ErrorCode, NodeKind

@@ -2,8 +2,8 @@
 import logging
 from typing import Any
 
-from ..cluster.node import Refused
-from ..cluster.timelines import LEFT_OUT, is_left_out, knows
+from ..cluster.nodes.node import Refused
+from ..cluster.table.timelines import LEFT_OUT, is_left_out, knows
 from ..protocol.types import ErrorCode, NodeKind
 
 

@@ -4,7 +4,7 @@ import logging
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from ..cluster.node import Peer
+from ..cluster.nodes.node import Peer
 from ..protocol.types import ClusterState, NodeKind
 from .serving import commands
 

@@ -2,8 +2,8 @@
 (docs/design/backups.md, "The age of the last backup")."""
 from typing import TYPE_CHECKING
 
-from ..cluster.node import Peer, handles
-from ..cluster.timelines import since
+from ..cluster.nodes.node import Peer, handles
+from ..cluster.table.timelines import since
 from ..protocol.packets import ReportMigration
 from ..protocol.types import MAX_TID, ClusterState, NodeKind
 from .notes import Notes

@@ -7,9 +7,9 @@ invalidations before any other packet, so it cannot tell this from a slower netw
 from collections.abc import Collection
 from itertools import groupby
 
-from ..cluster.events import Broadcast, Shared
 from ..cluster.ids import without_chunks
-from ..cluster.node import Node, Peer
+from ..cluster.nodes.events import Broadcast, Shared
+from ..cluster.nodes.node import Node, Peer
 from ..protocol import limits
 from ..protocol.packets import Invalidate
 from ..protocol.versions import NEO_2_2

@@ -1,10 +1,10 @@
 """Who is there, and who has been: ids, sessions, and what is known of each node."""
 from itertools import islice
 
-from ..cluster.activity import Histogram
 from ..cluster.addresses import readable
 from ..cluster.ids import LETTERS, node_id, node_order, number_of
-from ..cluster.node import Refused
+from ..cluster.monitoring.activity import Histogram
+from ..cluster.nodes.node import Refused
 from ..protocol.limits import MAX_ANNOUNCED, MAX_TTIDS_OPEN
 from ..protocol.types import UNKNOWN_DISK, Departure, ErrorCode, Member, NodeKind, NodeProtocol
 from ..protocol.versions import PRESENT

@@ -23,11 +23,11 @@ it: here, and in the handlers of packets.
 from functools import partial
 from typing import cast
 
-from ..cluster import vitals
 from ..cluster.ids import tid_text
-from ..cluster.node import Node, handler_table
+from ..cluster.monitoring import vitals
+from ..cluster.nodes.node import Node, handler_table
+from ..cluster.nodes.quorum import agree, half
 from ..cluster.placement import Placement
-from ..cluster.quorum import agree, half
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import NO_POLICIES, ClusterState, NodeKind
@@ -55,11 +55,15 @@ from .members import Members
 from .notes import Notes
 from .roster import Roster
 from .sent_alerts import SentAlerts
-from .serving import (automatic_packs, blob_store, collecting, deletion_requests, commands, commits,
-                      facts, holds, maintenance, outcomes, packing, placeholders, policies, pruning,
-                      reachability, replication, reports, retiring, seeding, sites, standby,
-                      switchover, truncation)
+from .serving import commands
+from .serving.buckets import blob_store, deletion_requests
+from .serving.commit import commits, outcomes
+from .serving.copies import maintenance, replication, retiring
+from .serving.history import automatic_packs, collecting, holds, packing, pruning, truncation
 from .serving.parts import Serving
+from .serving.reachability import reachability, reports
+from .serving.settings import facts, placeholders, policies
+from .serving.sites import seeding, standby, switchover, takeover
 from .silent_storages import Suspicion
 from .starting import forcing
 from .starting.creation import Creation
@@ -89,7 +93,7 @@ class Master(Node):
     voted."""
 
     kind = NodeKind.MASTER
-    verifies_addresses = False          # of storages (serving/address_checks.py); a daemon does
+    verifies_addresses = False          # of storages (address_checks.py); a daemon does
 
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
                  amounts=limits.AMOUNTS, masters=(), store=None,
@@ -527,5 +531,5 @@ class Master(Node):
         activity, backups, candidate, commits, confirmation, facts, replication, standby,
         forcing, hand_over, commands, outcomes, outdating, packing, reachability,
         automatic_packs, blob_store, holds, maintenance, placeholders, pruning,
-        seeding, sites, switchover,
+        seeding, takeover, switchover,
         imports, notes, policies, reports, retiring, truncation, vitals, voter)

@@ -2,8 +2,8 @@
 (docs/design/policies.md)."""
 from typing import TYPE_CHECKING
 
-from ..cluster.node import Node, Peer, handles
-from ..cluster.notes import merged
+from ..cluster.nodes.node import Node, Peer, handles
+from ..cluster.nodes.notes import merged
 from ..protocol.packets import KeepNotes
 from ..protocol.types import Note, NodeKind
 from .leading.candidate import Candidate

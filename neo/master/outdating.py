@@ -4,8 +4,8 @@
     full       it has no space, and others have its data
     behind     it lacks what clients have seen, as a start has found (starting/verification.py)
     late       it has become readable since a transaction began that is committed without it
-    wrong      it was CORRUPTED, and knows that: it is replicated again (serving/checking.py)
-    new        a partition is moved or copied to it (cluster/balance.py)
+    wrong      it was CORRUPTED, and knows that: it is replicated again (serving/checks/checking.py)
+    new        a partition is moved or copied to it (cluster/balancing/balance.py)
     left out   of a forced start, by the operator (starting/forcing.py)
 
 Whatever the reason, they are not read until they have caught up, and the table that marks them is
@@ -14,7 +14,7 @@ committed before any node relies on it.
 import logging
 from typing import TYPE_CHECKING
 
-from ..cluster.node import Node, Peer, Refused, handles
+from ..cluster.nodes.node import Node, Peer, Refused, handles
 from ..protocol.packets import DiskFull, Finish
 from ..protocol.types import ClusterState, ErrorCode, NodeKind
 from .members import Members

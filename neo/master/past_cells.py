@@ -4,7 +4,7 @@ A transaction is routed with the table that was committed at its first write, ho
 follow.  What matters is whether each current cell has been there ever since, which takes one entry
 per changed cell and none per table.
 """
-from ..cluster.partition_table import PartitionTable
+from ..cluster.table.partition_table import PartitionTable
 from ..protocol.types import TableKey
 
 Cell = tuple[int, str]                  # partition, storage

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ..cluster.addresses import is_wildcard
 from ..cluster.ids import node_id, node_order, number_of
-from ..cluster.node import Node, Peer, handles, refused
+from ..cluster.nodes.node import Node, Peer, handles, refused
 from ..protocol.limits import MAX_ABSENT_ADMINS, MAX_MACHINE, NOTE_TEXTS
 from ..protocol.packets import ForgetAdmin, Identify
 from ..protocol.types import Address, ClusterState, NodeInfo, NodeKind

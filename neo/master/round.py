@@ -2,8 +2,8 @@
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from ..cluster.context import Context, Gathering
-from ..cluster.node import Node, Peer
+from ..cluster.nodes.context import Context, Gathering
+from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import Error
 from ..protocol.types import ErrorCode
 

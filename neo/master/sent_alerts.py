@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ..cluster.ids import node_order
-from ..cluster.node import Node, Peer, handles
-from ..cluster.sent_alerts import merged
+from ..cluster.monitoring.sent_alerts import merged
+from ..cluster.nodes.node import Node, Peer, handles
 from ..protocol.packets import AlertsKnown, AlertsSent
 from ..protocol.types import NodeKind, SentAlert
 from .notes import Notes

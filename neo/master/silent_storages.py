@@ -8,8 +8,8 @@ readable in it.
 from collections.abc import Callable, Collection
 from typing import Any
 
-from ..cluster.context import Context
-from ..cluster.node import Node, Peer
+from ..cluster.nodes.context import Context
+from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import Ping
 from .members import Members
 

@@ -4,8 +4,8 @@ A watcher is not a member of the cluster: it gets no id, no tables and no invali
 ever waits for it."""
 from typing import TYPE_CHECKING
 
-from ..cluster import roles
-from ..cluster.node import Peer, Refused, handles, make_room
+from ..cluster.nodes import roles
+from ..cluster.nodes.node import Peer, Refused, handles, make_room
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import DescribeRole, Identify
 from ..protocol.types import ClusterState, ErrorCode, NodeKind

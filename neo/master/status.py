@@ -2,7 +2,7 @@
 import logging
 
 from ..cluster.ids import utc
-from ..cluster.node import Node, Refused
+from ..cluster.nodes.node import Node, Refused
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import ClusterState, ErrorCode, as_reason

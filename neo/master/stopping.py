@@ -9,7 +9,7 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Any
 
-from ..cluster.node import Node, Peer, Refused
+from ..cluster.nodes.node import Node, Peer, Refused
 from ..protocol.limits import SHUTDOWN_GRACE, STOP_GRACE
 from ..protocol.packets import ClusterStateChanged, Drain, SetClusterState
 from ..protocol.types import ClusterState, ErrorCode, as_reason

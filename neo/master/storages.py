@@ -2,7 +2,7 @@
 from collections.abc import Container, Iterable
 
 from ..cluster.ids import node_order
-from ..cluster.node import Peer, refused
+from ..cluster.nodes.node import Peer, refused
 from .members import Members
 from .tables import Tables
 

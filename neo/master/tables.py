@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Set
 from typing import Any
 
-from ..cluster import timelines
-from ..cluster.context import Context
-from ..cluster.node import Node, Peer, Refused
-from ..cluster.partition_table import PartitionTable
-from ..cluster.quorum import Quorum, agree, all_of, half, majority
+from ..cluster.nodes.context import Context
+from ..cluster.nodes.node import Node, Peer, Refused
+from ..cluster.nodes.quorum import Quorum, agree, all_of, half, majority
+from ..cluster.table import timelines
+from ..cluster.table.partition_table import PartitionTable
 from ..protocol import limits
 from ..protocol.packets import Error, TableChanged, TableInForce, WriteTable
 from ..protocol.types import Cut, ErrorCode, NodeKind, TableKey

@@ -8,14 +8,14 @@ from typing import Any, TypeVar
 from transaction.interfaces import TransientError
 from ZODB.utils import p64
 
-from ..client.blobs.references import has_blobs
+from ..client.blobs.upkeep.references import has_blobs
+from ..client.copying.facts import ClusterFacts
 from ..client.core.client import Client
 from ..client.core.primary_requests import Question
 from ..client.exception import NEOStorageError, RequestRefused
-from ..client.facts import ClusterFacts
 from ..client.Storage import Storage
-from ..cluster.facts import Facts
-from ..cluster.policies import in_use, settings_text
+from ..cluster.table.facts import Facts
+from ..cluster.table.policies import in_use, settings_text
 from ..protocol.packets import ReportMigration
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Policies
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason

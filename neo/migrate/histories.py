@@ -1,4 +1,5 @@
-"""The sources of a copy without history.  Those of NEO are in neo/backup/state.py."""
+"""The sources of a copy without history.  Those of NEO are in
+neo/backup/restoring/without_history.py."""
 import os
 import time
 from abc import ABC, abstractmethod
@@ -10,7 +11,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ..client.blobs.imports import ForeignBlob
-from ..cluster.facts import Facts
+from ..cluster.table.facts import Facts
 from ..protocol.types import MAX_OID, MAX_TID
 from .filestorage import FileSide, NoFiles
 from .migration import check_ids

@@ -3,9 +3,9 @@ from collections import deque, namedtuple
 from contextlib import contextmanager
 from itertools import chain, islice
 
-from ..client.imports import BATCH_TRANSACTIONS, batches
-from ..cluster.facts import Facts
+from ..client.writing.imports import BATCH_TRANSACTIONS, batches
 from ..cluster.ids import moment, tid_at, tid_text
+from ..cluster.table.facts import Facts
 from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
 from .comparison import difference, digest, lacks_what_was_packed, without_pointers

@@ -19,11 +19,11 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
 from ..client.blobs.imports import blobs_of
-from ..client.filestorage_limits import fitted, is_file, may_be_file
+from ..client.copying.filestorage_limits import fitted, is_file, may_be_file
 from ..cluster.addresses import parse_list
-from ..cluster.facts import Facts
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
+from ..cluster.table.facts import Facts
 from ..protocol.limits import MAX_OBJECT, MiB
 from .marks import has_placeholders
 from .missing_files import MissingFiles

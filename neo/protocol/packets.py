@@ -1689,7 +1689,7 @@ class ListCurrent:
     background: Bool                # as in `ListRecords`
 
     class Answer:
-        serials: IndexData          # offsets of the oids in the block, and tids: cluster/columns.py
+        serials: IndexData          # offsets of the oids in the block, and tids: records/columns.py
         next: Optional(Oid)
 
 

@@ -4,7 +4,7 @@ from struct import Struct
 from .errors import ProtocolError, VersionMismatch
 
 MAGIC = b'NEO\x8a'                              # not text, and not the start of a TLS record
-HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/secret.py
+HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/security/secret.py
 READ = b'NEO\x8c'   # sent first, before any handshake, on a read connection over TCP
 # The protocol version of each release.  Packets and fields say `since` which one they exist.
 NEO_2_0, NEO_2_1, NEO_2_2, NEO_2_3 = 1, 2, 3, 4

@@ -2,8 +2,8 @@
 import random
 
 from ..ctl.node import Choice, Ctl
-from . import clock
 from .driver import Driver
+from .system import clock
 
 TIMEOUT = 30.0
 

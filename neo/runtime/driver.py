@@ -1,7 +1,7 @@
 """What both drivers share: connections, timers, and the effects of one node.
 
-In a turn (neo.cluster.turn), what has come is given to the node and its effects are done in order;
-then each connection is flushed once.
+In a turn (neo.cluster.nodes.turn), what has come is given to the node and its effects are done in
+order; then each connection is flushed once.
 """
 import logging
 import select
@@ -9,25 +9,26 @@ from collections import deque
 from functools import partial
 from math import inf
 
-from ..cluster import events
 from ..cluster.addresses import readable
-from ..cluster.log_throttle import Complaints
-from ..cluster.turn import carry_out, take_turn
+from ..cluster.nodes import events
+from ..cluster.nodes.log_throttle import Complaints
+from ..cluster.nodes.turn import carry_out, take_turn
 from ..protocol import limits
 from ..protocol.codec import encode
 from ..protocol.errors import TooLarge
 from ..protocol.packets import Error
 from ..protocol.types import ErrorCode
-from . import clock, host_addresses
-from .connecting import Caller
-from .connection import Connection, ConnectionLost
-from .protection import protection_at
-from .greenlets import epoll, is_shared, wait
-from .rechecking import Rechecker
+from .network import host_addresses
+from .network.connecting import Caller
+from .network.connection import Connection, ConnectionLost
+from .network.rechecking import Rechecker
+from .network.unfinished import Unfinished
+from .security.protection import protection_at
+from .security.tls import Secured
 from .slices import Slices
+from .system import clock
+from .system.greenlets import epoll, is_shared, wait
 from .timers import Timers
-from .tls import Secured
-from .unfinished import Unfinished
 from .waker import Waker
 
 IN, OUT = select.EPOLLIN, select.EPOLLOUT
@@ -38,8 +39,8 @@ class Driver:
 
     `log(level, message)` is called in the midst of a turn: who holds a lock meanwhile gives
     a function that only keeps the line, and writes it later.  `lookup` is one like that of
-    neo.runtime.host_addresses.  With `certificates`, those of neo.runtime.tls, all connections have
-    TLS.
+    neo.runtime.network.host_addresses.  With `certificates`, those of neo.runtime.security.tls, all
+    connections have TLS.
     """
 
     def __init__(self, log, lookup=host_addresses.lookup, certificates=None):

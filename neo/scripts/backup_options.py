@@ -4,19 +4,20 @@ import os
 import sys
 
 from .. import __version__
-from ..backup.branches import Span
-from ..backup.seals import read_key
-from ..cluster.blob_settings import parse_endpoint, parse_url
-from ..cluster.policies import months_advice, period_words, seconds_in
+from ..backup.store.branches import Span
+from ..backup.store.seals import read_key
+from ..cluster.table.blob_settings import parse_endpoint, parse_url
+from ..cluster.table.policies import months_advice, period_words, seconds_in
+from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_options,
+                                            check_config, complete_client,
+                                            complete_from_environment, compression, credentials,
+                                            print_hints)
+from ..configuration.option_sources import CREDENTIALS, Settings, host_of
+from ..configuration.option_values import boolean, integer, path, period
+from ..configuration.options import Parser, UsageError, typed
 from ..ctl import tids
 from ..protocol.types import MAX_OID
-from .client_options import (ENVIRONMENT, Converters, add_client_options, check_config,
-                             complete_client, complete_from_environment, compression, credentials,
-                             print_hints)
 from .neomigrate import add_state_options, check_state_options
-from .option_sources import CREDENTIALS, Settings, host_of
-from .option_values import boolean, integer, path, period
-from .options import Parser, UsageError, typed
 
 EXAMPLE = """\
   neobackup /backup/test -f /etc/neo/neo.conf --keep 90d

@@ -7,11 +7,11 @@ from importlib import resources
 from .. import admin
 from ..admin import web
 from ..admin.node import Admin
-from ..runtime.http import Answer
+from ..configuration.options import ADMIN
+from ..runtime.network.http import Answer
 from .daemon import alerting, metrics, standby
 from .daemon.lifecycle import run_daemon
 from .daemon.workers import enable_workers
-from .options import ADMIN
 
 
 def check(options):

@@ -15,37 +15,37 @@ from transaction.interfaces import TransientError
 from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
-from ..backup import checking, report
 from ..backup.backup import Backup
-from ..backup.branches import Branch, choose
-from ..backup.comparison import Comparison
-from ..backup.copying import Copying
-from ..backup.errors import BackupError, Damaged
-from ..backup.directory import Directory
-from ..backup.importing import ClusterRestore
-from ..backup.merging import read_merged
-from ..backup.objects import ObjectRestore
-from ..backup.preview import Preview
-from ..backup.referenced import ReferencedBlobs
-from ..backup.restore import BackupSide, ClusterSide, FileSide, Restore
-from ..backup.keys import key_for
-from ..backup.seeding import Seeding
-from ..backup.source import Source
-from ..backup.state import BackupHistory, StateRestore
+from ..backup.restoring.into_cluster import ClusterRestore
+from ..backup.restoring.objects import ObjectRestore
+from ..backup.restoring.restore import BackupSide, ClusterSide, FileSide, Restore
+from ..backup.restoring.seeding import Seeding
+from ..backup.restoring.without_history import BackupHistory, StateRestore
+from ..backup.retention.merging import read_merged
+from ..backup.retention.preview import Preview
+from ..backup.saving.appending import Copying
+from ..backup.source.source import Source
+from ..backup.store.branches import Branch, choose
+from ..backup.store.directory import Directory
+from ..backup.store.errors import BackupError, Damaged
+from ..backup.store.keys import key_for
+from ..backup.verifying import checking, report
+from ..backup.verifying.comparison import Comparison
+from ..backup.verifying.referenced import ReferencedBlobs
 from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
 from ..client.Storage import Storage
 from ..cluster.addresses import parse_list, readable
-from ..cluster.blob_settings import copy_notice
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
-from ..cluster.policies import PLACEHOLDERS
+from ..cluster.table.blob_settings import copy_notice
+from ..cluster.table.policies import PLACEHOLDERS
 from ..disk import make_directories
 from ..migrate.migration import Interrupted
 from ..migrate.progress import MB, Progress
 from ..migrate.sides import MigrationError, reason
-from ..migrate.state import check_has_history
+from ..migrate.without_history import check_has_history
 from ..protocol.types import Bucket
-from ..runtime import journal
+from ..runtime.system import journal
 from .arguments import keep_private
 from .backup_options import COMPARE, oid, parse, parser, show_config, time_to_keep
 from .neomigrate import INTERRUPTED, Stop, writing

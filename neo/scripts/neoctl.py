@@ -8,25 +8,27 @@ from difflib import get_close_matches
 
 from .. import __version__
 from ..cluster.formatting import json_text, printable
-from ..cluster.policies import KEEP_HISTORY
-from ..cluster.summary import Nothing
+from ..cluster.monitoring.summary import Nothing
+from ..cluster.table.policies import KEEP_HISTORY
+from ..configuration.client_options import CTL_FILE, check_config, print_hints
+from ..configuration.option_sources import CHECK_CONFIG, CREDENTIALS
+from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError, seconds,
+                                     tls_options, typed)
 from ..ctl import completion, masters, top
 from ..ctl.commands import Command, Misused, NotAvailable, add_commands, message, named, names_nodes
+from ..procedures import keep_history, sites
+from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, settings_of,
+                                           tls_files)
+from ..procedures.confirmation import confirm_minutes, confirmed, is_terminal
+from ..procedures.masters import change
+from ..procedures.waiting import wait
 from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.packets import DescribeCluster, ForceStart, PlanFollowing, PlanForcedStart
 from ..protocol.types import ClusterState, Policies
 from ..runtime.ask import TIMEOUT, NoAnswer, Unsupported
-from ..runtime.protection import ProtectionError
-from .client_options import CTL_FILE, check_config, print_hints
-from .ctl import history, sites
-from .ctl.admin_connection import Admins, admin_addresses, admin_protection, settings_of, tls_files
-from .ctl.confirmation import confirm_minutes, confirmed, is_terminal
-from .ctl.masters import change
-from .ctl.waiting import wait
-from .option_sources import CHECK_CONFIG, CREDENTIALS
-from .options import ADMIN, ADMIN_PORT, BIND, Parser, UsageError, seconds, tls_options, typed
-from .setup.grammar import COMMANDS as SETUP_COMMANDS
-from .setup.grammar import add_setup_commands
+from ..runtime.security.protection import ProtectionError
+from ..setup.grammar import COMMANDS as SETUP_COMMANDS
+from ..setup.grammar import add_setup_commands
 
 
 UNKNOWN = 3                     # status of `--check`, as monitoring plug-ins have it
@@ -76,7 +78,7 @@ def add_general(parser, hidden=False):
 
 def pack(options, answers, tls):
     # Most commands need no client.
-    from .ctl import packing
+    from ..procedures import packing
     garbage = packing.pack(answers(DescribeCluster()), options.timeout, options.days, options.gc,
                            options.dry_run, tls)
     if getattr(options, 'json', False):
@@ -86,7 +88,7 @@ def pack(options, answers, tls):
 
 
 def show_top(options, answers, tls):
-    from .ctl.top import survey
+    from ..procedures.top import survey
     found = survey(options, answers, tls)
     if getattr(options, 'json', False):
         print(json_text(found, indent=2))
@@ -95,7 +97,7 @@ def show_top(options, answers, tls):
 
 
 def use_buckets(options, answers, tls):
-    from .ctl import blob_commands, blob_store
+    from ..procedures import blob_commands, blob_store
     if options.what == 'blob-store':
         text = blob_store.change(options, answers, tls)
         return report(options, {'message': text}, [text], 0)
@@ -113,7 +115,7 @@ def check_all(options, request, answers, tls):
     if options.arguments != [(None, None)]:
         return report(options, {'message': text, 'blobs': None},
                       [text, 'the buckets were not checked: run `neoctl blobs check`'], 0)
-    from .ctl import blob_commands
+    from ..procedures import blob_commands
     if not getattr(options, 'json', False):
         print(printable(text), flush=True)
     found, lines, status = blob_commands.check(options, description, tls)
@@ -128,7 +130,7 @@ def report(options, data, lines, status):
 def certify(options):
     """What needs no cluster, but a package that nothing else needs."""
     try:
-        from .ctl import certificates
+        from ..procedures import certificates
     except ImportError:
         raise UsageError('`neoctl cert` needs cryptography 42 or later: pip install cryptography')
     lines, data = certificates.run(options)
@@ -139,13 +141,13 @@ def certify(options):
 
 
 def set_up(options):
-    from .setup import commands
+    from ..setup import commands
     commands.run(options)
 
 
 def truncates(options, tid, answers, tls):
     """Is it to be done?  Else it was shown what it would do; raises Nothing if it is not meant."""
-    from .ctl import truncation
+    from ..procedures import truncation
     if not options.dry_run and (options.yes or not is_terminal()):
         return True
     description = answers(DescribeCluster())
@@ -227,7 +229,7 @@ def run(options):
         raise Misused('watch: --json is not supported; use `print summary --json`')
     print_hints('neoctl', ['admin', *CREDENTIALS])
     if options.command == 'print' and options.what == 'rescued':
-        from .ctl import rescued
+        from ..procedures import rescued
         return rescued.run(options)
     tls = tls_files(options)
     if options.check_config:
@@ -243,11 +245,11 @@ def run(options):
     if (options.command, getattr(options, 'what', None)) in BLOB_COMMANDS:
         return use_buckets(options, answers, tls)
     if options.command == 'blobs' and options.what == 'unpin':
-        from .ctl.unpinning import unpin
+        from ..procedures.unpinning import unpin
         text = unpin(options, answers)
         return report(options, {'message': text}, [text], 0)
     if options.command == 'watch':
-        from .ctl import watching
+        from ..procedures import watching
         return watching.watch(answers, answers.until)
     if names_nodes(options):
         description = answers(DescribeCluster())
@@ -268,11 +270,11 @@ def run(options):
             options, answers):
         return 0
     confirm_minutes(options)
-    if getattr(options, 'what', None) == KEEP_HISTORY and not history.is_meant(
+    if getattr(options, 'what', None) == KEEP_HISTORY and not keep_history.is_meant(
             options, answers, tls):
         return 0
     answer = answers(command.request) if options.command != 'truncate' else (
-        history.after_automatic_pack(answers, command.request, answers.until,
+        keep_history.after_automatic_pack(answers, command.request, answers.until,
                                      lambda text: print('neoctl: ' + printable(text),
                                                         file=sys.stderr)))
     awaited = command.awaited

@@ -5,14 +5,14 @@ import sys
 
 from ..cluster.addresses import is_wildcard
 from ..cluster.placement import MODULO, RUN, RUNS
-from ..cluster.policies import NEW_CLUSTER
+from ..cluster.table.policies import NEW_CLUSTER
+from ..configuration import advertising
+from ..configuration.options import MASTER, UsageError, ask
 from ..master.leading.state import State, StateError
 from ..master.node import Master
-from ..runtime.statefile import SavedState, StateFile
-from .daemon import advertising
+from ..runtime.daemon.statefile import SavedState, StateFile
 from .daemon.checks import check_writable, collide
 from .daemon.lifecycle import run_daemon
-from .options import MASTER, UsageError, ask
 
 
 def check(options):

@@ -14,11 +14,17 @@ from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
 from .. import __version__
-from ..cluster.blob_settings import copy_notice
-from ..backup.report import suspensions
-from ..backup.state import ClusterHistory
+from ..backup.restoring.without_history import ClusterHistory
+from ..backup.verifying.report import suspensions
 from ..cluster.formatting import printable
-from ..cluster.policies import KEEP_HISTORY, PLACEHOLDERS, POLICIES
+from ..cluster.table.blob_settings import copy_notice
+from ..cluster.table.policies import KEEP_HISTORY, PLACEHOLDERS, POLICIES
+from ..configuration.client_options import (add_client_options, check_config, complete_client,
+                                            complete_from_environment, compression, credentials,
+                                            print_hints)
+from ..configuration.option_sources import CREDENTIALS
+from ..configuration.option_values import boolean, path
+from ..configuration.options import Parser, UsageError
 from ..migrate.filestorage import FileSide, NewFileSide
 from ..migrate.following import Following
 from ..migrate.histories import SideHistory
@@ -26,13 +32,8 @@ from ..migrate.migration import Interrupted, Migration, survey
 from ..migrate.progress import Progress
 from ..migrate.sides import (MigrationError, StorageSide, check_masters, is_cluster, is_uri, reason,
                              shown)
-from ..migrate.state import StateCopy, check_has_history
+from ..migrate.without_history import StateCopy, check_has_history
 from .arguments import hide, keep_private
-from .client_options import (add_client_options, check_config, complete_client,
-                             complete_from_environment, compression, credentials, print_hints)
-from .option_sources import CREDENTIALS
-from .option_values import boolean, path
-from .options import Parser, UsageError
 
 INTERRUPTED = 130       # exit status, as of a program that SIGINT has ended
 # The options that have a variable, in addition to those of the connection.

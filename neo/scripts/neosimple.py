@@ -11,9 +11,12 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 from .. import __version__
+from ..cluster.monitoring.summary import summary
+from ..cluster.nodes.roles import ADMIN, CLIENT, MASTER, OPERATOR, STORAGE
 from ..cluster.placement import MODULO, RUNS
-from ..cluster.roles import ADMIN, CLIENT, MASTER, OPERATOR, STORAGE
-from ..cluster.summary import summary
+from ..configuration.option_sources import CREDENTIALS, NEOSIMPLE_CERT, variable
+from ..configuration.options import (ADMIN_PORT, MASTER_PORT, Parser, UsageError, cluster_name,
+                                     integer, typed)
 from ..ctl.commands import AUTHORITY_LIFETIME, LIFETIME
 from ..ctl.show import count
 from ..local import commands
@@ -22,8 +25,6 @@ from ..local.keeper import Keeper
 from ..local.ports import Port, preferred
 from ..local.process import ClusterError
 from ..protocol import limits
-from .option_sources import CREDENTIALS, NEOSIMPLE_CERT, variable
-from .options import ADMIN_PORT, MASTER_PORT, Parser, UsageError, cluster_name, integer, typed
 
 SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 PR_SET_PDEATHSIG = 1
@@ -200,7 +201,7 @@ def interrupt(number, frame):
 def make_certificates(folder, roles):
     """One for each, called like its role; those that are there are kept."""
     try:
-        from .ctl import certificates
+        from ..procedures import certificates
     except ImportError:
         raise ClusterError('--tls needs cryptography 42 or later: pip install cryptography')
     now = datetime.now(timezone.utc)

@@ -4,16 +4,16 @@ import os
 import random
 import sys
 
+from ..configuration import advertising
+from ..configuration.conf_syntax import read_password
+from ..configuration.options import STORAGE, UsageError, ask, default_database
 from ..runtime.readers.supervisor import Supervisor
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
 from ..storage.replication.replicator import QUIET_PAGES
 from .arguments import hide
-from .daemon import advertising
-from .conf_syntax import read_password
 from .daemon.lifecycle import run_daemon
-from .options import STORAGE, UsageError, ask, default_database
 
 
 def check(options):
@@ -44,7 +44,7 @@ def check(options):
 
 def use_password_file(options):
     """Put the password where the MySQL engine looks for it, also in reader processes."""
-    from ..storage.engine.mysql_server import DATABASE, PASSWORD
+    from ..storage.engine.mysql.mysql_server import DATABASE, PASSWORD
     if engine.adapter_of(options.adapter, options.database) != 'MySQL':
         raise UsageError('--database-password-file: SQLite has no password. For MySQL or MariaDB,'
                          ' give --database as USER@DATABASE')

@@ -33,7 +33,7 @@ def run(command: str) -> int:
     except KeyboardInterrupt:           # a daemon that was still starting
         return 128 + signal.SIGINT
     except Exception:
-        from ..runtime import journal
+        from ..runtime.system import journal
         if not journal.is_journal(sys.stderr):
             raise
         journal.report(traceback.format_exc().rstrip(), logging.CRITICAL)

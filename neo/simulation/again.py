@@ -1,5 +1,5 @@
 """An application whose open transactions continue under the next primary, as ZODB's do
-(`neo/client/commits.py`)."""
+(`neo/client/writing/commits.py`)."""
 from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any

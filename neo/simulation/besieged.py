@@ -11,7 +11,7 @@ from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any
 
 from ..admin.node import Admin
-from ..cluster.node import Node
+from ..cluster.nodes.node import Node
 from ..master.node import Master
 from ..protocol.limits import MiB
 from ..storage.node import Storage

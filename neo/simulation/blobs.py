@@ -11,15 +11,16 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
-from ..client.blobs import ownership, references
-from ..client.blobs.bucket import BucketClient
-from ..client.blobs.names import BLOBS, CONDEMNED, Reference
+from ..client.blobs.bucket.names import BLOBS, CONDEMNED, Reference
+from ..client.blobs.bucket.prefix import BucketClient
+from ..client.blobs.deletion import ownership
+from ..client.blobs.deletion.worker import Sweeper
 from ..client.blobs.record import wrap_reference
-from ..client.blobs.sweeper import Sweeper
+from ..client.blobs.upkeep import references
 from ..client.core.client import Client
 from ..client.exception import NEOStorageError
-from ..cluster import events
-from ..cluster.sites import SiteRole
+from ..cluster.nodes import events
+from ..cluster.table.sites import SiteRole
 from ..protocol.packets import SetBlobStore, SetDeletion, Sweep
 from ..protocol.types import CHUNKS, NOT_SWEPT, Swept
 from .application import Application

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from random import Random
 from typing import Any
 
-from ..client.blobs.bucket import BucketClient, Listed, Unfinished
+from ..client.blobs.bucket.prefix import BucketClient, Listed, Unfinished
 from ..client.exception import BucketRefused, BucketUnavailable, MissingObject
 from ..protocol.types import Bucket
 from .turns import Wait

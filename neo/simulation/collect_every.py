@@ -11,8 +11,8 @@ from ..client.collecting.collectors import Chunks, Sparing, Unattended
 from ..client.collecting.job import Job
 from ..client.core.client import Client
 from ..client.packing.collector import ChunkCollector
-from ..cluster import events
-from ..cluster.collecting import WORKER, nothing_removed
+from ..cluster.nodes import events
+from ..cluster.table.collecting import WORKER, nothing_removed
 from ..protocol.limits import CollectLimits
 from ..protocol.packets import Collect, CollectProgress
 from ..protocol.types import Collected, Outcome

@@ -207,7 +207,7 @@ def cut_off_after(calls: int) -> AtCall:
 
 
 class Calls:
-    """Stands in for neo.client.access.Access and its Session in a pack."""
+    """Stands in for neo.client.session.access.Access and its Session in a pack."""
 
     def __init__(self, application: Application, wait: Wait, at_call: AtCall) -> None:
         self.application, self._wait, self._at_call = application, wait, at_call
@@ -245,7 +245,7 @@ class Calls:
 
 
 class Threads:
-    """Stands in for neo.runtime.threaded.ThreadedNode."""
+    """Stands in for neo.runtime.threads.threaded.ThreadedNode."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -257,7 +257,7 @@ class Threads:
 
 
 class Past:
-    """Stands in for neo.client.history.History, for uncompressed data."""
+    """Stands in for neo.client.reading.history.History, for uncompressed data."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls

@@ -1,15 +1,15 @@
-"""Imports of other storages, in batches (neo.client.imports) or one transaction at a time
-(neo.client.restoring).  They continue after the primary is lost."""
+"""Imports of other storages, in batches (neo.client.writing.imports) or one transaction at a time
+(neo.client.writing.restoring).  They continue after the primary is lost."""
 from collections.abc import Callable, Generator, Iterator
 from random import Random
 from typing import Any
 
-from ..client.access import ATTEMPTS
 from ..client.core.client import Client
+from ..client.encoding.records import pack
 from ..client.exception import ClientReplaced, NEOStorageError
-from ..client.imports import Imports
-from ..client.records import pack
-from ..client.restoring import Restoring
+from ..client.session.access import ATTEMPTS
+from ..client.writing.imports import Imports
+from ..client.writing.restoring import Restoring
 from ..protocol.limits import RESTORE_BATCH
 from ..protocol.types import Encoding
 from . import application, history
@@ -127,7 +127,7 @@ def plain(data: bytes) -> tuple[int, bytes]:
 
 
 class Access:
-    """Stands in for neo.client.access.Access and its Delivery in an import."""
+    """Stands in for neo.client.session.access.Access and its Delivery in an import."""
 
     def __init__(self, application: Any, wait: Wait) -> None:
         self._application, self._wait = application, wait

@@ -5,7 +5,8 @@ the same content.  A request to the store may be retried, and its first attempt 
 later time.  The invariant: no site and no backup refers to an object that is missing.
 
 Clocks play no part, with one exception: a clone is noticed only if each copy of the cluster begins
-a round within the grace period.  Change the rules only together with client/blobs/sweep.py.
+a round within the grace period.  Change the rules only together with
+client/blobs/deletion/round.py.
 """
 from collections.abc import Generator, Iterator
 from copy import deepcopy

@@ -6,8 +6,8 @@ from functools import wraps
 
 from ..cluster.placement import UNPARTITIONED
 from ..storage.engine.interface import COPIED, METHODS, BrokenData, EngineError, Space
-from ..storage.engine.memory import MemoryEngine
-from ..storage.engine.sqlite import SqliteEngine
+from ..storage.engine.sqlite.sqlite import SqliteEngine
+from .engine.memory import MemoryEngine
 
 
 WRONG = b'\xff' * 16            # checksum

@@ -4,7 +4,7 @@ from collections import Counter
 from copy import copy
 
 from ..cluster.ids import term_of
-from ..cluster.timelines import is_removed, was_removed
+from ..cluster.table.timelines import is_removed, was_removed
 
 OPEN, FINISHING = 'open', 'finishing'
 COMMITTED, ABORTED, UNKNOWN = 'committed', 'aborted', 'unknown'

@@ -18,7 +18,7 @@ from ZODB.POSException import POSError
 
 from ..admin.node import Admin
 from ..client.core.client import Client
-from ..cluster import events
+from ..cluster.nodes import events
 from ..ctl.node import Ctl
 from ..master.leading.state import StateError
 from ..master.node import Master

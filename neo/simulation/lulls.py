@@ -9,10 +9,10 @@ time when a pack can be due.  Every other timer fires on time.
 from math import inf
 from typing import Any
 
-from ..cluster.events import SetTimer
+from ..cluster.nodes.events import SetTimer
 from ..master.leading.election import CANVASS
-from ..master.serving.automatic_packs import TICK
-from ..master.serving.reachability import REACH
+from ..master.serving.history.automatic_packs import TICK
+from ..master.serving.reachability.reachability import REACH
 from ..protocol.limits import WATCH_INTERVAL
 from .process import EPOCH
 

@@ -6,8 +6,8 @@ coming back with their old state and list, until the disturbance is over.
 from random import Random
 from typing import Any
 
-from ..cluster.downgrade import of_stored
-from ..cluster.master_list import addresses_in
+from ..cluster.nodes.master_list import addresses_in
+from ..cluster.table.downgrade import of_stored
 from ..protocol.packets import ChangeMasters
 from ..protocol.types import Address
 from .simulation import Simulation

@@ -1,6 +1,6 @@
 """Disks of the simulation that are databases of a real MariaDB."""
-from ..storage.engine.mysql import MysqlEngine
-from ..storage.engine.schema import TABLES
+from ..storage.engine.mysql.mysql import MysqlEngine
+from ..storage.engine.sql.schema import TABLES
 from .disk import Apart, Failing, RealDisk, counted
 
 

@@ -1,7 +1,7 @@
 """A disk that is put back to an older copy: as an operator does who restores a backup, or a machine
 that has lied about what it had written."""
-from ..cluster.downgrade import of_stored
-from ..cluster.partition_table import PartitionTable
+from ..cluster.table.downgrade import of_stored
+from ..cluster.table.partition_table import PartitionTable
 from ..protocol.limits import LAZY_COMMIT
 
 LONG_ENOUGH = 3 * LAZY_COMMIT       # seconds, for the others to have on their disks what was told

@@ -3,7 +3,7 @@
 from bisect import bisect_right
 
 from ..cluster.ids import term_of
-from ..cluster.timelines import is_removed, was_removed
+from ..cluster.table.timelines import is_removed, was_removed
 from . import packs, pruning
 from .application import attempt_of, unpack
 from .history import ABORTED, COMMITTED, OPEN

@@ -1,6 +1,6 @@
 """One run of a node: takes its turns as neo.runtime does, and may die within one of them."""
-from ..cluster import events
-from ..cluster.turn import take_turn
+from ..cluster.nodes import events
+from ..cluster.nodes.turn import take_turn
 from ..protocol import codec
 from ..protocol.versions import OLDEST, PRESENT, preamble
 from .disk import DiskFailure

@@ -3,7 +3,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ..cluster.ids import term_of
-from ..cluster.timelines import was_removed
+from ..cluster.table.timelines import was_removed
 from .past import Past
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from random import Random
 from typing import NamedTuple
 
-from ..cluster.quorum import agree, half, majority
+from ..cluster.nodes.quorum import agree, half, majority
 
 Names = frozenset[str]
 MASTERS = 'M1', 'M2', 'M3', 'M4'

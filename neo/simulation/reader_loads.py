@@ -10,7 +10,7 @@ from typing import Any
 
 from ..client.core.reads import snapshot_reads
 from ..client.core.reads.read_ahead import Walk
-from ..cluster.node import Peer
+from ..cluster.nodes.node import Peer
 from ..protocol.limits import TRAIL
 from ..protocol.packets import ReadSnapshot
 from ..protocol.types import MAX_TID

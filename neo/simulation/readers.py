@@ -9,7 +9,7 @@ from operator import itemgetter
 from random import Random
 from typing import Any
 
-from ..cluster import events
+from ..cluster.nodes import events
 from ..protocol import codec
 from ..protocol.packets import Error, Identify, ReadSnapshot
 from ..protocol.types import ClusterState, Loaded

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import Any
 
-from ..cluster.partition_table import PartitionTable
+from ..cluster.table.partition_table import PartitionTable
 from ..ctl.node import Ctl
 from ..protocol.packets import SetMaintenance
 from .disk import Disk, RealDisk

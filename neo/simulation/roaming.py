@@ -13,8 +13,8 @@ from ..client.core.client import Client
 from ..client.core.commit.retry import TIMES, BeginAgain
 from ..client.core.sites.choice import Sites
 from ..client.exception import NEOStorageError, OutcomeUnknown, StoreAgain, TransactionFailed
-from ..cluster.sites import SiteRole, role_of
-from ..cluster.timelines import since
+from ..cluster.table.sites import SiteRole, role_of
+from ..cluster.table.timelines import since
 from ..protocol.types import Record
 from .application import Application
 from .history import History

@@ -19,7 +19,7 @@ from collections import Counter
 from contextlib import contextmanager
 
 from ..client.exception import NoObject
-from ..cluster.balance import settled
+from ..cluster.balancing.balance import settled
 from ..protocol.limits import (CONNECT_TIMEOUT, PING_INTERVAL, RECONNECT_DELAY_MAX, RETIREMENT,
                                SHUTDOWN_GRACE, STOP_GRACE)
 from ..storage.replication.cleanup import WAIT

@@ -1,5 +1,5 @@
-"""Persistent client caches, as in neo/client/cache_file.py.  A starting client may load any of
-them, however old."""
+"""Persistent client caches, as in neo/client/session/cache_file.py.  A starting client may load any
+of them, however old."""
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from random import Random

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from ..cluster.sites import SiteRole, is_paused, role_of
+from ..cluster.table.sites import SiteRole, is_paused, role_of
 from ..protocol.limits import SWITCH_PREPARE
 from ..protocol.packets import Switchover, Takeover
 

@@ -16,14 +16,14 @@ from ..ctl.node import Ctl
 from ..protocol.limits import AMOUNTS, UPSTREAM_TIMEOUT
 from ..protocol.packets import Lock, SetClusterState, Truncate
 from ..protocol.types import ClusterState
+from ..standby.connection import Core
 from ..standby.follower import Follower
-from ..standby.sites import Core
 from .choices import choose_readers, choose_run
 from .inventory import Inventory, Thread, records_of, store
+from .rebuilds import Rebuilds
+from .retention import SHARE, keep_history
 from .roaming import Roamer
 from .run import Result
-from .retention import SHARE, keep_history
-from .rebuilds import Rebuilds
 from .simulation import CLUSTER, Simulation
 from .switchovers import Switchovers
 from .turns import Wait, in_turns

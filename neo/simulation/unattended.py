@@ -12,10 +12,10 @@ from random import Random
 from typing import Any
 
 from ..client.exception import NEOStorageError
-from ..cluster import health
 from ..cluster.formatting import duration
 from ..cluster.ids import time_of
-from ..cluster.policies import NEW_CLUSTER, POLICIES
+from ..cluster.monitoring import health
+from ..cluster.table.policies import NEW_CLUSTER, POLICIES
 from ..ctl.node import Ctl
 from ..protocol.limits import AMOUNTS, CollectLimits, HoldLimits, PackCadence
 from ..protocol.packets import DescribeCluster

@@ -4,7 +4,7 @@ from itertools import chain
 from operator import attrgetter
 
 from ..cluster.ids import term_of
-from ..cluster.timelines import was_removed
+from ..cluster.table.timelines import was_removed
 from ..protocol.limits import LOCK_PATIENCE
 from ..protocol.packets import (ClientIsSilent, DiskFull, Error, Filled, Finish, Load, Lock,
                                 OrderPack, NodesChanged, RemoveAbove, RequestTerm, ReserveOids,

@@ -2,18 +2,18 @@
 from collections.abc import Iterator
 from typing import Any
 
-from ..client.all_copies import HistoryReader, is_dangling
 from ..client.core.client import Client
 from ..client.core.commit.part import size_of
 from ..client.core.operation import DONE, failed
 from ..client.exception import TransactionFailed
-from ..client.imports import BATCH_BYTES, BATCH_RECORDS
+from ..client.reading.all_copies import HistoryReader, is_dangling
+from ..client.writing.imports import BATCH_BYTES, BATCH_RECORDS
 from ..cluster.ids import without_chunks
 from ..protocol.checksum import NO_DATA
 from ..protocol.limits import STORED_AT_ONCE
 from ..protocol.packets import MayBeAhead
 from ..protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata
-from .sites import Site, State
+from .connection import Site, State
 
 
 class Reading:

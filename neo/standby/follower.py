@@ -9,19 +9,19 @@ from typing import Any, Protocol
 from ZODB.POSException import ReadOnlyError, StorageError
 
 from ..client.exception import NEOStorageError, RequestRefused, TransactionFailed
-from ..client.imports import BATCH_TRANSACTIONS
-from ..cluster.facts import beyond
+from ..client.writing.imports import BATCH_TRANSACTIONS
 from ..cluster.ids import tid_text
-from ..cluster.sites import SiteRole, is_granted, outranks, role_of
-from ..cluster.timelines import binding
+from ..cluster.table.facts import beyond
+from ..cluster.table.sites import SiteRole, is_granted, outranks, role_of
+from ..cluster.table.timelines import binding
 from ..protocol.packets import AdoptPolicies, Follow, IsPacking, SetPackGc, SetUpstream, Sync
 from ..protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
 from . import gaps
 from .batch import Batch, Reading
+from .connection import Core, Site, State
 from .lineage import (cuts_since, has_own_collection, is_packed_beyond, last_in_both, left_of,
                       may_be_in_both, shared, took_over_last)
 from .pin import Pin
-from .sites import Core, Site, State
 from .watch import Watch
 
 # Seconds:

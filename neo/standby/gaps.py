@@ -15,7 +15,7 @@ from ..cluster.ids import without_chunks
 from ..protocol.checksum import NO_DATA
 from ..protocol.types import CHUNKS, REMOVED_BY_PACK, Record, StoredMetadata
 from .batch import Batch
-from .sites import Site, State
+from .connection import Site, State
 
 DELETED_AT_ONCE = 2000          # objects
 

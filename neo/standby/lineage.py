@@ -2,10 +2,10 @@
 after a truncation, and a copy by `neomigrate` has the same tids but other blob chunks."""
 from functools import partial
 
-from ..cluster.timelines import since
+from ..cluster.table.timelines import since
 from ..protocol.packets import Sync
 from ..protocol.types import MAX_TID, Cut
-from .sites import Site, State
+from .connection import Site, State
 
 
 def cuts_since(state: State, history: bytes) -> tuple[Cut, ...] | None:

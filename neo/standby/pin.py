@@ -4,7 +4,7 @@ from typing import Any
 
 from ..protocol.packets import IsPacking, PinStandby
 from ..protocol.types import PinnedStandby
-from .sites import Site, State
+from .connection import Site, State
 
 
 class Pin:

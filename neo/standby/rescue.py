@@ -10,8 +10,8 @@ from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
 
 from ..client.blobs.imports import ForeignBlob
+from ..client.copying.filestorage_limits import LONGEST
 from ..client.exception import MissingObject, NEOStorageError
-from ..client.filestorage_limits import LONGEST
 from ..client.Storage import Storage
 from ..disk import fsync_path
 from ..migrate.filestorage import NewFileSide

@@ -11,7 +11,7 @@ from ZODB.POSException import POSError
 from ZODB.utils import u64
 
 from ..cluster.ids import tid_text
-from ..cluster.references import class_name
+from ..cluster.records.references import class_name
 from ..protocol.types import Encoding
 
 NAME = re.compile(r'removed-[0-9a-f]{16}-(?P<last>[0-9a-f]{16})-\w+')

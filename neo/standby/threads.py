@@ -8,17 +8,17 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any, NamedTuple
 
-from ..client.access import Session
+from ..client.session.access import Session
 from ..client.Storage import Storage
 from ..cluster.addresses import readable
-from ..cluster.discovery import Seek
+from ..cluster.nodes.discovery import Seek
 from ..protocol.limits import UPSTREAM_TIMEOUT
-from ..runtime import clock
-from ..runtime.protection import protection
-from ..runtime.threaded import ThreadedNode
+from ..runtime.security.protection import protection
+from ..runtime.system import clock
+from ..runtime.threads.threaded import ThreadedNode
+from .connection import Core
 from .follower import AGAIN, Follower
 from .rescue import rescue
-from .sites import Core
 
 
 class Cluster(NamedTuple):

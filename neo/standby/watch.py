@@ -5,7 +5,7 @@ from typing import Any
 from ZODB.POSException import StorageError
 
 from ..protocol.packets import DescribeSite, RelaySite
-from .sites import Site
+from .connection import Site
 
 EVERY = .4                      # seconds between two reports, outside a switchover
 

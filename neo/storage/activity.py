@@ -2,8 +2,8 @@
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from ..cluster.activity import NONE, Histogram
-from ..cluster.node import Peer, handles
+from ..cluster.monitoring.activity import NONE, Histogram
+from ..cluster.nodes.node import Peer, handles
 from ..protocol.packets import Lock, TellActivity
 from ..protocol.types import Loaded, NodeKind, Spent
 from .base import StorageBase

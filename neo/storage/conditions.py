@@ -1,7 +1,7 @@
 """What is wrong with a storage, in words for the operator: its log, and `neoctl`."""
 import logging
 
-from ..cluster.node import Refused
+from ..cluster.nodes.node import Refused
 from ..protocol.limits import MAX_MESSAGE
 from ..protocol.packets import ConditionChanged
 from ..protocol.types import DiskShortage, ErrorCode, Protection

@@ -8,9 +8,9 @@ the primary marks its cells out of date, and clients continue without it (docs/d
 import logging
 from collections.abc import Callable, Sequence
 
-from ..cluster.disks import low_space
+from ..cluster.balancing.disks import low_space
 from ..cluster.formatting import size_text
-from ..cluster.node import Refused
+from ..cluster.nodes.node import Refused
 from ..protocol import limits
 from ..protocol.packets import DiskFull
 from ..protocol.types import Encoding, ErrorCode, Metadata, Record
@@ -119,7 +119,7 @@ class Space:
         return space is None or space.free >= limits.SPACE_BACK
 
     def _describe(self) -> str:
-        # Admin nodes of NEO 2.1 parse the first words: see cluster/wording_2_1.py.
+        # Admin nodes of NEO 2.1 parse the first words: see cluster/monitoring/wording_2_1.py.
         if self._refuses:
             return 'disk full: writes to partitions that have no other copy are refused'
         if self.full:

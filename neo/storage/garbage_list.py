@@ -1,5 +1,5 @@
 """Keeps the list of objects that the last automatic collection found unreferenced."""
-from ..cluster.node import Peer, handles
+from ..cluster.nodes.node import Peer, handles
 from ..protocol.packets import FetchCandidates, KeepCandidates
 from ..protocol.types import Candidates, ClusterState, NodeKind
 from .base import StorageBase

@@ -1,7 +1,7 @@
 """Reports how much has been written, which decides when the primary packs."""
 from typing import TYPE_CHECKING
 
-from ..cluster.node import Peer, handles
+from ..cluster.nodes.node import Peer, handles
 from ..protocol.packets import MeasureGrowth
 from ..protocol.types import ClusterState, NodeKind
 

@@ -1,10 +1,10 @@
 """The connections of a storage to all masters: it joins each, and obeys the one to which it has
 promised its term last.  Of those that it was not given it is told by the others."""
 from ..cluster.addresses import readable
-from ..cluster.discovery import TIMER, Seek
-from ..cluster.node import handles
-from ..cluster.partition_table import too_old_text, would_forget
-from ..cluster.master_list import addresses_in, list_of, may_be_listed, supersedes
+from ..cluster.nodes.discovery import TIMER, Seek
+from ..cluster.nodes.master_list import addresses_in, list_of, may_be_listed, supersedes
+from ..cluster.nodes.node import handles
+from ..cluster.table.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import MastersKnown, MasterListKnown
 from ..protocol.types import NO_LIST, NodeKind

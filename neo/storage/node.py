@@ -1,7 +1,7 @@
 """The storage: its connections, and in which phase it is."""
-from ..cluster import vitals
-from ..cluster.node import handler_table
-from ..cluster.partition_table import too_old_text, would_forget
+from ..cluster.monitoring import vitals
+from ..cluster.nodes.node import handler_table
+from ..cluster.table.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind

@@ -10,10 +10,10 @@ earlier pack left it needs no scan of all keys (pack_bases.py).
 import logging
 from collections.abc import Callable, Collection
 
-from ..cluster.facts import packed_so_far
 from ..cluster.ids import tid_text
-from ..cluster.partition_table import PartitionTable
-from ..cluster.policies import KEEP_HISTORY, POLICIES
+from ..cluster.table.facts import packed_so_far
+from ..cluster.table.partition_table import PartitionTable
+from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..protocol import limits
 from ..protocol.packets import PackProgress
 from ..protocol.types import CHUNKS, MAX_ID, NO_PACK, ClusterState, Pack

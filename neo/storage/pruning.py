@@ -1,4 +1,5 @@
-"""A storage's part in removing the metadata of emptied transactions (master/serving/pruning.py).
+"""A storage's part in removing the metadata of emptied transactions
+(master/serving/history/pruning.py).
 
 It remembers the candidates until the primary confirms that all storages have dealt with them.  Only
 the lowest one is durable: after a restart, every transaction from there on is a candidate.
@@ -6,8 +7,8 @@ the lowest one is durable: after a restart, every transaction from there on is a
 from collections.abc import Callable, Collection
 from typing import Any
 
-from ..cluster.node import Peer, Refused, refused
-from ..cluster.partition_table import PartitionTable
+from ..cluster.nodes.node import Peer, Refused, refused
+from ..cluster.table.partition_table import PartitionTable
 from ..protocol.limits import PRUNED_AT_ONCE
 from ..protocol.packets import (FindRecorded, ListEmptied, Prune, PrunedUpTo, PruningWanted,
                                 SurveyPruning)

@@ -2,7 +2,7 @@
 not know yet."""
 from functools import partial
 
-from ..cluster.node import Refused, handles
+from ..cluster.nodes.node import Refused, handles
 from ..protocol.checksum import NO_DATA
 from ..protocol.codec import deflated
 from ..protocol.packets import (CopyHistory, FindMissing, ListObjects, ListRecords, ListSerials,

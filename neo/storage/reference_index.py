@@ -10,9 +10,9 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from ..cluster import columns
-from ..cluster.disks import low_space
-from ..cluster.node import Peer, handles, refused
+from ..cluster.balancing.disks import low_space
+from ..cluster.nodes.node import Peer, handles, refused
+from ..cluster.records import columns
 from ..protocol.limits import INDEX_SPAN, INDEX_TRIMMED, INDEX_VARIANTS
 from ..protocol.packets import ListCurrent, LoadIndex, LoadObjects, StoreIndex, TrimIndex
 from ..protocol.types import MAX_ID, ClusterState, NodeKind, StoredRecord

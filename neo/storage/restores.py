@@ -1,8 +1,8 @@
 """Answers the questions with which a restore verifies and resumes, without sending any data."""
 from typing import TYPE_CHECKING
 
-from ..cluster import digests
-from ..cluster.node import Peer, handles
+from ..cluster.nodes.node import Peer, handles
+from ..cluster.records import digests
 from ..protocol.packets import DigestHistory, FindExisting
 from ..protocol.types import ClusterState, NodeKind, RecordPosition
 from .reads import not_readable, range_must_wait

@@ -1,7 +1,7 @@
 """What a storage does for clients: who may come, and their transactions."""
-from ..cluster.misdirection import ANOTHER_NODE
-from ..cluster.node import Refused, check_announced, handles
-from ..cluster.roles import may_send_commands
+from ..cluster.nodes.misdirection import ANOTHER_NODE
+from ..cluster.nodes.node import Refused, check_announced, handles
+from ..cluster.nodes.roles import may_send_commands
 from ..protocol import limits
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, MayBeAhead, Store,

@@ -1,14 +1,14 @@
 """What a storage does for its primary: obey a term, keep tables, settle, lock and unlock."""
 import logging
 
-from ..cluster.discovery import FINAL
+from ..cluster.balancing.moves import changes_text
 from ..cluster.ids import LETTERS, tid_text, without_chunks
-from ..cluster.misdirection import ANOTHER_NODE
-from ..cluster.moves import changes_text
-from ..cluster.node import Peer, Refused, handles
-from ..cluster.partition_table import PartitionTable
-from ..cluster.quorum import grants_term
-from ..cluster.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
+from ..cluster.nodes.discovery import FINAL
+from ..cluster.nodes.misdirection import ANOTHER_NODE
+from ..cluster.nodes.node import Peer, Refused, handles
+from ..cluster.nodes.quorum import grants_term
+from ..cluster.table.partition_table import PartitionTable
+from ..cluster.table.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (BackupKept, Canvass, ClusterStateChanged, ConfirmTerm, Drain,
                                 DropLocked, Error, Fill, FindLast, FindTransactions, Identify,
@@ -19,9 +19,9 @@ from ..protocol.types import (MAX_OID, MAX_TID, Backup, ClusterState, Departure,
                               NodeKind, NodeState, RowTid, TableKey)
 from . import serve_clients, truncation
 from .base import StorageBase
-from .notes import report_notes
 from .commit import validation
 from .commit.transaction import LOCKED, RESERVED, VOTED
+from .notes import report_notes
 
 MASTER = NodeKind.MASTER
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING

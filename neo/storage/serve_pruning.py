@@ -1,7 +1,7 @@
 """The primary's requests in a round of pruning (pruning.py)."""
 from typing import TYPE_CHECKING
 
-from ..cluster.node import Peer, handles
+from ..cluster.nodes.node import Peer, handles
 from ..protocol.packets import FindRecorded, ListEmptied, Prune, PrunedUpTo, SurveyPruning
 from ..protocol.types import ClusterState, NodeKind
 from .pruning import Step

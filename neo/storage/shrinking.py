@@ -1,6 +1,6 @@
 """Giving what the database does not use back to the file system, when the operator says so."""
 from ..cluster.formatting import size_text
-from ..cluster.node import handles
+from ..cluster.nodes.node import handles
 from ..protocol.packets import Shrink
 from ..protocol.types import ClusterState, NodeKind
 from .serve_master import obeyed

@@ -2,10 +2,10 @@
 recovery")."""
 from typing import Any
 
-from ..cluster.downgrade import (downgrade_text, obstacles_in, of_stored, of_stored_members,
-                                 oldest_reader, stored, stored_members)
-from ..cluster.partition_table import of_first_version
 from ..cluster.placement import Placement
+from ..cluster.table.downgrade import (downgrade_text, obstacles_in, of_stored, of_stored_members,
+                                       oldest_reader, stored, stored_members)
+from ..cluster.table.partition_table import of_first_version
 from ..protocol.types import NO_PACK, TableKey
 from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
 from .engine.interface import EngineError

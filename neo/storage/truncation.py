@@ -1,5 +1,5 @@
 """What a storage does for truncations besides `RemoveAbove` (docs/design/history.md)."""
-from ..cluster.timelines import as_of_now
+from ..cluster.table.timelines import as_of_now
 from ..protocol.types import MAX_TID
 from .base import StorageBase
 

@@ -1,6 +1,6 @@
 """What a storage knows of a transaction that a client is about to undo."""
 from ..cluster.ids import without_chunks
-from ..cluster.node import Refused, handles
+from ..cluster.nodes.node import Refused, handles
 from ..protocol.packets import FindEarlier, PrepareUndo
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind, Undone
 from .reads import not_readable

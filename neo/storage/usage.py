@@ -1,8 +1,8 @@
 """Answers the scans of `neoctl top` with sums instead of records."""
 from typing import TYPE_CHECKING
 
-from ..cluster import usage
-from ..cluster.node import Peer, handles
+from ..cluster.nodes.node import Peer, handles
+from ..cluster.records import usage
 from ..protocol.packets import SumObjects, SumRecords
 from ..protocol.types import MAX_OID, ClusterState, NodeKind
 from .reads import range_must_wait, small_chunk_for

@@ -5,10 +5,10 @@ from functools import cache
 
 import pytest
 
-from ..local.seaweedfs import SeaweedFS, program
 from ..protocol.packets import SetBlobStore
 from ..protocol.types import Bucket
 from .daemons import Cluster
+from .servers.seaweedfs import SeaweedFS, program
 
 
 @cache

@@ -9,8 +9,8 @@ import pytest
 import transaction
 from hypothesis import settings
 
-from ..local.seaweedfs import isolate_aws
 from . import daemons, databases
+from .servers.seaweedfs import isolate_aws
 
 # How long an example takes depends on what else this machine does.
 settings.register_profile('neo', deadline=None)

@@ -12,12 +12,12 @@ from collections import deque
 from weakref import WeakSet
 
 from ..cluster.placement import MODULO
-from ..protocol.packets import SetPackMetadata, SetPolicy
 from ..local.cluster import LocalCluster
-from ..local.mariadb import in_memory
 from ..local.process import POLL, Process, poll
+from ..protocol.packets import SetPackMetadata, SetPolicy
 from .databases import EVERYTHING, server
 from .forkserver import Fork
+from .servers.mariadb import in_memory
 
 DEADLINE = 30.0
 TOLD = 15                       # lines of the log of a daemon, where a test has failed

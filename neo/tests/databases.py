@@ -4,7 +4,7 @@ import atexit
 import os
 from functools import cache
 
-from ..local.mariadb import MariaDB
+from .servers.mariadb import MariaDB
 
 # With NEO_TEST_DATABASE=mysql, clusters of tests keep all their data there.
 EVERYTHING = os.environ.get('NEO_TEST_DATABASE') == 'mysql'

@@ -22,7 +22,7 @@ CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
 MS_BIND, MS_REC, MS_PRIVATE = 0x1000, 0x4000, 0x40000
 ROOT = Path(__file__).parents[2]        # the checkout; it may not be installed
 WARM = ('neo.scripts.neomaster', 'neo.scripts.neostorage', 'neo.scripts.neoadmin',
-        'neo.scripts.neoctl', 'neo.client.Storage', 'neo.storage.engine.sqlite', 'ZODB',
+        'neo.scripts.neoctl', 'neo.client.Storage', 'neo.storage.engine.sqlite.sqlite', 'ZODB',
         'encodings.idna', 'neo.scripts.neobackup', 'neo.scripts.neomigrate')
 
 

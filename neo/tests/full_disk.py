@@ -4,9 +4,9 @@ import subprocess
 
 import pytest
 
-from ..local.mariadb import MariaDB
-from ..storage.engine.mysql import MysqlEngine
-from ..storage.engine.mysql_space import FULL, KEPT
+from ..storage.engine.mysql.mysql import MysqlEngine
+from ..storage.engine.mysql.mysql_space import FULL, KEPT
+from .servers.mariadb import MariaDB
 
 
 class SmallDisk:

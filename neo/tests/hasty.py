@@ -2,10 +2,10 @@
 """
 from typing import Any
 
+from ..configuration.options import MASTER
 from ..protocol.limits import CollectLimits, HoldLimits, PackCadence
 from ..scripts import neomaster
 from ..scripts.daemon.lifecycle import run_daemon
-from ..scripts.options import MASTER
 from .forkserver import Fork
 
 LIMITS = CollectLimits(grace=1, retry=.2, chunks=.5, idle_chunks=1, import_pause=1)

@@ -12,7 +12,7 @@ from random import Random
 
 import pytest
 
-from ..local.seaweedfs import program
+from .servers.seaweedfs import program
 
 pytest.importorskip('ZEO')
 pytestmark = pytest.mark.long

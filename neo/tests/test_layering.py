@@ -7,10 +7,10 @@ from random import Random
 
 import pytest
 
-from neo.cluster.node import Node
+from neo.cluster.nodes.node import Node
 from neo.protocol.limits import AMOUNTS
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.base import StorageBase
-from neo.storage.engine.memory import MemoryEngine
 
 ROOT = Path(__file__).parents[1]                    # of the package
 
@@ -20,7 +20,9 @@ FILES = {'neo.disk', 'neo.saved_files'}
 ENGINE_BASE = BASE | FILES | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
-                      'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES}
+                      'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES,
+                      'neo.configuration', 'neo.procedures', 'neo.setup'}
+LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
     'neo.disk': set(),
     'neo.saved_files': set(),
@@ -39,6 +41,9 @@ MAY_IMPORT = {
     'neo.backup': BASE | {'neo.client', 'neo.migrate', 'neo.backup', *FILES},
     'neo.standby': BASE | {'neo.client', 'neo.migrate', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local'},
+    'neo.configuration': LIBRARY - {'neo.setup', 'neo.procedures'},
+    'neo.procedures': LIBRARY - {'neo.setup'},
+    'neo.setup': LIBRARY,
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,
     'neo': set(),
@@ -212,5 +217,5 @@ def test_pages_name_modules_that_exist():
     root = ROOT.parent
     named = {(page.name, path) for page in (root / 'docs').rglob('*.md')
              for path in re.findall(r'`(neo/[\w/]+\.py)`', page.read_text())}
-    assert ('architecture.md', 'neo/cluster/balance.py') in named
+    assert ('architecture.md', 'neo/cluster/balancing/balance.py') in named
     assert not [it for it in sorted(named) if not (root / it[1]).is_file()]

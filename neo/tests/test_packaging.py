@@ -14,7 +14,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).parents[2]
-FILES = ROOT / 'neo/scripts/setup/files'
+FILES = ROOT / 'neo/setup/files'
 
 
 def build(kind: str, source: Path, directory: Path) -> Path:
@@ -53,7 +53,7 @@ def test_sdist_and_wheel(tmp_path: Path) -> None:
     subprocess.run([*uv, 'pip', 'install', '--python', venv, '--no-deps',
                     *(tmp_path / 'wheel').iterdir()], check=True)
     assert (venv / 'bin/neoctl').exists()
-    assert list(venv.glob('lib/*/site-packages/neo/scripts/setup/files/tested.txt'))
+    assert list(venv.glob('lib/*/site-packages/neo/setup/files/tested.txt'))
 
 
 def test_releases_built_in_one_checkout_do_not_mix(tmp_path: Path) -> None:

@@ -9,8 +9,8 @@ import pytest
 from ZODB import POSException
 
 from ..client import exception
+from ..configuration.options import DAEMONS, parser_of
 from ..scripts import neobackup, neoctl, neomigrate, neosimple
-from ..scripts.options import DAEMONS, parser_of
 from .pages import DOCS, text
 
 README = DOCS.parent / 'README'

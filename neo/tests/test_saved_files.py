@@ -6,14 +6,14 @@ from types import ModuleType
 
 import pytest
 
-from neo.backup.directory import Directory
-from neo.backup.errors import BackupError
-from neo.backup.keys import key_for
-from neo.cluster.roles import NODE
-from neo.runtime import secret, validity
-from neo.runtime.tls import Certificates
+from neo.backup.store.directory import Directory
+from neo.backup.store.errors import BackupError
+from neo.backup.store.keys import key_for
+from neo.cluster.nodes.roles import NODE
+from neo.configuration.conf_syntax import read_password
+from neo.runtime.security import secret, validity
+from neo.runtime.security.tls import Certificates
 from neo.saved_files import MARKS, normalized
-from neo.scripts.conf_syntax import read_password
 from neo.scripts.neosimple import files, make_certificates
 
 from .backup.handmade import add, summary
@@ -35,7 +35,7 @@ def save(path: Path, text: str, form: str) -> str:
 @pytest.fixture(scope='module')
 def previous() -> ModuleType:
     """Return the module `secret` of NEO 2.2."""
-    shown = subprocess.run(['git', 'show', 'c4e74a39:neo/runtime/secret.py'],
+    shown = subprocess.run(['git', 'show', 'c4e74a39:neo/runtime/security/secret.py'],
                            cwd=Path(__file__).parent, capture_output=True, text=True)
     if shown.returncode:
         pytest.skip('needs the git history, for NEO 2.2')

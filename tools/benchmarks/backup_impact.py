@@ -20,7 +20,7 @@ from .pack import commits
 from .peers import NEO, ROOT, BenchError
 from .work import make_file_with_blobs
 
-from neo.backup.directory import Directory
+from neo.backup.store.directory import Directory
 from neo.cluster.ids import time_of
 
 # The seconds that the application spends between two commits.

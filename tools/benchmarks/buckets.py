@@ -20,9 +20,9 @@ from ZODB.utils import z64
 from .peers import NEO, BenchError, family
 
 from neo.client.Storage import Storage
-from neo.local.seaweedfs import SeaweedFS, isolate_aws, program
 from neo.protocol.packets import SetBlobStore
 from neo.protocol.types import Bucket
+from neo.tests.servers.seaweedfs import SeaweedFS, isolate_aws, program
 
 SIZES = 1, 20, 1000             # MB
 MB = 10 ** 6

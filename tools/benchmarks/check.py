@@ -25,7 +25,7 @@ from .peers import NEO, NEO2, ZEO, NEONotAhead, Peer, TooSlow
 from .rounds import Servers, times_as_fast
 from .workloads import WORKLOADS, Scale, Workload, catch_up, made_once, oids
 
-from neo.local.mariadb import in_memory
+from neo.tests.servers.mariadb import in_memory
 
 RATIOS = Path(__file__).with_name('ratios.toml')
 

@@ -15,9 +15,9 @@ from neo.client.core.client import Client
 from neo.cluster.addresses import parse_list
 from neo.protocol.checksum import checksum
 from neo.protocol.types import Encoding, Record
-from neo.runtime import clock
+from neo.runtime.daemon.meter import resident
 from neo.runtime.driver import Driver
-from neo.runtime.meter import resident
+from neo.runtime.system import clock
 
 AT_ONCE = 100               # transactions
 REVISIONS = 2               # of an object, then a new one is made: caches are full after a fifth

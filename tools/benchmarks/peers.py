@@ -23,15 +23,15 @@ sys.path.insert(0, str(ROOT))
 
 from .postgresql import PostgreSQL  # noqa: E402
 
-from neo.cluster.partition_table import PartitionTable  # noqa: E402
-from neo.cluster.roles import NODE, OPERATOR  # noqa: E402
+from neo.cluster.nodes.roles import NODE, OPERATOR  # noqa: E402
+from neo.cluster.table.partition_table import PartitionTable  # noqa: E402
 from neo.local.cluster import LocalCluster  # noqa: E402
-from neo.local.mariadb import MariaDB  # noqa: E402
 from neo.local.ports import Port  # noqa: E402
 from neo.local.process import poll  # noqa: E402
 from neo.protocol.types import NodeState  # noqa: E402
 from neo.runtime.ask import NoAnswer  # noqa: E402
 from neo.scripts.neosimple import files, make_certificates  # noqa: E402
+from neo.tests.servers.mariadb import MariaDB  # noqa: E402
 
 LIBC = ctypes.CDLL(None)
 PR_SET_PDEATHSIG = 1

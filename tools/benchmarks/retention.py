@@ -21,8 +21,8 @@ from persistent.list import PersistentList
 from ZODB.blob import Blob
 
 from neo.backup.backup import Backup
-from neo.backup.directory import Directory
-from neo.backup.source import Source, State
+from neo.backup.source.source import Source, State
+from neo.backup.store.directory import Directory
 from neo.client.Storage import Storage
 from neo.cluster.ids import tid_at, time_of
 from neo.migrate.progress import Progress

@@ -87,8 +87,7 @@ def open_storage(peer, address, **options):
 
 def certificates():
     """The files for that, in the folder of the peer, where this process runs."""
-    from neo.cluster.roles import OPERATOR
-    from neo.scripts.neosimple import files
+    from neo.scripts.neosimple import OPERATOR, files
     return files(Path('certificates').resolve(), OPERATOR)
 
 

@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from ZODB.blob import rename_or_copy_blob, set_not_writable
 
 from ...protocol.limits import MiB
-from ...runtime.locks import Once
+from ...runtime.system.locks import Once
 from ..exception import NEOStorageError
 from .temporary_directory import ProcessDirectory, remove_abandoned, standard_directory
 

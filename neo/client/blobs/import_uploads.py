@@ -11,13 +11,13 @@ from contextlib import contextmanager
 from functools import partial
 from typing import IO, TYPE_CHECKING, Any
 
-from ...cluster.partition_table import PartitionTable
+from ...cluster.table.partition_table import PartitionTable
 from ..core.commit.import_batch import Import
 from ..exception import StoreAgain
-from .buckets import Target, target_of
-from .content import BLOCK, FileChanged, measure
-from .names import Reference
-from .tasks import Task
+from .bucket.buckets import Target, target_of
+from .bucket.content import BLOCK, FileChanged, measure
+from .bucket.names import Reference
+from .bucket.tasks import Task
 from .uploads import BLOBS_AT_ONCE, Uploads
 
 if TYPE_CHECKING:

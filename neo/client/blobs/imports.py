@@ -16,7 +16,7 @@ from ...protocol.types import CHUNKS, Encoding, Record
 from ..core.client import Client
 from ..exception import NEOStorageError
 from . import record as blob_record
-from .buckets import target_of
+from .bucket.buckets import target_of
 from .import_uploads import BucketImport
 from .transfer import Blobs
 

@@ -13,15 +13,15 @@ from ZODB.utils import p64
 from ...protocol.checksum import checksum
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import CHUNKS, Encoding, Record
-from ...runtime.locks import reentrant_lock
+from ...runtime.system.locks import reentrant_lock
 from ..core.client import Client
+from ..encoding.ids import oid_to_read, oid_to_write, serial_to_read, serial_to_write
 from ..exception import BrokenData, MissingObject, NEOStorageError, TimelineChanged
-from ..ids import oid_to_read, oid_to_write, serial_to_read, serial_to_write
-from ..snapshots import CHANGED
+from ..session.snapshots import CHANGED
 from . import record as blob_record
-from .buckets import Buckets, target_of
+from .bucket.buckets import Buckets, target_of
+from .bucket.downloads import Downloads
 from .directory import discard
-from .downloads import Downloads
 from .uploads import TransactionUploads, pinned_table
 
 ATTEMPTS = 10           # to open a file that others remove

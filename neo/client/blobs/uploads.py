@@ -11,11 +11,11 @@ from ...protocol.types import Record
 from ..core.client import Client
 from ..core.commit.transactions import Transaction
 from ..exception import NEOStorageError, TransactionFailed
-from .buckets import Target, target_of
-from .content import Content, FileChanged, measure
-from .names import Reference
+from .bucket.buckets import Target, target_of
+from .bucket.content import Content, FileChanged, measure
+from .bucket.names import Reference
+from .bucket.tasks import Scope, Task
 from .record import wrap_reference
-from .tasks import Scope, Task
 
 BLOBS_AT_ONCE = 8
 

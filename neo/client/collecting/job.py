@@ -3,16 +3,16 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
-from ...cluster.collecting import nothing_removed
+from ...cluster.table.collecting import nothing_removed
 from ...protocol.packets import Collect
 from ...protocol.types import MAX_ID, Candidates, Collected, Outcome
 from ..core.candidate_lists import Exchange
 from ..core.client import Client
 from ..exception import NEOStorageError, NoObject, NoRevision
-from ..log import LOGGER
 from ..packing.collector import ROOT
 from ..packing.pack import Packer
-from ..reads import stored
+from ..reading.reads import stored
+from ..session.log import LOGGER
 from . import candidates, records
 from .collectors import Chunks, Sparing, Unattended
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from ZODB._compat import PersistentUnpickler
 
-from ...cluster.references import ZLIBSTORAGE, class_name
+from ...cluster.records.references import ZLIBSTORAGE, class_name
 from ...protocol.limits import MAX_OBJECT
 from ...protocol.types import Encoding
 

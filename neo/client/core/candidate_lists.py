@@ -2,7 +2,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from ...cluster.node import Peer
+from ...cluster.nodes.node import Peer
 from ...protocol.packets import FetchCandidates, KeepCandidates
 from ...protocol.types import Candidates
 from .reads.failover import Read

@@ -1,7 +1,7 @@
 """Tells the primary whether this application's certificate was renewed."""
 from typing import Any
 
-from ...cluster.node import Peer, handles
+from ...cluster.nodes.node import Peer, handles
 from ...protocol.packets import DescribeCertificate
 from ...protocol.types import NodeKind
 

@@ -9,7 +9,7 @@ from collections import deque
 
 from ...cluster.ids import tid_text
 from ...cluster.ids import may_be
-from ...cluster.policies import removes_history
+from ...cluster.table.policies import removes_history
 from ...protocol.limits import STORED_AT_ONCE
 from ...protocol.packets import (HoldHistory, ListObjects, ListRecords, ListTransactions,
                                  ObjectHistory)

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 from weakref import ref
 
 from ...cluster.ids import tid_text
-from ...cluster.node import Peer, handles
+from ...cluster.nodes.node import Peer, handles
 from ...protocol.packets import HoldHistory, OldestSnapshot
 from ...protocol.types import MAX_TID, HoldKind, NodeKind
 from .operation import Operation

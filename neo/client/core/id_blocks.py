@@ -3,9 +3,9 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
-from ...cluster.context import Context
 from ...cluster.ids import term_of
-from ...cluster.node import Peer
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.node import Peer
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import Error, TakeOids, TakeTtids

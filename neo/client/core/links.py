@@ -4,9 +4,9 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from ...cluster.addresses import readable
-from ...cluster.context import Context
-from ...cluster.discovery import BackOff
-from ...cluster.node import check_announced
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.discovery import BackOff
+from ...cluster.nodes.node import check_announced
 from ...protocol import limits
 from ...protocol.packets import Abort, CannotReach, Ping
 from ...protocol.types import NodeKind, NodeState, Unreached

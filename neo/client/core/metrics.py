@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from ...cluster.activity import Histogram, all_since, since
-from ...cluster.conflicts import ConflictTable
-from ...cluster.node import Peer, handles
-from ...cluster.references import class_name
+from ...cluster.monitoring.activity import Histogram, all_since, since
+from ...cluster.monitoring.conflicts import ConflictTable
+from ...cluster.nodes.node import Peer, handles
+from ...cluster.records.references import class_name
 from ...protocol.limits import CONFLICTS_KEPT, CONFLICTS_TOLD, MAX_NAME, SLOW_OF_CLIENT
 from ...protocol.packets import ConflictsMet, ReportBackup, TellActivity
 from ...protocol.types import MAX_ID, Conflicts, NodeKind, SlowOperation, Spent, as_label

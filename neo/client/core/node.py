@@ -19,11 +19,11 @@ client.py is what applications call.
 """
 import logging
 
-from ...cluster import discovery
-from ...cluster.node import Node, Peer, handler_table
-from ...cluster.partition_table import PartitionTable
-from ...cluster.policies import PLACEHOLDERS
-from ...cluster.sites import is_paused
+from ...cluster.nodes import discovery
+from ...cluster.nodes.node import Node, Peer, handler_table
+from ...cluster.table.partition_table import PartitionTable
+from ...cluster.table.policies import PLACEHOLDERS
+from ...cluster.table.sites import is_paused
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind, TableKey

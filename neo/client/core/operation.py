@@ -1,5 +1,5 @@
 """What an application has asked for, and what has become of it."""
-from ...cluster.context import Context
+from ...cluster.nodes.context import Context
 from ..exception import ClusterUnavailable
 
 LOOK = 1.0                      # seconds between two looks at what waits

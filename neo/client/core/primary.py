@@ -1,11 +1,11 @@
 """The connection of a client to the primary master, and what that says of the cluster."""
-from ...cluster import wording_2_1
-from ...cluster.context import Context
-from ...cluster.discovery import FINAL
 from ...cluster.ids import LETTERS
-from ...cluster.misdirection import ANOTHER_NODE
-from ...cluster.node import handles
-from ...cluster.partition_table import PartitionTable
+from ...cluster.monitoring import wording_2_1
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.discovery import FINAL
+from ...cluster.nodes.misdirection import ANOTHER_NODE
+from ...cluster.nodes.node import handles
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, HoldFinish, MastersKnown, NodesChanged,

@@ -1,11 +1,12 @@
-"""Requests to the primary: packs, syncs, and the facts of a history (neo/cluster/facts.py)."""
+"""Requests to the primary: packs, syncs, and the facts of a history
+(neo/cluster/table/facts.py)."""
 import logging
 from typing import TYPE_CHECKING, Any
 
-from ...cluster.collecting import WORKER
-from ...cluster.facts import Facts
 from ...cluster.ids import tid_text
-from ...cluster.node import Peer, handles
+from ...cluster.nodes.node import Peer, handles
+from ...cluster.table.collecting import WORKER
+from ...cluster.table.facts import Facts
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (AdoptFacts, Error, MayBeAhead, NextOid, OrderPack, PackAdvanced,
                                  Ping, SetPackGc, Sync)

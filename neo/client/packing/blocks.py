@@ -7,7 +7,7 @@ from hashlib import blake2b
 from itertools import accumulate, compress
 from typing import NamedTuple
 
-from ...cluster import columns
+from ...cluster.records import columns
 from ...protocol.limits import INDEX_BLOCK, INDEX_EXPANDED, INDEX_SPAN
 
 FORMAT = 1

@@ -21,8 +21,8 @@ from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..core.client import Client
 from ..core.reads.reference_index import OlderStorage
 from ..exception import NEOStorageError, NoObject, NoRevision
-from ..iteration import chunks
-from ..reads import stored
+from ..reading.iteration import chunks
+from ..reading.reads import stored
 from .blocks import COLLECTED
 from .deletions import Change, check, deletion, return_of
 from .fingerprint import fingerprint

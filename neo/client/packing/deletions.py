@@ -3,13 +3,13 @@ from contextlib import suppress
 
 from ...protocol.checksum import NO_DATA, checksum
 from ...protocol.types import Encoding, Record, StoredMetadata
-from ..access import Access, Session
 from ..core.client import Client
 from ..core.commit.transactions import Transaction
 from ..core.operation import Operation
 from ..core.primary_requests import REVERTED
 from ..exception import NEOStorageError, OutcomeUnknown, TransactionFailed
-from ..history import wait_for
+from ..reading.history import wait_for
+from ..session.access import Access, Session
 
 ATTEMPTS = 10           # per transaction, if storages or primaries are lost
 # ZODB's status for a packed transaction: it is not offered for undo.

@@ -7,11 +7,11 @@ from functools import partial
 
 from ...cluster.ids import tid_at, tid_text, time_of, utc
 from ...protocol.limits import CLOCK_TOLERANCE
-from ...runtime.locks import reentrant_lock
+from ...runtime.system.locks import reentrant_lock
 from ..core.client import Client
 from ..core.primary_requests import KeepGarbage
 from ..exception import BrokenData, NEOStorageError, RequestRefused
-from ..iteration import chunks
+from ..reading.iteration import chunks
 from .collector import SAID, ChunkCollector, Collector
 from .deletions import is_of_pack
 

@@ -3,8 +3,8 @@
 
 from typing import TYPE_CHECKING
 
-from ...cluster.context import Context
-from ...cluster.node import Node, Peer, handles
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.node import Node, Peer, handles
 from ...protocol import limits
 from ...protocol.packets import Error, RequestTerm
 from ...protocol.types import MAX_TERM, MOST_TERMS_AHEAD, ClusterState, NodeKind

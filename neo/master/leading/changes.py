@@ -12,18 +12,18 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from ...cluster.addresses import is_loopback, is_wildcard, readable
-from ...cluster.context import Gathering
 from ...cluster.ids import node_order
-from ...cluster.node import Node, Peer, Refused, handles, refused
-from ...cluster.quorum import agree, majority
-from ...cluster.master_list import words
+from ...cluster.nodes.context import Gathering
+from ...cluster.nodes.master_list import words
+from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ...cluster.nodes.quorum import agree, majority
 from ...protocol.limits import MAX_MASTERS, MUTE_TIMEOUT
 from ...protocol.packets import ChangeMasters, DescribeMaster, ListConfiguredMasters
 from ...protocol.types import Address, ErrorCode, Listed, NodeKind, as_reason
 from ...protocol.versions import NEO_2_2
 from ..announcements import ordered
 from ..members import Members
-from ..serving.pending_commands import PendingCommands
+from ..serving.settings.pending_commands import PendingCommands
 from ..status import Status
 from ..tables import Tables
 from .hand_over import HandOver

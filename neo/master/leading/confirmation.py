@@ -6,9 +6,9 @@ other master had a majority before it.
 """
 from typing import TYPE_CHECKING
 
-from ...cluster.context import Context
-from ...cluster.node import Node, Peer, handles
-from ...cluster.quorum import agree, half
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.node import Node, Peer, handles
+from ...cluster.nodes.quorum import agree, half
 from ...protocol.packets import ConfirmTerm, Error
 from ...protocol.types import NodeKind
 from ..members import Members

@@ -8,8 +8,8 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
-from ...cluster.context import Context
-from ...cluster.node import Node, Peer
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.node import Node, Peer
 from ...protocol import limits
 from ...protocol.packets import Canvass, Error
 from ...protocol.types import ClusterState

@@ -9,10 +9,10 @@ lead, or an operator wants another one to lead (docs/design/masters.md).
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from ...cluster.context import Context, Gathering
 from ...cluster.ids import node_order
-from ...cluster.node import Node, Peer, Refused, handles, refused
-from ...cluster.quorum import agree, majority
+from ...cluster.nodes.context import Context, Gathering
+from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ...cluster.nodes.quorum import agree, majority
 from ...protocol.limits import STOP_GRACE
 from ...protocol.packets import Error, HoldFinish, SetPrimary, TakeOver
 from ...protocol.types import ClusterState, ErrorCode, NodeKind

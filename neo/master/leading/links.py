@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from ...cluster.addresses import readable
-from ...cluster.context import Context
-from ...cluster.discovery import FINAL, BackOff
-from ...cluster.misdirection import Refusals, callee_text
-from ...cluster.node import Node, Peer, Refused
-from ...cluster.partition_table import too_old_text, would_forget
-from ...cluster.master_list import words
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.discovery import FINAL, BackOff
+from ...cluster.nodes.master_list import words
+from ...cluster.nodes.misdirection import Refusals, callee_text
+from ...cluster.nodes.node import Node, Peer, Refused
+from ...cluster.table.partition_table import too_old_text, would_forget
 from ...protocol.packets import CompareMasters, DescribeMaster, Error, Identify, ProtectionTold
 from ...protocol.types import Address, ErrorCode, NodeKind
 from ..members import Members

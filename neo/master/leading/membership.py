@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ...cluster.addresses import readable
-from ...cluster.node import Node, Peer, handles
-from ...cluster.master_list import addresses_in, newest, list_of, words
+from ...cluster.nodes.master_list import addresses_in, newest, list_of, words
+from ...cluster.nodes.node import Node, Peer, handles
 from ...protocol.packets import DescribeMaster, MasterListKnown
 from ...protocol.types import NO_LIST, NodeKind, MasterList
 from ..cluster import Cluster

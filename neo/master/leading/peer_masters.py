@@ -3,9 +3,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from ...cluster.addresses import readable
-from ...cluster.discovery import BackOff
-from ...cluster.node import Peer
-from ...cluster.master_list import addresses_in, words
+from ...cluster.nodes.discovery import BackOff
+from ...cluster.nodes.master_list import addresses_in, words
+from ...cluster.nodes.node import Peer
 from ...protocol.types import NO_LIST, Address, Listed, MasterList, TableKey
 
 

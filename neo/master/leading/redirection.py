@@ -1,8 +1,8 @@
 """A master that is not the primary tells callers which one is, and lists all masters."""
 from typing import NamedTuple
 
-from ...cluster.node import Node, Peer
-from ...cluster.roles import READER
+from ...cluster.nodes.node import Node, Peer
+from ...cluster.nodes.roles import READER
 from ...protocol import limits
 from ...protocol.packets import ClientRedirected, Identify, MastersKnown
 from ...protocol.types import NO_LIST, Address, ErrorCode
@@ -53,7 +53,8 @@ class Visits(NamedTuple):
 
 class RedirectedClients:
     """A client that cannot reach the primary has no connection on which to report that.  It does
-    ask the other masters in turn, and they pass its name on (serving/reachability.py)."""
+    ask the other masters in turn, and they pass its name on
+    (serving/reachability/reachability.py)."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

@@ -3,10 +3,10 @@
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from ...cluster.downgrade import (downgrade_text, obstacles_in, of_stored, of_stored_members,
-                                  oldest_reader, stored, stored_members)
-from ...cluster.partition_table import HAS_LIST, of_first_version
-from ...cluster.master_list import list_of, supersedes
+from ...cluster.nodes.master_list import list_of, supersedes
+from ...cluster.table.downgrade import (downgrade_text, obstacles_in, of_stored, of_stored_members,
+                                        oldest_reader, stored, stored_members)
+from ...cluster.table.partition_table import HAS_LIST, of_first_version
 from ...protocol.packets import WriteTable
 from ...protocol.types import NO_LIST, Member, MasterList, TableKey
 from ...protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2

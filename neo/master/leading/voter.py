@@ -5,9 +5,9 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from ...cluster.node import Node, Peer, Refused, handles
-from ...cluster.partition_table import too_old_text, would_forget
-from ...cluster.quorum import grants_term
+from ...cluster.nodes.node import Node, Peer, Refused, handles
+from ...cluster.nodes.quorum import grants_term
+from ...cluster.table.partition_table import too_old_text, would_forget
 from ...protocol import limits
 from ...protocol.packets import (Canvass, ClusterStateChanged, CompareMasters, ConfirmTerm,
                                  RequestTerm, TableInForce, TakeOver, WriteTable)

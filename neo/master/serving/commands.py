@@ -6,14 +6,15 @@ with a reason before anything changes.  It is answered when its table is committ
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
-from ...cluster import balance
-from ...cluster.context import Gathering
+from ...cluster.balancing import balance
+from ...cluster.balancing.moves import moves_text
 from ...cluster.formatting import rows_text
-from ...cluster.health import BACKUP_CHECK, MIGRATING, MIGRATION, MIGRATION_IN_USE, UNFINISHED
 from ...cluster.ids import node_order
-from ...cluster.moves import moves_text
-from ...cluster.node import Node, Peer, Refused, handles, refused
-from ...cluster.partition_table import PartitionTable
+from ...cluster.monitoring.health import (BACKUP_CHECK, MIGRATING, MIGRATION, MIGRATION_IN_USE,
+                                          UNFINISHED)
+from ...cluster.nodes.context import Gathering
+from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import MAX_REPLICAS
 from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, KillNode, Leave,
                                  SetClusterState, SetReplicas, Shrink, Tweak)
@@ -21,9 +22,9 @@ from ...protocol.types import CellState, CheckedRow, ClusterState, ErrorCode, Jo
 from ..announcements import ordered
 from ..backups import Backups
 from ..imports import Imports
-from . import departing_cells
+from .checks import departing_cells
 from .checks.comparison import Task
-from .retiring import dismiss
+from .copies.retiring import dismiss
 
 if TYPE_CHECKING:
     from ..node import Master

@@ -2,43 +2,44 @@
 
 from typing import TYPE_CHECKING
 
-from ...cluster.node import Peer
+from ...cluster.nodes.node import Peer
 from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..leading.confirmation import Confirmation
 from ..leading.election import settle_voters
 from ..past_cells import BEFORE_ALL
-from . import commands, commits
-from .automatic_packs import AutomaticPacks
-from .blob_deletion import BlobDeletion
-from .blocking_clients import IDLE, BlockingClients
-from .checking import CHECK, Checking
+from . import commands
+from .buckets.blob_deletion import BlobDeletion
+from .checks.checking import CHECK, Checking
 from .checks.continuous import ContinuousCheck
+from .checks.departing_cells import Departures
 from .checks.findings import MEND, Findings
 from .checks.turns import Turns
-from .collecting import Collecting
-from .commits import Commits
-from .departing_cells import Departures
-from .holds import Holds
-from .kept_cells import KeptCells
-from .last_copies import LastCopies
-from .limited_holds import LimitedHolds
-from .maintenance import MaintenanceWindows
-from .oids import Oids
-from .outcomes import Outcomes
-from .packing import PACK, Packing
-from .pending_commands import PendingCommands
-from .policies import PolicyPart
-from .pruning import PRUNE, Pruning
-from .reachability import REACH, Reachability
-from .rebuilding import Rebuilding
-from .replication import FILL, Replication
-from .replacing import Replacing
-from .retiring import DroppedStorages, Retiring
-from .sites import Sites
-from .standby import Standby
-from .switchover import Switching
-from .tids import Clock, Finishing, Transactions
-from .truncation import Truncation
+from .commit import commits
+from .commit.blocking_clients import IDLE, BlockingClients
+from .commit.commits import Commits
+from .commit.oids import Oids
+from .commit.outcomes import Outcomes
+from .commit.tids import Clock, Finishing, Transactions
+from .copies.kept_cells import KeptCells
+from .copies.last_copies import LastCopies
+from .copies.maintenance import MaintenanceWindows
+from .copies.rebuilding import Rebuilding
+from .copies.replacing import Replacing
+from .copies.replication import FILL, Replication
+from .copies.retiring import DroppedStorages, Retiring
+from .history.automatic_packs import AutomaticPacks
+from .history.collecting import Collecting
+from .history.hold_limits import LimitedHolds
+from .history.holds import Holds
+from .history.packing import PACK, Packing
+from .history.pruning import PRUNE, Pruning
+from .history.truncation import Truncation
+from .reachability.reachability import REACH, Reachability
+from .settings.pending_commands import PendingCommands
+from .settings.policies import PolicyPart
+from .sites.standby import Standby
+from .sites.switchover import Switching
+from .sites.takeover import Sites
 
 if TYPE_CHECKING:
     from ..node import Master

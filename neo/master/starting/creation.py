@@ -2,10 +2,10 @@
 import logging
 from typing import Any
 
-from ...cluster import balance
-from ...cluster.node import Node
-from ...cluster.partition_table import PartitionTable, would_misplace
+from ...cluster.balancing import balance
+from ...cluster.nodes.node import Node
 from ...cluster.placement import Placement
+from ...cluster.table.partition_table import PartitionTable, would_misplace
 from ...protocol.types import NO_POLICIES, Policies
 from ...protocol.versions import NEO_2_2
 from ..cluster import Cluster

@@ -12,13 +12,13 @@ from collections.abc import Iterable
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
-from ...cluster.facts import packed_so_far
 from ...cluster.formatting import rows_text
 from ...cluster.ids import tid_text
-from ...cluster.node import Node, Peer, Refused, handles
-from ...cluster.partition_table import READABLE, PartitionTable
+from ...cluster.nodes.node import Node, Peer, Refused, handles
 from ...cluster.placement import Placement
-from ...cluster.timelines import as_of_now
+from ...cluster.table.facts import packed_so_far
+from ...cluster.table.partition_table import READABLE, PartitionTable
+from ...cluster.table.timelines import as_of_now
 from ...protocol.limits import MAX_NODES
 from ...protocol.packets import ForceStart, PlanForcedStart
 from ...protocol.types import (MAX_TID, CellState, ClusterState, Cut, Dispute, ErrorCode, NodeKind,

@@ -9,8 +9,8 @@ clients have seen: its disk was restored from an older copy, or lied about a wri
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from ...cluster.partition_table import PartitionTable
-from ...cluster.timelines import as_of_now, binding, is_removed, kept_below, made, since
+from ...cluster.table.partition_table import PartitionTable
+from ...cluster.table.timelines import as_of_now, binding, is_removed, kept_below, made, since
 from ...protocol.packets import RequestTerm
 from ...protocol.types import Cut, Unfinished
 from ..acknowledged import Tids

@@ -13,10 +13,10 @@ next recovery needs.
 from collections.abc import Collection
 from typing import Any
 
-from ...cluster.node import Node
-from ...cluster.partition_table import MISPLACES, would_misplace
-from ...cluster.quorum import all_of
-from ...cluster.timelines import LEFT_OUT, is_left_out
+from ...cluster.nodes.node import Node
+from ...cluster.nodes.quorum import all_of
+from ...cluster.table.partition_table import MISPLACES, would_misplace
+from ...cluster.table.timelines import LEFT_OUT, is_left_out
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged
 from ...protocol.types import ClusterState

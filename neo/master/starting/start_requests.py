@@ -1,7 +1,7 @@
 """Operators' requests to start the cluster that are not answered yet."""
 import logging
 
-from ...cluster.node import Node, Peer
+from ...cluster.nodes.node import Node, Peer
 from ...protocol.packets import ForceStart, PlanForcedStart, SetClusterState
 from ...protocol.types import ErrorCode
 from ..status import Status

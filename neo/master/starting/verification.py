@@ -4,7 +4,7 @@
                transactions, are out of date
     find       was a transaction that is only locked there unlocked elsewhere?
     resolve    keep what was acknowledged, or is everywhere; drop the rest, everywhere
-    remove     what was truncated, or left out by a forced start (serving/truncation.py)
+    remove     what was truncated, or left out by a forced start (serving/history/truncation.py)
     serve      unlock what was kept
 
 If a needed storage is lost, recovery restarts and cancels these steps.
@@ -13,11 +13,11 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ...cluster import timelines
 from ...cluster.formatting import ranges, rows_text
 from ...cluster.ids import node_order, tid_text
-from ...cluster.node import Node, Peer
-from ...cluster.timelines import as_of_now, binding, is_removed, missed
+from ...cluster.nodes.node import Node, Peer
+from ...cluster.table import timelines
+from ...cluster.table.timelines import as_of_now, binding, is_removed, missed
 from ...protocol.packets import Error, FindTransactions, RemoveAbove, Settle, Unlock
 from ...protocol.types import ClusterState, Cut, RowTid, Span, Unfinished
 from ..acknowledged import Acknowledged

@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any
 
 from ...protocol import limits
-from ..protection import Protection
+from ..security.protection import Protection
 from . import channel
 
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15

@@ -12,17 +12,17 @@ from math import inf
 from mmap import mmap
 from typing import Any
 
-from ...cluster import events
+from ...cluster.nodes import events
 from ...protocol import limits
 from ...protocol.codec import encode
 from ...protocol.packets import ReadSnapshot
 from ...storage import engine
 from ...storage.readers.reader import Reader
 from ...storage.trails import Trails
-from .. import clock
+from ..daemon.loop import Loop
 from ..driver import IN
-from ..loop import Loop
-from ..protection import Protection
+from ..security.protection import Protection
+from ..system import clock
 from . import channel
 
 

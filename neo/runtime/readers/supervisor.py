@@ -9,16 +9,16 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ...cluster import events
+from ...cluster.nodes import events
 from ...protocol import limits
 from ...storage import trails
 from ...storage.node import Storage
 from ...storage.readers import shared
-from .. import clock
+from ..daemon.loop import Loop
+from ..daemon.meter import proportional
 from ..driver import IN, OUT
-from ..loop import Loop
-from ..meter import proportional
-from ..protection import Protection
+from ..security.protection import Protection
+from ..system import clock
 from . import channel
 from .launcher import Launcher
 from .process import serve

@@ -20,8 +20,8 @@ from ...admin.node import Admin
 from ...admin.watch import Watch
 from ...cluster.addresses import readable
 from ...cluster.formatting import printable
+from ...configuration.options import IMPLICIT, NO_TLS, STARTTLS, UsageError
 from ...saved_files import normalized_path, read_normalized
-from ..options import IMPLICIT, NO_TLS, STARTTLS, UsageError
 
 TIMEOUT = 60.0                 # for a command or a mail server
 PAUSES = 10.0, 60.0, 600.0      # before each retry

@@ -3,10 +3,10 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
-from ...cluster.node import Node
+from ...cluster.nodes.node import Node
 from ...protocol.limits import MAX_MESSAGE
-from ...runtime.secret import Secrets
-from ...runtime.tls import Certificates
+from ...runtime.security.secret import Secrets
+from ...runtime.security.tls import Certificates
 
 if TYPE_CHECKING:
     from ...admin.node import Admin

@@ -5,11 +5,11 @@ import socket
 from contextlib import ExitStack
 
 from ...cluster.addresses import is_wildcard, readable
-from ...runtime.host_addresses import resolve
-from ...runtime.listening import ListenError, listen
-from ...runtime.tls import EVERYWHERE, ONLY
-from ..options import MASTER, UsageError
-from . import advertising
+from ...configuration import advertising
+from ...configuration.options import MASTER, UsageError
+from ...runtime.network.host_addresses import resolve
+from ...runtime.network.listening import ListenError, listen
+from ...runtime.security.tls import EVERYWHERE, ONLY
 
 
 def check_surroundings(options):

@@ -14,18 +14,18 @@ from typing import Any
 
 import msgpack
 
-from ...client.access import Access
-from ...client.blobs.sweeper import Sweeper
+from ...client.blobs.deletion.worker import Sweeper
 from ...client.collecting.job import Job
 from ...client.core.client import Client
-from ...client.history import History
-from ...client.log import Log
-from ...client.reads import Reads
-from ...client.restoring import Restoring
-from ...cluster.collecting import WORKER
+from ...client.reading.history import History
+from ...client.reading.reads import Reads
+from ...client.session.access import Access
+from ...client.session.log import Log
+from ...client.writing.restoring import Restoring
+from ...cluster.table.collecting import WORKER
 from ...protocol.packets import Collect, CollectProgress, Sweep
 from ...protocol.types import as_reason
-from ...runtime.protection import protection
+from ...runtime.security.protection import protection
 
 SWEEPER = 'blob deletion'       # the name of that client
 NICE = 10                       # not the lowest priority: it holds locks while it deletes

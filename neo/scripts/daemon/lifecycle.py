@@ -6,20 +6,21 @@ from contextlib import suppress
 
 from ... import __version__
 from ...cluster.addresses import readable
+from ...configuration import advertising
+from ...configuration.options import ADMIN, JSON, UsageError, defaults_of, one_line, read
 from ...master.leading.state import StateError
 from ...protocol.types import NodeKind, Protection
-from ...runtime import journal
-from ...runtime.listening import ListenError
-from ...runtime.logs import Log
-from ...runtime.loop import Loop
-from ...runtime.meter import Meter
-from ...runtime.protection import ProtectionError, protection
-from ...runtime.service_manager import ServiceManager
-from ...runtime.tls import ACCEPT, CONNECT, ONLY
+from ...runtime.daemon.loop import Loop
+from ...runtime.daemon.meter import Meter
+from ...runtime.daemon.service_manager import ServiceManager
+from ...runtime.network.listening import ListenError
+from ...runtime.security.protection import ProtectionError, protection
+from ...runtime.security.tls import ACCEPT, CONNECT, ONLY
+from ...runtime.system import journal
+from ...runtime.system.logs import Log
 from ...storage.engine.interface import EngineError
 from ..arguments import keep_private
-from ..options import ADMIN, JSON, UsageError, defaults_of, one_line, read
-from . import advertising, metrics, renamed_host, standby
+from . import metrics, renamed_host, standby
 from .certificate_watch import CertificateWatch
 from .checks import check_http, check_surroundings, exposed
 

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, cast
 from ...admin.prometheus import head, histogram, values
 from ...admin.web import METRICS, NOT_FOUND, OK, plain
 from ...cluster.addresses import readable
-from ...cluster.node import Node
+from ...cluster.nodes.node import Node
+from ...configuration.advertising import address_of
 from ...protocol.types import ClusterState, NodeKind
-from ...runtime.http import Answer, Page
-from ...runtime.loop import Loop
-from .advertising import address_of
+from ...runtime.daemon.loop import Loop
+from ...runtime.network.http import Answer, Page
 
 if TYPE_CHECKING:               # a daemon loads only its own role
     from ...master.node import Master

@@ -5,13 +5,13 @@ import re
 from argparse import Namespace
 from collections.abc import Iterator
 
-from ...runtime.statefile import MAGIC
+from ...configuration.conf_syntax import UsageError, hosts_in, sections_in
+from ...configuration.option_sources import HOSTNAME, Setting
+from ...configuration.option_values import choice
+from ...configuration.options import DATABASE, MASTER, settings_of
+from ...runtime.daemon.statefile import MAGIC
 from ...storage import engine
 from ...storage.engine.interface import EngineError
-from ..conf_syntax import UsageError, hosts_in, sections_in
-from ..option_sources import HOSTNAME, Setting
-from ..option_values import choice
-from ..options import DATABASE, MASTER, settings_of
 
 ANY = 'any-host-name'
 HEADERS = b'SQLite format 3', MAGIC
@@ -66,7 +66,7 @@ def _path(options: Namespace, host: str, section: str | None = None) -> str | No
         adapter = settings.value('adapter', choice(*engine.ADAPTERS))
         if engine.adapter_of(adapter, texts['database']) != 'SQLite':
             return None                 # a database server never creates a database by itself
-        from ...storage.engine.sqlite import parse
+        from ...storage.engine.sqlite.sqlite import parse
         return str(parse(texts['database'])[0])
     except (UsageError, EngineError):
         return None

@@ -4,9 +4,10 @@ from argparse import Namespace
 from collections.abc import Callable
 from threading import Thread
 
-from ...runtime import clock, validity
-from ...runtime.protection import ProtectionError, protection
-from ..options import UsageError
+from ...configuration.options import UsageError
+from ...runtime.security import validity
+from ...runtime.security.protection import ProtectionError, protection
+from ...runtime.system import clock
 
 FILES = 'ca', 'cert', 'key', 'secret_file'
 

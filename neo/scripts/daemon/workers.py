@@ -13,13 +13,13 @@ from typing import Any
 import msgpack
 
 from ...admin.node import Admin
-from ...cluster import events
-from ...cluster.collecting import nothing_removed
 from ...cluster.formatting import printable
+from ...cluster.nodes import events
+from ...cluster.table.collecting import nothing_removed
 from ...protocol.packets import Collect, CollectProgress, Sweep
 from ...protocol.types import NOT_SWEPT, Outcome, as_reason
+from ...runtime.daemon.loop import Loop
 from ...runtime.driver import IN
-from ...runtime.loop import Loop
 from .standby import FILES
 
 MODULE = __package__ + '.collector'

@@ -1,1 +1,1 @@
-"""`neoctl init` and `neoctl install` (docs/design/setup.md)."""
+"""Programs that installed service files name.  They keep their paths in every release."""

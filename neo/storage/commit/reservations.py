@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
-from ...cluster.context import Context
 from ...cluster.ids import term_of
-from ...cluster.node import Node, Peer
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.node import Node, Peer
 from ...protocol.limits import CLIENT_PATIENCE
 from ...protocol.packets import Error, HasVoted
 from ..base import Client, StorageBase

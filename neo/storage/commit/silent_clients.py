@@ -5,8 +5,8 @@ and if that is the cluster, its timeout restarts.  A client without any sign of 
 sooner, because its transaction cannot continue here; but later than a daemon would be, because a
 client's process has other work.
 """
-from ...cluster.context import Context
-from ...cluster.node import Node, Peer
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.node import Node, Peer
 from ...protocol.limits import CLIENT_PATIENCE, LOCK_PATIENCE, SILENCE_TOLD, WATCH_INTERVAL
 from ...protocol.packets import ClientIsSilent, DoesWait, Error, TransactionBlocks
 from ..base import Client, StorageBase

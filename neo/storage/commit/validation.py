@@ -7,8 +7,8 @@ from itertools import chain
 from operator import itemgetter
 
 from ...cluster.ids import highest_oid, term_of
-from ...cluster.node import Refused, refused
-from ...cluster.partition_table import read_only_text
+from ...cluster.nodes.node import Refused, refused
+from ...cluster.table.partition_table import read_only_text
 from ...protocol.checksum import checksum
 from ...protocol.packets import Vote
 from ...protocol.types import CHUNKS, MAX_TID, ErrorCode

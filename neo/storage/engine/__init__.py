@@ -21,7 +21,8 @@ def adapter_of(adapter: str | None, database: str) -> str:
 
 def _module(adapter: str | None, database: str) -> ModuleType:
     # Not before it is known that it is needed: each adapter has its own requirements.
-    return import_module('.' + adapter_of(adapter, database).lower(), __name__)
+    name = adapter_of(adapter, database).lower()
+    return import_module('.%s.%s' % (name, name), __name__)
 
 
 def open_engine(adapter: str | None, database: str, engine: str | None = None,
@@ -35,8 +36,8 @@ def open_snapshot_reads(source: Any) -> SnapshotReads:
     """Open what `Engine.snapshot_source` has returned, in any process of this user and machine,
     while that engine is open; raises EngineError."""
     adapter, *arguments = source
-    return import_module('.%s_snapshots' % adapter_of(adapter, '').lower(),
-                         __name__).open_reads(*arguments)
+    name = adapter_of(adapter, '').lower()
+    return import_module('.%s.%s_snapshots' % (name, name), __name__).open_reads(*arguments)
 
 
 def check(adapter: str | None, database: str, engine: str | None = None,

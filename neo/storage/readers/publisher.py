@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection
 from mmap import mmap
 from typing import Any
 
-from ...cluster.events import Publish
+from ...cluster.nodes.events import Publish
 from ...protocol.types import MAX_ID, ClusterState
 from ..base import Client, StorageBase
 from .shared import (CHANGES, COUNTS, GRANT, HIDDEN_FROM, PER_READER, Admitted, Change, Grant, Left,

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from mmap import mmap
 from typing import Any
 
-from ...cluster.node import Node, Peer, Refused, make_room
+from ...cluster.nodes.node import Node, Peer, Refused, make_room
 from ...protocol import limits
 from ...protocol.packets import Identify, LeaveTrail, ReadSnapshot
 from ...protocol.types import ErrorCode, NodeKind

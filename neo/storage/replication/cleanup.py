@@ -4,7 +4,7 @@ Clients that do not have the new table yet may continue their transactions, so m
 It is removed in later passes, until no more can arrive.
 """
 from ...cluster.formatting import rows_text
-from ...cluster.partition_table import PartitionTable
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import ClusterState
 from ..base import StorageBase
 from ..commit.transactions import Transactions

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgpack
 
 from ...cluster.formatting import rows_text
-from ...cluster.node import Node, Peer, Refused, handles
+from ...cluster.nodes.node import Node, Peer, Refused, handles
 from ...protocol.checksum import checksum
 from ...protocol.packets import Digest, DigestRows, FindRecords, FoundEqual, ListEntries, Outvoted
 from ...protocol.types import ClusterState, Entry, ErrorCode, NodeKind, RecordPosition, RowDigest

@@ -1,8 +1,8 @@
 """Connections of a storage to other storages, of which it copies; they end with the term."""
-from ...cluster.context import Context
-from ...cluster.discovery import BackOff
-from ...cluster.misdirection import ANOTHER_NODE
-from ...cluster.node import Refused, check_announced, handles
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.discovery import BackOff
+from ...cluster.nodes.misdirection import ANOTHER_NODE
+from ...cluster.nodes.node import Refused, check_announced, handles
 from ...protocol.limits import MAX_FAILURE
 from ...protocol.packets import Identify, ProbeStorage
 from ...protocol.types import ClusterState, ErrorCode, NodeKind, NodeState

@@ -6,7 +6,7 @@ first alone may be too wide (tombstones.py), and the second alone may be a loss 
 """
 from typing import TYPE_CHECKING, Any
 
-from ...cluster.node import Peer
+from ...cluster.nodes.node import Peer
 from ...protocol.limits import PURGE_KEYS
 from ...protocol.packets import FindMissing
 from ...protocol.types import ObjectSerial

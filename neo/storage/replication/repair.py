@@ -11,8 +11,8 @@ continuous check finds missing or outvoted is fetched in the same way, with one 
 from collections.abc import Callable
 from typing import Any
 
-from ...cluster.context import Gathering
-from ...cluster.node import Peer
+from ...cluster.nodes.context import Gathering
+from ...cluster.nodes.node import Peer
 from ...protocol.packets import Error, ListRecords, ListTransactions
 from ...protocol.types import ClusterState, Encoding, ErrorCode, StoredMetadata, StoredRecord
 from ..base import StorageBase

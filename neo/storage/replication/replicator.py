@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from ...cluster.formatting import rows_text, size_text
-from ...cluster.node import Peer
-from ...cluster.partition_table import PartitionTable
+from ...cluster.nodes.node import Peer
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Fill, Filled, FindMissing
 from ...protocol.types import ClusterState
@@ -24,10 +24,10 @@ from ..pack_slices import PACK, PackSlices
 from .blind_writes import Blind
 from .damage import Damage
 from .origins import Origins
+from .purge import Purge
 from .repair import Repair
 from .reports import Progress, Stall
 from .sources import Sources
-from .purge import Purge
 from .throttle import pause_after
 from .tombstones import Tombstones
 from .transfer import Job, NoSpace, Transfer

@@ -1,8 +1,8 @@
 """From which storage a partition is replicated: a readable copy that has not just failed."""
 from collections.abc import Iterable
 
-from ...cluster.discovery import BackOff
-from ...cluster.node import Peer
+from ...cluster.nodes.discovery import BackOff
+from ...cluster.nodes.node import Peer
 from ...protocol.types import CellState
 from ..base import StorageBase
 from ..full_disk import Space

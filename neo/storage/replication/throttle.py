@@ -3,7 +3,7 @@ active, each chunk is followed by a pause."""
 from collections import deque
 from typing import Any
 
-from ...cluster.node import Peer, Refused
+from ...cluster.nodes.node import Peer, Refused
 from ...protocol.limits import FILL_BUSY, FILL_SHARE
 from ..base import StorageBase
 

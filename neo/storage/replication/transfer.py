@@ -11,8 +11,8 @@ from collections import deque
 from copy import copy
 from typing import TYPE_CHECKING, Any
 
-from ...cluster.context import Context
-from ...cluster.node import Peer
+from ...cluster.nodes.context import Context
+from ...cluster.nodes.node import Peer
 from ...protocol.packets import ListRecords, ListTombstones, ListTransactions, RowsTold
 from ...protocol.types import MAX_ID, ErrorCode
 from ..base import StorageBase

@@ -2,7 +2,7 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
-from ...cluster.partition_table import PartitionTable
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import MAX_TID, NO_PACK, CellState, Copies, Pack, RowTid, Table
 from ..base import StorageBase
 

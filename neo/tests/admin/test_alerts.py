@@ -8,11 +8,11 @@ import pytest
 from neo.admin.alerts import LAGS, LASTS, MOST_OVER, OVER, RELEARNED, SERVES, Alert, Alerts
 from neo.admin.node import Admin
 from neo.admin.watch import TIMER, Watch
-from neo.cluster import events
-from neo.cluster.certificates import application_warning
 from neo.cluster.formatting import MARK, size_text
-from neo.cluster.policies import CHECK_EVERY, COLLECT_EVERY
-from neo.cluster.sent_alerts import merged
+from neo.cluster.monitoring.certificates import application_warning
+from neo.cluster.monitoring.sent_alerts import merged
+from neo.cluster.nodes import events
+from neo.cluster.table.policies import CHECK_EVERY, COLLECT_EVERY
 from neo.protocol.types import (Backup, BackupAge, Certificate, ClusterState, DiskShortage, Figure,
                                 Filling, Maintenance, NodeInfo, NodeKind, NodeState, PolicyStatus,
                                 SentAlert)

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from neo.admin.node import ACTIVITY, Admin
-from neo.cluster import discovery, events
-from neo.cluster.activity import INTERVAL, NONE
+from neo.cluster.monitoring.activity import INTERVAL, NONE
+from neo.cluster.nodes import discovery, events
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, DescribeActivity, DescribeCluster,
                                   DescribeIds, Error, Identify, NodesChanged, Ping, PlanForcedStart,

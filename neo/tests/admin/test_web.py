@@ -7,7 +7,7 @@ import pytest
 
 from neo.admin import web
 from neo.admin.activity import Activity
-from neo.cluster.activity import INTERVAL, NONE
+from neo.cluster.monitoring.activity import INTERVAL, NONE
 from neo.protocol.packets import DescribeActivity
 from neo.protocol.types import Durations, Maintenance, SlowOperation, StorageActivity, Vitals
 

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from ...cluster.roles import CLIENT, NODE
+from ...cluster.nodes.roles import CLIENT, NODE
 from ...scripts.neosimple import files, make_certificates
 from ..daemons import Cluster
 from .zope import CONTROL_PANEL, Zope

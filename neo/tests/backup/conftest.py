@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from neo.backup.directory import Directory
-from neo.local.mariadb import in_memory
+from neo.backup.store.directory import Directory
+from neo.tests.servers.mariadb import in_memory
 
 from ..daemons import Cluster
 from .sites import Site

@@ -3,9 +3,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from neo.backup.entries import TRANSACTION, Entry
-from neo.backup.files import START, Name, Summary
-from neo.backup.directory import Directory
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import TRANSACTION, Entry
+from neo.backup.store.files import START, Name, Summary
 
 
 def summary(after: int, last: int, branch: int = 1, copy: int = 1, **fields: Any) -> Summary:

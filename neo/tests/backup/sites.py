@@ -17,13 +17,13 @@ from ZODB.serialize import ObjectWriter
 from ZODB.utils import p64, u64, z64
 
 from neo.backup.backup import Backup
-from neo.backup.consolidation import consolidate
-from neo.backup.directory import Directory
-from neo.backup.expiry import remove_expired
-from neo.backup.merging import LONG_GRACE, remove_merged
-from neo.backup.source import Source, State
-from neo.backup.sweep import sweep
-from neo.client.undo import id_of
+from neo.backup.retention.consolidation import consolidate
+from neo.backup.retention.merging import LONG_GRACE, remove_merged
+from neo.backup.retention.old_full_backups import remove_expired
+from neo.backup.retention.unused_contents import sweep
+from neo.backup.source.source import Source, State
+from neo.backup.store.directory import Directory
+from neo.client.writing.undo import id_of
 from neo.cluster.ids import tid_at
 from neo.migrate.progress import Progress
 from neo.protocol.packets import Truncate

@@ -1,9 +1,9 @@
 """Which files lead to which moments, and which moment is restored."""
 import pytest
 
-from neo.backup.branches import Branch, Span, branches_of, choose
-from neo.backup.errors import BackupError
-from neo.backup.files import Extent, Hole, Name, Summary
+from neo.backup.store.branches import Branch, Span, branches_of, choose
+from neo.backup.store.errors import BackupError
+from neo.backup.store.files import Extent, Hole, Name, Summary
 from neo.cluster.ids import tid_text
 
 from .handmade import summary

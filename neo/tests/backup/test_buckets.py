@@ -13,12 +13,12 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
-from neo.backup.checking import SEEN
-from neo.backup.directory import Directory
-from neo.client.blobs import ownership, pins
-from neo.client.blobs.bucket import BucketClient
-from neo.client.blobs.names import keys_of
-from neo.cluster.blob_settings import url_of
+from neo.backup.store.directory import Directory
+from neo.backup.verifying.checking import SEEN
+from neo.client.blobs.bucket.names import keys_of
+from neo.client.blobs.bucket.prefix import BucketClient
+from neo.client.blobs.deletion import ownership, pins
+from neo.cluster.table.blob_settings import url_of
 from neo.protocol.limits import MiB
 
 from ..bucket_faults import Exchange, FaultyStore, Hold, away, corrupt_answer, error

@@ -1,8 +1,8 @@
 """`--check` with a cluster.  test_random.py shows that packs and truncations are no differences."""
 import pytest
 
-from neo.backup.directory import Directory
-from neo.backup.entries import METADATA, STORED, STORED_BLOB
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import METADATA, STORED, STORED_BLOB
 from neo.protocol.limits import BLOB_CHUNK
 
 from .sites import Site, address, fails, succeeds

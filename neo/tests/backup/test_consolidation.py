@@ -10,17 +10,17 @@ from typing import Any
 import pytest
 from ZODB.POSException import UndoError
 
-from neo.backup.consolidation import consolidate
-from neo.backup.directory import Directory
-from neo.backup.entries import RECORD, REMOVED, TRANSACTION, Entry
-from neo.backup.errors import BackupError, Damaged
-from neo.backup.expiry import remove_expired
-from neo.backup.files import Hole, Name
-from neo.backup.merging import LONG_GRACE, remove_merged
-from neo.backup.preview import Preview
-from neo.backup.source import State
-from neo.cluster.facts import Facts
+from neo.backup.retention.consolidation import consolidate
+from neo.backup.retention.merging import LONG_GRACE, remove_merged
+from neo.backup.retention.old_full_backups import remove_expired
+from neo.backup.retention.preview import Preview
+from neo.backup.source.source import State
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import RECORD, REMOVED, TRANSACTION, Entry
+from neo.backup.store.errors import BackupError, Damaged
+from neo.backup.store.files import Hole, Name
 from neo.cluster.ids import tid_at, tid_text, utc
+from neo.cluster.table.facts import Facts
 from neo.protocol.limits import MiB
 
 from ..full_disk import SmallDisk

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from neo.backup.contents import PIECE, UNFINISHED
-from neo.backup.directory import Directory
-from neo.backup.entries import CHUNK, METADATA, REMOVED, STORED, STORED_BLOB, Entry
-from neo.backup.errors import Damaged
-from neo.backup.files import CHECKPOINT, INDEXED
-from neo.backup.reuse import Reuse
-from neo.backup.source import Source
+from neo.backup.saving.reuse import Reuse
+from neo.backup.source.source import Source
+from neo.backup.store.contents import PIECE, UNFINISHED
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import CHUNK, METADATA, REMOVED, STORED, STORED_BLOB, Entry
+from neo.backup.store.errors import Damaged
+from neo.backup.store.files import CHECKPOINT, INDEXED
 from neo.client.blobs import record as blob_record
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import BLOB_CHUNK, MiB

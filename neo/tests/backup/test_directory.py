@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from neo.backup.contents import UNFINISHED
-from neo.backup.entries import RECORD
-from neo.backup.errors import BackupError, Damaged
-from neo.backup.files import Extent
-from neo.backup.directory import STEP_BYTES, Directory
+from neo.backup.store.contents import UNFINISHED
+from neo.backup.store.directory import STEP_BYTES, Directory
+from neo.backup.store.entries import RECORD
+from neo.backup.store.errors import BackupError, Damaged
+from neo.backup.store.files import Extent
 
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
 from .sites import Site, fails

@@ -5,9 +5,9 @@ from itertools import chain, repeat
 import pytest
 
 from neo.backup.backup import ChoreFailed
-from neo.backup.expiry import new_copy_pays
-from neo.backup.directory import Directory
-from neo.backup.preview import Preview
+from neo.backup.retention.old_full_backups import new_copy_pays
+from neo.backup.retention.preview import Preview
+from neo.backup.store.directory import Directory
 from neo.cluster.ids import tid_at
 from neo.migrate.migration import Interrupted
 

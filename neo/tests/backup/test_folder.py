@@ -9,13 +9,13 @@ from random import Random
 
 import pytest
 
-from neo.backup import merging
-from neo.backup.copying import Copying
-from neo.backup.errors import Damaged
-from neo.backup.expiry import remove_expired
-from neo.backup.files import Name, read_entries
-from neo.backup.directory import Directory
-from neo.backup.source import Source, State
+from neo.backup.retention import merging
+from neo.backup.retention.old_full_backups import remove_expired
+from neo.backup.saving.appending import Copying
+from neo.backup.source.source import Source, State
+from neo.backup.store.directory import Directory
+from neo.backup.store.errors import Damaged
+from neo.backup.store.files import Name, read_entries
 from neo.cluster.ids import tid_at, time_of
 from neo.migrate.migration import Interrupted
 from neo.protocol.limits import MiB

@@ -8,10 +8,10 @@ from pathlib import Path
 from random import Random
 
 from neo.backup.backup import Backup
-from neo.backup.branches import Branch
-from neo.backup.copying import Copying
-from neo.backup.directory import Directory
-from neo.backup.source import Source
+from neo.backup.saving.appending import Copying
+from neo.backup.source.source import Source
+from neo.backup.store.branches import Branch
+from neo.backup.store.directory import Directory
 from neo.migrate.progress import Progress
 from neo.protocol.limits import MiB
 

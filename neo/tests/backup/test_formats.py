@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from ZODB.FileStorage import FileStorage
 
-from neo.backup import merging
-from neo.backup.directory import Directory
-from neo.backup.entries import BLOB, CHUNK, TRANSACTION
+from neo.backup.retention import merging
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import BLOB, CHUNK, TRANSACTION
 from neo.local.process import Child
 from neo.protocol.packets import SetPackMetadata, SetPolicy
 

@@ -13,16 +13,16 @@ from ZODB.FileStorage import FileStorage
 from ZODB.serialize import ObjectWriter
 from ZODB.utils import u64
 
-from neo.backup.chunks import BATCH
-from neo.backup.entries import RECORD, REMOVED, TRANSACTION
-from neo.backup.errors import BackupError
-from neo.backup.files import Hole
-from neo.backup.directory import Directory
-from neo.backup.holes import Holes
-from neo.backup.restore import BackupSide
-from neo.backup.source import State
-from neo.cluster.facts import Facts
+from neo.backup.restoring.restore import BackupSide
+from neo.backup.source.chunks import BATCH
+from neo.backup.source.holes import Holes
+from neo.backup.source.source import State
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import RECORD, REMOVED, TRANSACTION
+from neo.backup.store.errors import BackupError
+from neo.backup.store.files import Hole
 from neo.cluster.ids import moment, tid_at, time_of
+from neo.cluster.table.facts import Facts
 from neo.migrate.migration import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import StoredMetadata

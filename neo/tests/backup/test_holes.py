@@ -3,9 +3,9 @@ from typing import Any
 
 import pytest
 
-from neo.backup.errors import BackupError
-from neo.backup.holes import Holes
-from neo.backup.source import State
+from neo.backup.source.holes import Holes
+from neo.backup.source.source import State
+from neo.backup.store.errors import BackupError
 from neo.client.packing.deletions import METADATA
 from neo.protocol.types import Cut, StoredMetadata
 

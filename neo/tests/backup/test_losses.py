@@ -11,10 +11,10 @@ import pytest
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
-from neo.backup.errors import LostObjects
-from neo.backup.directory import Directory
-from neo.backup.entries import STORED
-from neo.backup.source import Source
+from neo.backup.source.source import Source
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import STORED
+from neo.backup.store.errors import LostObjects
 from neo.client.exception import BrokenData
 from neo.client.packing.deletions import Change, deletion, return_of
 from neo.protocol.limits import BLOB_CHUNK

@@ -1,12 +1,12 @@
 """Which objects count as lost when a new full backup is compared with an old one."""
 import pytest
 
-from neo.backup.entries import BLOB, CHUNK, RECORD, REMOVED, Entry
-from neo.backup.errors import LostObjects
-from neo.backup.files import Hole
-from neo.backup.directory import Directory
-from neo.backup.losses import NAMED, check_no_loss
-from neo.backup.source import State
+from neo.backup.source.source import State
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import BLOB, CHUNK, RECORD, REMOVED, Entry
+from neo.backup.store.errors import LostObjects
+from neo.backup.store.files import Hole
+from neo.backup.verifying.losses import NAMED, check_no_loss
 from neo.protocol.types import Cut
 
 from .handmade import add, begun, path_of, summary

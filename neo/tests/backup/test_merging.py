@@ -4,12 +4,12 @@ import time
 
 import pytest
 
-from neo.backup.entries import CHUNK
-from neo.backup.errors import Damaged
-from neo.backup.files import Extent, Name
-from neo.backup.directory import Directory
-from neo.backup.merging import (GRACE, MANY, PARTS, SMALL, SOME, merge, read_merged,
-                                remove_merged, remove_old_extents)
+from neo.backup.retention.merging import (GRACE, MANY, PARTS, SMALL, SOME, merge, read_merged,
+                                          remove_merged, remove_old_extents)
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import CHUNK
+from neo.backup.store.errors import Damaged
+from neo.backup.store.files import Extent, Name
 
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
 

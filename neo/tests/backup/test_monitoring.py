@@ -13,7 +13,7 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.utils import p64
 
 from neo.admin import alerts, prometheus
-from neo.cluster import health
+from neo.cluster.monitoring import health
 
 from ..daemons import Cluster, wait_for
 from .sites import Site, address, fails, succeeds

@@ -3,7 +3,7 @@ from random import Random
 
 import pytest
 
-from ...backup.pace import MOST, Pace
+from ...backup.source.pace import MOST, Pace
 
 
 class Site:

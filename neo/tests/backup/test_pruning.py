@@ -9,13 +9,13 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import UndoError
 from ZODB.utils import u64, z64
 
-from neo.backup.copying import Copying
-from neo.backup.directory import Directory
-from neo.backup.entries import TRANSACTION
-from neo.backup.source import Source
+from neo.backup.saving.appending import Copying
+from neo.backup.source.source import Source
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import TRANSACTION
 from neo.client.core.client import Client
 from neo.client.core.reads.scans import SerialsChunk
-from neo.client.undo import id_of
+from neo.client.writing.undo import id_of
 from neo.local.process import Child
 from neo.migrate.cluster import NEOSide
 from neo.migrate.filestorage import NewFileSide

@@ -13,12 +13,12 @@ import pytest
 from ZODB.POSException import UndoError
 from ZODB.utils import u64
 
-from neo.backup.branches import Branch
-from neo.backup.comparison import Comparison
-from neo.backup.directory import Directory
-from neo.backup.errors import BackupError
-from neo.backup.restore import facts_at
-from neo.backup.source import Source
+from neo.backup.restoring.restore import facts_at
+from neo.backup.source.source import Source
+from neo.backup.store.branches import Branch
+from neo.backup.store.directory import Directory
+from neo.backup.store.errors import BackupError
+from neo.backup.verifying.comparison import Comparison
 from neo.cluster.ids import time_of
 from neo.migrate.migration import Interrupted
 from neo.migrate.progress import Progress

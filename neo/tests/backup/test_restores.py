@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 from ZODB.utils import u64
 
-from neo.backup.directory import Directory
-from neo.backup.importing import ClusterRestore
-from neo.backup.restore import BackupSide, ClusterSide, Restore
-from neo.backup.source import Source
+from neo.backup.restoring.into_cluster import ClusterRestore
+from neo.backup.restoring.restore import BackupSide, ClusterSide, Restore
+from neo.backup.source.source import Source
+from neo.backup.store.directory import Directory
 from neo.client.blobs.record import parse
 from neo.client.core.reads.digests import RecordsWithChunks
-from neo.client.iteration import chunks
 from neo.client.packing.deletions import Change, deletion, return_of
+from neo.client.reading.iteration import chunks
 from neo.migrate.migration import Differ, Interrupted
 from neo.migrate.progress import Progress
 from neo.protocol.limits import BLOB_CHUNK, MiB

@@ -13,15 +13,15 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import UndoError
 from ZODB.utils import p64, u64
 
-from neo.backup.state import ClusterHistory
+from neo.backup.restoring.without_history import ClusterHistory
 from neo.client.core.client import Client
 from neo.client.packing.deletions import Change, deletion
-from neo.cluster import health
-from neo.cluster.policies import PLACEHOLDERS
+from neo.cluster.monitoring import health
+from neo.cluster.table.policies import PLACEHOLDERS
 from neo.migrate.cluster import NEOSide
 from neo.migrate.filestorage import NewFileSide
 from neo.migrate.progress import Progress
-from neo.migrate.state import StateCopy
+from neo.migrate.without_history import StateCopy
 from neo.protocol.types import HoldKind
 
 from .sites import Contents, Site, address, contents, fails, succeeds

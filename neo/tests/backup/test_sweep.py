@@ -4,11 +4,11 @@ from hashlib import sha256
 
 import pytest
 
-from neo.backup.directory import UNSWEPT, Directory
-from neo.backup.entries import CHUNK, STORED_BLOB, Entry
-from neo.backup.errors import Damaged
-from neo.backup.files import Name
-from neo.backup.sweep import sweep
+from neo.backup.retention.unused_contents import sweep
+from neo.backup.store.directory import UNSWEPT, Directory
+from neo.backup.store.entries import CHUNK, STORED_BLOB, Entry
+from neo.backup.store.errors import Damaged
+from neo.backup.store.files import Name
 
 from .handmade import add, begun, path_of, summary
 

@@ -2,8 +2,8 @@
 import random
 
 from ...client.core.client import Client
-from ...cluster import events
-from ...cluster.balance import first
+from ...cluster.balancing.balance import first
+from ...cluster.nodes import events
 from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import (Error, Finish, Identify, ListTransactions, Load, NodesChanged,

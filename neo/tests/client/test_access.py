@@ -3,9 +3,9 @@ import random
 
 import pytest
 
-from ...client.access import Access
 from ...client.core.client import Client
 from ...client.exception import StorageClosed
+from ...client.session.access import Access
 from ..alarms import before_line
 
 

@@ -4,7 +4,7 @@ from typing import Any
 import pytest
 
 from ...client.core.commit.retry import BeginAgain
-from ...cluster.references import class_name
+from ...cluster.records.references import class_name
 from ...protocol.checksum import checksum
 from ...protocol.packets import Conflict, ConflictsMet, Finish, Load, TellActivity, Vote
 from ...protocol.types import Conflicts, Durations, ErrorCode, ObjectSerial, Spent

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from ...client.blobs import record as blob_record
 from ...client.blobs.record import FORMAT, chunks_of, parse, wrap
-from ...client.compression import decompress
+from ...client.encoding.compression import decompress
 from ...client.exception import BrokenData, NEOStorageError
 from ...protocol.limits import BLOB_CHUNKS
 from ...protocol.types import CHUNKS, Encoding, Record

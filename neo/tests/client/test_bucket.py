@@ -9,10 +9,10 @@ from traceback import format_exception
 
 import pytest
 
-from ...client.blobs import content
-from ...client.blobs.bucket import BucketClient
-from ...client.blobs.content import PART, FileChanged, measure, ranges
-from ...client.blobs.names import CONDEMNED, Reference
+from ...client.blobs.bucket import content
+from ...client.blobs.bucket.content import PART, FileChanged, measure, ranges
+from ...client.blobs.bucket.names import CONDEMNED, Reference
+from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import BrokenData, BucketRefused, BucketUnavailable, MissingObject
 from ...protocol.limits import MiB
 from .. import bucket_faults as faults

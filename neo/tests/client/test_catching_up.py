@@ -1,5 +1,5 @@
 """A cache that outlives the loss of the primary."""
-from ...cluster import events
+from ...cluster.nodes import events
 from ...protocol import limits
 from ...protocol.packets import Invalidate, ListTransactions, Load, Sync
 from ...protocol.types import MAX_ID, ErrorCode

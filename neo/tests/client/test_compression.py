@@ -5,9 +5,9 @@ from random import Random
 
 import pytest
 
-from ...client import compression
+from ...client.encoding import compression
 from ...client.exception import BrokenData
-from ...cluster import zstd
+from ...cluster.records import zstd
 from ...protocol.limits import COMPRESS_ABOVE
 from ...protocol.types import Encoding
 

@@ -1,8 +1,8 @@
 import pytest
 
 from ...client.exception import ClusterRefused, ClusterUnavailable
-from ...cluster import events
-from ...cluster.balance import first
+from ...cluster.balancing.balance import first
+from ...cluster.nodes import events
 from ...protocol import limits
 from ...protocol.packets import (ClusterStateChanged, Error, Identify, Invalidate, NodesChanged,
                                  Sync, TableChanged, TakeOids, TakeTtids)

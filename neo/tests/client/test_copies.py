@@ -4,10 +4,10 @@ from ZODB.utils import p64
 
 from ...client.core.reads.scans import Regroup
 from ...client.exception import BrokenData
-from ...client.history import History
-from ...client.read_connections import ReadConnections
-from ...client.reads import Reads
-from ...client.restoring import Restoring
+from ...client.reading.history import History
+from ...client.reading.reads import Reads
+from ...client.session.read_connections import ReadConnections
+from ...client.writing.restoring import Restoring
 from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import FoundBroken, Invalidate, Load, LoadSome

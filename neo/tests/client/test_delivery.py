@@ -12,8 +12,8 @@ from ZODB.utils import p64, u64
 
 from ...client.core.commit.finish import Outcomes
 from ...client.core.invalidations import Told
-from ...client.delivery import Delivery, Own, is_left
 from ...client.exception import Reentered
+from ...client.session.delivery import Delivery, Own, is_left
 from ..alarms import alarms
 
 

@@ -7,7 +7,7 @@ from ZConfig import ConfigurationError
 
 from ...client import environment
 from ...client.uri import section
-from ...cluster.roles import CLIENT, NODE
+from ...cluster.nodes.roles import CLIENT, NODE
 from ...scripts.neosimple import files, make_certificates
 from ..daemons import Cluster
 

@@ -2,7 +2,7 @@
 import pytest
 
 from ...client.exception import TransactionFailed
-from ...cluster.partition_table import PartitionTable
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Abort, CannotReach, Conflict, Error, Ping, Store, TableChanged, Vote
 from ...protocol.types import ErrorCode, ObjectSerial

@@ -6,11 +6,11 @@ from sys import getrefcount
 import pytest
 from ZODB.utils import p64
 
-from ...client import iteration
 from ...client.core.operation import failed, succeeded
 from ...client.core.reads.scans import Regroup
 from ...client.exception import NEOStorageError
-from ...client.iteration import Asked, Iterator
+from ...client.reading import iteration
+from ...client.reading.iteration import Asked, Iterator
 from ...protocol.types import StoredMetadata, StoredRecord
 from ..alarms import before_line
 

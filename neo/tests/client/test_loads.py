@@ -6,8 +6,8 @@ from ZODB.utils import p64
 from ...client.core.reads.scans import Regroup
 from ...client.exception import (BrokenData, ClusterUnavailable, NoObject, NoRevision,
                                  RequestRefused)
-from ...client.reads import Reads
-from ...client.restoring import Restoring
+from ...client.reading.reads import Reads
+from ...client.writing.restoring import Restoring
 from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import (Invalidate, ListObjects, ListRecords, ListTransactions, Load,

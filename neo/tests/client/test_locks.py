@@ -4,11 +4,11 @@ import threading
 
 import pytest
 
-from ...client.access import Access
 from ...client.core.client import Client
-from ...client.delivery import Delivery
 from ...client.packing.pack import Packer
-from ...client.restoring import Restoring
+from ...client.session.access import Access
+from ...client.session.delivery import Delivery
+from ...client.writing.restoring import Restoring
 from ..alarms import alarms
 
 

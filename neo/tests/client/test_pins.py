@@ -4,12 +4,12 @@ from hashlib import sha256
 
 import pytest
 
-from ...client.blobs import ownership, pins
-from ...client.blobs.bucket import BucketClient
-from ...client.blobs.names import Reference
-from ...client.blobs.ownership import Owner
+from ...client.blobs.bucket.names import Reference
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.deletion import ownership, pins
+from ...client.blobs.deletion.ownership import Owner
 from ...client.exception import BucketRefused
-from ...cluster.blob_settings import pin_of
+from ...cluster.table.blob_settings import pin_of
 from ..buckets import new_prefix
 
 A, B = b'a' * 16, b'b' * 16

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from ...client.core.reads.preference import nearness, preferences
-from ...cluster.balance import first
+from ...cluster.balancing.balance import first
 from ...protocol import limits
 from ...protocol.packets import ListTransactions, Load, LoadSome
 from ..cluster.test_balance import in_pairs, numbered

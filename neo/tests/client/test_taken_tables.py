@@ -1,5 +1,5 @@
 """When a client takes another table, and says so."""
-from ...cluster.partition_table import PartitionTable
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol.packets import Finish, TableTaken
 from .conversation import METADATA, OUT, UP, begun, record
 

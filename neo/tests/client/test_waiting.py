@@ -3,8 +3,8 @@ import pytest
 
 from ...client.core.node import NO_PRIMARY
 from ...client.exception import ClusterUnavailable, OutcomeUnknown
-from ...cluster import events
-from ...cluster.collecting import WORKER
+from ...cluster.nodes import events
+from ...cluster.table.collecting import WORKER
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged, Identify, OrderPack, Sync
 from ...protocol.types import ClusterState, ErrorCode

@@ -1,7 +1,8 @@
 """Counting how long things take."""
 import pytest
 
-from neo.cluster.activity import (NONE, Histogram, added, all_added, all_since, quantile, since)
+from neo.cluster.monitoring.activity import (NONE, Histogram, added, all_added, all_since, quantile,
+                                             since)
 from neo.protocol.types import BOUNDS, MAX_ID, Durations
 
 

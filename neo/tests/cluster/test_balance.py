@@ -6,8 +6,8 @@ from time import process_time
 
 import pytest
 
-from neo.cluster import balance
-from neo.cluster.partition_table import PartitionTable
+from neo.cluster.balancing import balance
+from neo.cluster.table.partition_table import PartitionTable
 from neo.protocol.types import CellState
 
 U, O, F = CellState.UP_TO_DATE, CellState.OUT_OF_DATE, CellState.FEEDING      # noqa: E741

@@ -1,5 +1,5 @@
 """What the log says of strangers."""
-from neo.cluster.log_throttle import Complaints
+from neo.cluster.nodes.log_throttle import Complaints
 from neo.protocol.limits import MAX_COMPLAINTS, REMIND_MAX
 
 

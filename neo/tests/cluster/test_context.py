@@ -3,9 +3,9 @@ import random
 
 import pytest
 
-from neo.cluster import events
-from neo.cluster.context import Context, Gathering
-from neo.cluster.node import Node, handles
+from neo.cluster.nodes import events
+from neo.cluster.nodes.context import Context, Gathering
+from neo.cluster.nodes.node import Node, handles
 from neo.protocol import limits
 from neo.protocol.packets import Error, Ping, Sync
 from neo.protocol.types import ErrorCode, NodeKind

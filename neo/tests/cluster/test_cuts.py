@@ -1,6 +1,6 @@
 """What truncations have removed."""
-from neo.cluster.partition_table import PartitionTable
-from neo.cluster.timelines import history_of, is_removed, knows, made, missed
+from neo.cluster.table.partition_table import PartitionTable
+from neo.cluster.table.timelines import history_of, is_removed, knows, made, missed
 from neo.protocol.limits import MAX_CUTS
 from neo.protocol.types import CellState, Cut
 

@@ -3,7 +3,7 @@ import pytest
 
 from neo.admin.node import Admin
 from neo.client.core.client import Client
-from neo.cluster.node import Node
+from neo.cluster.nodes.node import Node
 from neo.ctl.node import Ctl
 from neo.master.node import Master
 from neo.protocol import packets

@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import health
 from neo.cluster.ids import tid_at
+from neo.cluster.monitoring import health
 from neo.protocol.packets import DescribeCluster
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, NodeInfo, NodeKind,
                                 NodeState, Table)

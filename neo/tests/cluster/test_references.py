@@ -12,8 +12,8 @@ from ZODB.MappingStorage import MappingStorage
 from ZODB.serialize import referencesf
 from ZODB.utils import u64
 
-from ...cluster import zstd
-from ...cluster.references import class_name, references
+from ...cluster.records import zstd
+from ...cluster.records.references import class_name, references
 from ...protocol.limits import AROUND_LOOKED
 from ...protocol.types import Encoding
 

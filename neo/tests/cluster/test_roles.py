@@ -1,8 +1,8 @@
 """What certificates allow, by their role."""
 import pytest
 
-from neo.cluster.roles import (ADMIN, CLIENT, MASTER, MAY_BE, MONITOR, NODE, OPERATOR, READER,
-                               STORAGE, may_send_commands, may_send, role_among, why_not_be)
+from neo.cluster.nodes.roles import (ADMIN, CLIENT, MASTER, MAY_BE, MONITOR, NODE, OPERATOR, READER,
+                                     STORAGE, may_send_commands, may_send, role_among, why_not_be)
 from neo.protocol.declare import BY_CODE
 from neo.protocol.types import NodeKind
 

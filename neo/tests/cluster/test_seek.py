@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from neo.cluster import events
-from neo.cluster.discovery import TIMER, Seek
-from neo.cluster.node import Node
+from neo.cluster.nodes import events
+from neo.cluster.nodes.discovery import TIMER, Seek
+from neo.cluster.nodes.node import Node
 from neo.protocol import limits
 from neo.protocol.packets import MastersKnown
 from neo.protocol.types import NO_LIST

@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from neo.cluster import balance, topology
-from neo.cluster.partition_table import PartitionTable
-from neo.cluster.quotas import weights
+from neo.cluster.balancing import balance, topology
+from neo.cluster.balancing.quotas import weights
+from neo.cluster.table.partition_table import PartitionTable
 
 from .test_balance import all_filled, apart, table
 

@@ -3,9 +3,9 @@ import random
 
 import pytest
 
-from neo.cluster import events
-from neo.cluster.node import Node
-from neo.cluster.roles import CLIENT, READER
+from neo.cluster.nodes import events
+from neo.cluster.nodes.node import Node
+from neo.cluster.nodes.roles import CLIENT, READER
 from neo.protocol import limits
 from neo.protocol.packets import DiskFull, Error, Identify, Ping, Sync
 from neo.protocol.types import ErrorCode, NodeKind

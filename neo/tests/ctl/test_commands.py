@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from neo.cluster.ids import tid_at
+from neo.configuration.options import ADMIN, read
 from neo.ctl.commands import named, names_nodes, tid
 from neo.ctl.show import Nothing
 from neo.local.ports import Port
@@ -15,7 +16,6 @@ from neo.protocol.packets import (AddStorages, Check, DescribeCluster, DropStora
                                   Truncate, Tweak)
 from neo.protocol.types import MAX_TID, ClusterState, NodeInfo, NodeKind, NodeState
 from neo.scripts import neoctl, neosimple
-from neo.scripts.options import ADMIN, read
 
 # A port that these tests keep, and at which nobody listens.
 PORT = Port()

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from ...cluster import summary
+from ...cluster.monitoring import summary
+from ...configuration.options import ADMIN, BIND
 from ...runtime.ask import TIMEOUT
 from ...scripts import neoctl
-from ...scripts.options import ADMIN, BIND
 from .test_show import description
 
 PAGE = Path(__file__).parents[3] / 'docs' / 'neoctl.md'

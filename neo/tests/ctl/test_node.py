@@ -3,8 +3,8 @@ import random
 
 import pytest
 
-from neo.cluster import events
-from neo.cluster.node import IN_DOUBT
+from neo.cluster.nodes import events
+from neo.cluster.nodes.node import IN_DOUBT
 from neo.ctl.node import Ctl
 from neo.protocol.packets import DescribeCluster, Error, Identify, Ping, SetClusterState
 from neo.protocol.types import ClusterState, ErrorCode

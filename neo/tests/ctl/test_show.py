@@ -4,8 +4,8 @@ from copy import copy
 
 import pytest
 
-from neo.cluster import summary
 from neo.cluster.ids import tid_at
+from neo.cluster.monitoring import summary
 from neo.ctl import show
 from neo.protocol.packets import DescribeCluster, Tweak
 from neo.protocol.types import (CellState, ClusterState, Filling, NodeInfo, NodeKind, NodeState,

@@ -1,9 +1,9 @@
 import pytest
 
-from neo.local.mariadb import ROCKSDB
-from neo.storage.engine.memory import MemoryEngine
-from neo.storage.engine.mysql import MysqlEngine
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.simulation.engine.memory import MemoryEngine
+from neo.storage.engine.mysql.mysql import MysqlEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.tests.servers.mariadb import ROCKSDB
 
 
 class Database:

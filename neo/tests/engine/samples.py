@@ -4,7 +4,7 @@ import sqlite3
 from neo.cluster.placement import UNPARTITIONED
 from neo.protocol.checksum import checksum
 from neo.protocol.types import MAX_ID, Metadata, Record
-from neo.storage.engine.sqlite_opening import PAGE_SIZE
+from neo.storage.engine.sqlite.sqlite_opening import PAGE_SIZE
 
 
 def record(oid, data=b'data', tid=None, base=None, data_tid=None, encoding=0):

@@ -13,7 +13,7 @@ from neo.protocol.limits import SCAN_ROWS
 from neo.protocol.types import CHUNKS, Encoding
 from neo.storage import blobs
 from neo.storage.engine.interface import BrokenData
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from .samples import add, record
 

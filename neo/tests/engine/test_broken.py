@@ -12,8 +12,8 @@ from neo.protocol.packets import ListRecords
 from neo.protocol.types import MAX_ID, NO_PACK, Pack
 from neo.storage.engine.columns import split
 from neo.storage.engine.interface import BrokenData, EngineError
-from neo.storage.engine.sqlite import SqliteEngine
-from neo.storage.engine.sqlite_opening import PAGE_SIZE
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite_opening import PAGE_SIZE
 from neo.storage.replication.validation import MISMATCH, wrong_with
 
 from .samples import (add, all_records, break_page, clean, everything, lock, metadata, pack_all,

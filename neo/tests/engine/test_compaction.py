@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from neo.protocol.types import MAX_ID, Pack
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from .samples import add, all_records, break_page, pack_changes, record
 

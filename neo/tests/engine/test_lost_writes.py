@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..lossy_disk import LossyDisk
 from .test_sqlite import check_written

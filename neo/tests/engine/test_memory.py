@@ -2,8 +2,8 @@
 import pytest
 
 from neo.cluster.placement import Placement
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import BrokenData, EngineError
-from neo.storage.engine.memory import MemoryEngine
 
 from .samples import add, clean, everything, lock, metadata, record
 

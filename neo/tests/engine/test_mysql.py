@@ -13,16 +13,17 @@ from uuid import uuid4
 import pytest
 
 from neo.cluster.placement import Placement
-from neo.local.mariadb import ROCKSDB, MariaDB
 from neo.local.ports import Port
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import MiB
 from neo.protocol.types import MAX_ID, Pack
 from neo.storage import engine as adapters
-from neo.storage.engine import mysql_probe, mysql_server, mysql_space, schema
 from neo.storage.engine.interface import EngineError
-from neo.storage.engine.mysql import MysqlEngine
-from neo.storage.engine.mysql_server import describe, parse
+from neo.storage.engine.mysql import mysql_probe, mysql_server, mysql_space
+from neo.storage.engine.mysql.mysql import MysqlEngine
+from neo.storage.engine.mysql.mysql_server import describe, parse
+from neo.storage.engine.sql import schema
+from neo.tests.servers.mariadb import ROCKSDB, MariaDB
 
 from ..daemons import wait_for
 from .samples import add, metadata, record

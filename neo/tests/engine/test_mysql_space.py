@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from neo.local.mariadb import DISKS, PLUGINS
 from neo.protocol.limits import SPACE_BACK, MiB
 from neo.protocol.types import Pack
 from neo.storage.engine.interface import EngineError
-from neo.storage.engine.mysql import MysqlEngine
-from neo.storage.engine.mysql_probe import probe
-from neo.storage.engine.mysql_server import Server, parse
-from neo.storage.engine.mysql_space import AHEAD, FULL, KEPT, LATEST, STEP, ProbedReserve
+from neo.storage.engine.mysql.mysql import MysqlEngine
+from neo.storage.engine.mysql.mysql_probe import probe
+from neo.storage.engine.mysql.mysql_server import Server, parse
+from neo.storage.engine.mysql.mysql_space import AHEAD, FULL, KEPT, LATEST, STEP, ProbedReserve
+from neo.tests.servers.mariadb import DISKS, PLUGINS
 
 from ..full_disk import Elsewhere, SmallServer
 from .samples import add, all_records, everything, lock, metadata, pack_all, record

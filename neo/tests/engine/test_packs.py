@@ -6,7 +6,7 @@ import pytest
 from neo.cluster.placement import Placement
 from neo.protocol.types import MAX_ID, Encoding, Pack
 from neo.storage.engine.interface import BrokenData
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from .samples import (add, all_objects, all_records, all_transactions, clean, metadata, pack_all,
                       pack_changes, record)

@@ -12,10 +12,10 @@ from neo.cluster.placement import Placement
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import LARGEST_READ
 from neo.protocol.types import MAX_ID, NO_PACK
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine import open_engine, open_snapshot_reads
 from neo.storage.engine.interface import SMALL, EngineError
-from neo.storage.engine.memory import MemoryEngine
-from neo.storage.engine.mysql_server import Server, parse
+from neo.storage.engine.mysql.mysql_server import Server, parse
 
 from .conftest import ALL
 from .reader import reader

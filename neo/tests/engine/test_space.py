@@ -11,7 +11,7 @@ from neo.protocol.limits import FREE_SPACE_RESERVE, MiB
 from neo.protocol.types import Pack
 from neo.storage.engine.free_space import SHRINK_ABOVE, STEP
 from neo.storage.engine.interface import EngineError
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..full_disk import SmallDisk
 from .samples import add, all_records, clean, everything, lock, metadata, pack_all, record

@@ -15,8 +15,8 @@ from neo.cluster.placement import Placement
 from neo.protocol.types import MAX_ID
 from neo.storage.engine import check, open_engine, reset
 from neo.storage.engine.interface import EngineError
-from neo.storage.engine.schema import VERSION
-from neo.storage.engine.sqlite import APPLICATION_ID, SqliteEngine, parse
+from neo.storage.engine.sql.schema import VERSION
+from neo.storage.engine.sqlite.sqlite import APPLICATION_ID, SqliteEngine, parse
 
 from .samples import add, all_records, clean, everything, lock, metadata, record
 
@@ -192,7 +192,7 @@ def test_a_second_one_on_the_same_database_is_refused(path, mode):
     with pytest.raises(EngineError, match='is used by another process'):
         SqliteEngine(path)
     script = ('import sys\n'
-              'from neo.storage.engine.sqlite import SqliteEngine, EngineError, reset\n'
+              'from neo.storage.engine.sqlite.sqlite import SqliteEngine, EngineError, reset\n'
               'for function in SqliteEngine, reset:\n'
               '    try: function(sys.argv[1])\n'
               '    except EngineError as e: print(e)\n')

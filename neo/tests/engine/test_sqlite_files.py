@@ -12,8 +12,8 @@ import pytest
 
 from neo.protocol.limits import MiB
 from neo.storage.engine.interface import EngineError
-from neo.storage.engine.sqlite import SqliteEngine
-from neo.storage.engine.sqlite_files import left_behind
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite_files import left_behind
 
 from .samples import add, metadata, record
 

@@ -13,10 +13,11 @@ import pytest
 from neo.local.process import Child
 from neo.protocol.limits import KiB, MiB
 from neo.protocol.types import MAX_ID
-from neo.storage.engine import open_snapshot_reads, sqlite, sqlite_sharing
+from neo.storage.engine import open_snapshot_reads
 from neo.storage.engine.interface import BrokenData, EngineError
-from neo.storage.engine.sqlite import SqliteEngine
-from neo.storage.engine.sqlite_files import left_behind
+from neo.storage.engine.sqlite import sqlite, sqlite_sharing
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite_files import left_behind
 
 from .. import former
 from ..full_disk import SmallDisk
@@ -72,7 +73,7 @@ def test_only_readers_get_in(path: Path, engine: Any) -> None:
             commit(engine, tid)
         printed = python(
             'import sqlite3, sys\n'
-            'from neo.storage.engine import sqlite\n'
+            'from neo.storage.engine.sqlite import sqlite\n'
             'sqlite.READERS_EXIT = 0.01\n'
             'for function in (sqlite.SqliteEngine, lambda p: sqlite.SqliteEngine(p, shared=True),\n'
             '        sqlite.reset, lambda p: sqlite3.connect(p, 0).execute("SELECT 1 FROM obj")):\n'
@@ -218,7 +219,7 @@ def test_a_second_storage_changes_nothing_while_a_reader_is_let_in(path: Path, e
     os.utime('%s-wal' % path, (1, 1))
     with sqlite_sharing.admitted(engine.snapshot_source()[3]):
         printed = python('import sys\n'
-                         'from neo.storage.engine import sqlite\n'
+                         'from neo.storage.engine.sqlite import sqlite\n'
                          'sqlite.READERS_EXIT = 0.01\n'
                          'try: sqlite.SqliteEngine(sys.argv[1], shared=True)\n'
                          'except Exception as error: print(error)\n', path)

@@ -6,7 +6,7 @@ is locked and dropped.
 """
 import sys
 
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.tests.engine.samples import lock, metadata, record
 
 

@@ -7,7 +7,7 @@ import sys
 import time
 from typing import Any
 
-from ...runtime import clock
+from ...runtime.system import clock
 from .. import hasty
 from ..forkserver import Fork
 

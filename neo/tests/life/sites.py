@@ -10,8 +10,8 @@ from ZODB.utils import u64, z64
 from ...client.Storage import Storage
 from ...local.process import Process, poll
 from ...protocol.types import NodeKind
-from ...runtime import clock
 from ...runtime.ask import NoAnswer
+from ...runtime.system import clock
 from ..daemons import Cluster
 from ..process.copies import wait_complete
 from .clocks import Clock

@@ -1,7 +1,7 @@
 """A master and the conversation with it: what tests of its steps are written in."""
 import random
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.master.node import Master
 from neo.protocol.packets import (Digest, DigestRows, Error, Finish, Identify, Lock, NodesChanged,
                                   RequestTerm, Settle, TakeTtids, WriteTable)

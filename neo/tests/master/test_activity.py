@@ -1,7 +1,7 @@
 """What is done is added up for who asks."""
 from typing import Any
 
-from neo.cluster.activity import INTERVAL, NONE
+from neo.cluster.monitoring.activity import INTERVAL, NONE
 from neo.protocol.packets import DescribeActivity, TellActivity
 from neo.protocol.types import MAX_ID, Durations, SlowOperation
 from neo.protocol.versions import NEO_2_0

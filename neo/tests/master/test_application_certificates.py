@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import roles
+from neo.cluster.nodes import roles
 from neo.master.application_certificates import INTERVAL
 from neo.protocol.limits import EXPIRY_NOTICE
 from neo.protocol.packets import DescribeCertificate, DescribeIds, NodesChanged

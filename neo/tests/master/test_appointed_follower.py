@@ -3,9 +3,9 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import roles
 from neo.cluster.ids import tid_text
-from neo.master.serving.standby import FRESH, NOBODY
+from neo.cluster.nodes import roles
+from neo.master.serving.sites.standby import FRESH, NOBODY
 from neo.protocol.limits import FOLLOWER_WAIT
 from neo.protocol.packets import (Error, Follow, Invalidate, OrderPack, PackProgress, PlanFollowing,
                                   RemoveAbove, SetClusterState, SetUpstream, TableTaken, Truncate,

@@ -3,10 +3,10 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.blob_settings import exact_size, parse_size
-from neo.cluster.downgrade import downgrade_text, obstacles_in
-from neo.cluster.partition_table import NEEDS_BUCKETS
-from neo.cluster.policies import HAS_BUCKET, NEW_CLUSTER
+from neo.cluster.table.blob_settings import exact_size, parse_size
+from neo.cluster.table.downgrade import downgrade_text, obstacles_in
+from neo.cluster.table.partition_table import NEEDS_BUCKETS
+from neo.cluster.table.policies import HAS_BUCKET, NEW_CLUSTER
 from neo.protocol.limits import MAX_BUCKETS
 from neo.protocol.packets import (AdoptPolicies, Error, SetBlobStore, SetPackMetadata, SetPolicy,
                                   WriteTable)

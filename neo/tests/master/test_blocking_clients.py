@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import events
-from neo.master.serving.blocking_clients import IDLE, LOOK
+from neo.cluster.nodes import events
+from neo.master.serving.commit.blocking_clients import IDLE, LOOK
 from neo.protocol.limits import LOCK_PATIENCE
 from neo.protocol.packets import (DescribeIds, EndIdle, Fill, Filled, Finish, NodesChanged,
                                   OrderPack, Ping, TableTaken, TransactionBlocks, UndosTaken,

@@ -1,7 +1,7 @@
 """What storages say of rows that some of them are filling, or have filled, misleads no recovery."""
 import pytest
 
-from neo.cluster.partition_table import PartitionTable
+from neo.cluster.table.partition_table import PartitionTable
 from neo.master.starting.in_doubt import Missing, compare
 from neo.protocol.packets import RequestTerm
 from neo.protocol.types import CellState, Copies, RowTid, Unfinished

@@ -1,7 +1,7 @@
 """Conflicts of all clients are added up, hour by hour, in bounded tables."""
 from typing import Any
 
-from neo.cluster.conflicts import ConflictTable
+from neo.cluster.monitoring.conflicts import ConflictTable
 from neo.master.activity import HOUR, ConflictHistory
 from neo.protocol.packets import ConflictsMet, DescribeConflicts
 from neo.protocol.types import MAX_ID, Conflicts

@@ -1,7 +1,7 @@
 """The primary of a copy adopts the facts of its source."""
 import pytest
 
-from neo.cluster.facts import beyond
+from neo.cluster.table.facts import beyond
 from neo.protocol.packets import (AdoptFacts, Error, Follow, NextOid, PlanFollowing, ReserveOids,
                                   SetClusterState, SetUpstream)
 from neo.protocol.types import (MAX_OID, MOST_OIDS_AHEAD, NO_PACK, ClusterState, Lag, Pack,

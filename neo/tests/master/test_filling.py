@@ -1,7 +1,7 @@
 """How a storage that was left behind becomes readable again, step by step."""
 import pytest
 
-from neo.master.serving.replication import ROUTING_GRACE
+from neo.master.serving.copies.replication import ROUTING_GRACE
 from neo.protocol.packets import (DescribeIds, Error, Fill, Filled, FillProgress, Finish, Lock,
                                   Settle, TableChanged, TableInForce, TableTaken, Tweak, WriteTable)
 from neo.protocol.types import CellState, ClusterState, ErrorCode, TableKey

@@ -2,7 +2,7 @@
 import pytest
 
 from neo.cluster.ids import tid_at
-from neo.cluster.partition_table import PartitionTable
+from neo.cluster.table.partition_table import PartitionTable
 from neo.protocol.limits import ABSENT_GRACE
 from neo.protocol.packets import (Error, FindTransactions, ForceStart, PlanForcedStart,
                                   RemoveAbove, SetClusterState, Settle, WriteTable)

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.master.leading.hand_over import HOLD
 from neo.protocol.limits import CANVASS_DELAY_MAX, STOP_GRACE
 from neo.protocol.packets import (Canvass, Error, Finish, HoldFinish, RequestTerm, SetPrimary,

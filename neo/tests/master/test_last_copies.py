@@ -3,9 +3,9 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.partition_table import LETTERS, PartitionTable
-from neo.master.serving.condemned_cells import Untouched, condemned
-from neo.master.serving.departing_cells import taken
+from neo.cluster.table.partition_table import LETTERS, PartitionTable
+from neo.master.serving.checks.condemned_cells import Untouched, condemned
+from neo.master.serving.checks.departing_cells import taken
 from neo.protocol.packets import ConditionChanged, DropStorage, SetReplicas, TableTaken, Tweak
 from neo.protocol.types import RowCopy
 

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import roles
+from neo.cluster.nodes import roles
 from neo.protocol.packets import DescribeMaster, Error, MasterListKnown
 from neo.protocol.types import Address, Listed, MasterList, TableKey
 

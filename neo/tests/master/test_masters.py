@@ -1,7 +1,7 @@
 """One of several masters, step by step: whom it follows, and when it stands."""
 import pytest
 
-from neo.cluster import events, roles
+from neo.cluster.nodes import events, roles
 from neo.protocol.limits import CANDIDATE_TIME, CANVASS_DELAY_MAX
 from neo.protocol.packets import (Canvass, CompareMasters, Error, Identify, Ping, RequestTerm,
                                   TableInForce, WriteTable)

@@ -1,9 +1,9 @@
 """What the operator orders: what is done, what is written for it, and what is refused."""
 import pytest
 
-from neo.cluster.partition_table import PartitionTable
-from neo.master.serving.blocking_clients import LOOK
-from neo.master.serving.replication import ROUTING_GRACE
+from neo.cluster.table.partition_table import PartitionTable
+from neo.master.serving.commit.blocking_clients import LOOK
+from neo.master.serving.copies.replication import ROUTING_GRACE
 from neo.protocol.packets import (AddStorages, DropStorage, EndIdle, Error, Fill, Filled, KillNode,
                                   Leave, NodesChanged, SetReplicas, Tweak, WriteTable)
 from neo.protocol.types import CellState, ClusterState, ErrorCode, NodeState

@@ -3,14 +3,14 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.master.node import PENDING
 from neo.protocol.limits import CANVASS_DELAY_MAX, PENDING_TIME
 from neo.protocol.packets import DiskFull, SetReplicas, Settle
 from neo.protocol.types import ClusterState
 
-from .test_blocking_clients import pass_time
 from .conversation import grant, table, write_all
+from .test_blocking_clients import pass_time
 from .test_masters import MEMBERS, Masters, canvassed
 
 

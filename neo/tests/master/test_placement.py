@@ -1,7 +1,7 @@
 """The placement of a new cluster, the ids that fit it, and the nodes that are too old for it."""
 import pytest
 
-from neo.cluster.partition_table import MISPLACES
+from neo.cluster.table.partition_table import MISPLACES
 from neo.protocol import limits
 from neo.protocol.packets import (Error, Lock, ReserveOids, TakeOids, TakeTtids, WhatBecameOf,
                                   WriteTable)

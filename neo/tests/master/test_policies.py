@@ -1,8 +1,8 @@
 """Policies are settings of the cluster, and notes carry their progress to the next primary."""
 import pytest
 
-from neo.cluster import summary
-from neo.cluster.policies import LONGEST, NEW_CLUSTER, POLICIES
+from neo.cluster.monitoring import summary
+from neo.cluster.table.policies import LONGEST, NEW_CLUSTER, POLICIES
 from neo.protocol.packets import DescribeCluster, SetPackMetadata, SetPolicy
 from neo.protocol.types import NO_POLICIES
 from neo.protocol.versions import NEO_2_1

@@ -1,8 +1,9 @@
 """Which releases a cluster admits when it prunes, and which policies it adopts."""
 import pytest
 
-from neo.cluster.partition_table import PRUNED, PRUNES, PartitionTable, too_old_text, why_misreads
-from neo.cluster.policies import NEW_CLUSTER
+from neo.cluster.table.partition_table import (PRUNED, PRUNES, PartitionTable, too_old_text,
+                                               why_misreads)
+from neo.cluster.table.policies import NEW_CLUSTER
 from neo.protocol.packets import AdoptPolicies, Error, WriteTable
 from neo.protocol.types import NO_POLICIES, ErrorCode, NodeKind
 from neo.protocol.versions import NEO_2_0, NEO_2_1

@@ -1,7 +1,7 @@
 """From nothing to a running cluster and back, step by step."""
 import pytest
 
-from neo.cluster.partition_table import PartitionTable
+from neo.cluster.table.partition_table import PartitionTable
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.limits import ABSENT_GRACE, MAX_FRAME_UNIDENTIFIED

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.events import Speaks
-from neo.cluster.moves import moves_text
+from neo.cluster.balancing.moves import moves_text
+from neo.cluster.nodes.events import Speaks
 from neo.protocol.packets import (AddStorages, DropStorage, Error, Fill, Filled, KillNode, Leave,
                                   Retire, SetClusterState, SetReplicas, Tweak)
 from neo.protocol.types import ClusterState

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import events
-from neo.cluster.machines import machine_names
+from neo.cluster.monitoring.machines import machine_names
+from neo.cluster.nodes import events
 from neo.master.node import Master
 from neo.protocol.packets import Identify, KeepNotes, NodesChanged
 from neo.protocol.types import Address, NodeKind

@@ -1,7 +1,7 @@
 """The connections on which applications watch the role of a site."""
 import pytest
 
-from neo.cluster.roles import CLIENT, READER, WATCHER
+from neo.cluster.nodes.roles import CLIENT, READER, WATCHER
 from neo.protocol.packets import DescribeRole, ReportTakeover, Sync, TakeTtids
 from neo.protocol.types import NO_SITE, Claim, ErrorCode, NodeKind, Site
 

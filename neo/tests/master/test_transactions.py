@@ -2,8 +2,8 @@
 import pytest
 
 from neo.cluster.ids import time_of
-from neo.cluster.roles import READER
-from neo.master.serving.oids import MAX_WAITING
+from neo.cluster.nodes.roles import READER
+from neo.master.serving.commit.oids import MAX_WAITING
 from neo.protocol.limits import MAX_OIDS_AHEAD, OIDS_RESERVED
 from neo.protocol.packets import (Error, Finish, Invalidate, Lock, NodesChanged, ReserveOids, Sync,
                                   TakeOids, TakeTtids, Unlock, WhatBecameOf)

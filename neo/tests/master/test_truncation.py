@@ -1,7 +1,7 @@
 """The operator brings the cluster back to a tid, step by step."""
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol.packets import (Check, Digest, Error, FindLast, FindTransactions, Finish,
                                   Identify, Lock, OrderPack, PackProgress, RemoveAbove, RequestTerm,
                                   SetPackGc, Settle, TableInForce, TableTaken, Truncate, Unlock,

@@ -21,14 +21,14 @@ from ZODB.POSException import UndoError
 from ZODB.serialize import referencesf
 from ZODB.utils import u64, z64
 
-from ...local.mariadb import in_memory
 from ...migrate.filestorage import FileSide, NewFileSide
 from ...migrate.histories import SideHistory
 from ...migrate.marks import has_placeholders, marked, point_of
 from ...migrate.migration import Differ, Interrupted
 from ...migrate.progress import Progress
 from ...migrate.sides import MigrationError
-from ...migrate.state import StateCopy, check_has_history
+from ...migrate.without_history import StateCopy, check_has_history
+from ..servers.mariadb import in_memory
 from . import databases
 from .copies import records
 

@@ -1,8 +1,8 @@
 """What the storages of a cluster have: is it all, and is it the same?"""
 from contextlib import ExitStack, closing
 
-from ...cluster.downgrade import of_stored
-from ...cluster.partition_table import PartitionTable
+from ...cluster.table.downgrade import of_stored
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import CHUNK, CHUNK_ROWS
 from ...protocol.types import MAX_TID, NodeKind, NodeState
 from ...runtime.ask import NoAnswer

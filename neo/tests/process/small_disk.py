@@ -7,10 +7,10 @@ The database can't have more than so many pages, whatever the file system says.
 import random
 import sys
 
+from ...configuration.options import STORAGE
 from ...scripts import neostorage
 from ...scripts.daemon.lifecycle import run_daemon
-from ...scripts.options import STORAGE
-from ...storage.engine.sqlite import SqliteEngine
+from ...storage.engine.sqlite.sqlite import SqliteEngine
 from ...storage.node import Storage
 
 

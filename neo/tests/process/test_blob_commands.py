@@ -13,12 +13,12 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import UndoError
 from ZODB.utils import p64
 
-from ...client.blobs import ownership
-from ...client.blobs.bucket import BucketClient
-from ...client.blobs.moving import Move
-from ...client.blobs.names import BLOBS, Reference, marker_key
+from ...client.blobs.bucket.names import BLOBS, Reference, marker_key
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.deletion import ownership
 from ...client.blobs.record import wrap_reference
-from ...cluster.blob_settings import url_of
+from ...client.blobs.upkeep.moving import Move
+from ...cluster.table.blob_settings import url_of
 from ...migrate.cluster import NEOSide
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import Bucket

@@ -6,9 +6,9 @@ from hashlib import sha256
 import ZODB
 from ZODB.blob import Blob
 
-from ...client.blobs import ownership, pins
-from ...client.blobs.bucket import BucketClient
-from ...client.blobs.names import BLOBS, Reference
+from ...client.blobs.bucket.names import BLOBS, Reference
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.deletion import ownership, pins
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
 

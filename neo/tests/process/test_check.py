@@ -5,10 +5,10 @@ from contextlib import closing
 import pytest
 import ZODB
 
-from neo.cluster.partition_table import PartitionTable
 from neo.cluster.placement import UNPARTITIONED
+from neo.cluster.table.partition_table import PartitionTable
 from neo.protocol.types import MAX_ID
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..daemons import Cluster, wait_for
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import ZODB
 
-from neo.cluster.partition_table import PartitionTable
+from neo.cluster.table.partition_table import PartitionTable
 from neo.local.process import Process
 
 from ..daemons import Cluster, wait_for

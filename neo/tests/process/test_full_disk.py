@@ -10,7 +10,7 @@ from ZODB.POSException import POSError
 from ZODB.utils import load_current, p64, z64
 
 from ...client.exception import NEOStorageError
-from ...cluster.partition_table import PartitionTable
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ..daemons import Cluster, wait_for
 from ..full_disk import SmallDisk

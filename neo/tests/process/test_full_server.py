@@ -7,10 +7,10 @@ import pytest
 import ZODB
 
 from ...client.exception import NEOStorageError
-from ...local.mariadb import MariaDB
 from ...protocol.limits import MiB
 from ..daemons import Cluster, wait_for
 from ..full_disk import Elsewhere, SmallServer
+from ..servers.mariadb import MariaDB
 from .test_full_disk import DATA, check, fill, letters, loads
 
 ROOM = 20 * MiB

@@ -10,12 +10,12 @@ import pytest
 import transaction
 import ZODB
 
-from ...local.mariadb import PLUGINS, MariaDB
 from ...local.ports import Port
 from ...local.process import ROOT
-from ...storage.engine.schema import TABLES
+from ...storage.engine.sql.schema import TABLES
 from ..daemons import Cluster, wait_for
 from ..pages import text
+from ..servers.mariadb import PLUGINS, MariaDB
 from .copies import check_copies, stop, wait_complete
 from .test_operations import commands
 

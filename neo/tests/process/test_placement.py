@@ -8,7 +8,7 @@ import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 
-from ...cluster.partition_table import PartitionTable
+from ...cluster.table.partition_table import PartitionTable
 from ..daemons import Cluster
 from ..former import Releases, is_there
 from ..full_disk import SmallDisk

@@ -17,9 +17,9 @@ from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import ReadSnapshot
 from ...protocol.versions import READ
-from ...runtime.blocking import BlockingConnection, NoAnswer
-from ...runtime.connection import ConnectionLost
-from ...runtime.protection import protection
+from ...runtime.network.connection import ConnectionLost
+from ...runtime.security.protection import protection
+from ...runtime.threads.blocking import BlockingConnection, NoAnswer
 from ...scripts import neoctl, neostorage
 from ..daemons import DEADLINE, Cluster, wait_for
 from ..zodb.calls import commit, retried

@@ -18,7 +18,7 @@ from ZODB.utils import u64
 
 from neo.admin import prometheus
 from neo.scripts import neoadmin, neobackup, neoctl
-from neo.standby import sites
+from neo.standby.connection import Site as SiteConnection
 
 from .. import pages
 from ..daemons import Cluster, wait_for
@@ -64,7 +64,7 @@ class Site:
     def stored(self) -> list[Any]:
         """Which revisions there are, the chunks of blobs included."""
         with closing(self.cluster.client()) as storage:
-            site = sites.Site(storage._access.ready())
+            site = SiteConnection(storage._access.ready())
             return [record[:4] for record in site.records(0, u64(storage.lastTransaction()))]
 
     def wait_for(self, other: 'Site') -> None:

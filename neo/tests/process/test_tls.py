@@ -18,12 +18,12 @@ from zodburi import resolve_uri
 
 from neo.client.exception import ClusterRefused
 from neo.client.Storage import Storage
-from neo.cluster import health
+from neo.cluster.monitoring import health
 from neo.ctl import show
 from neo.local.cluster import LocalCluster
-from neo.runtime.tls import Certificates
+from neo.procedures.certificates import issue
+from neo.runtime.security.tls import Certificates
 from neo.scripts import neoctl
-from neo.scripts.ctl.certificates import issue
 
 from ..daemons import Cluster, wait_for
 from .copies import wait_complete

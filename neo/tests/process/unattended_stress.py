@@ -16,10 +16,10 @@ from typing import Any
 
 import ZODB
 
-from ...cluster import health
 from ...cluster.ids import time_of
-from ...cluster.partition_table import PartitionTable
-from ...cluster.summary import pack as pack_state
+from ...cluster.monitoring import health
+from ...cluster.monitoring.summary import pack as pack_state
+from ...cluster.table.partition_table import PartitionTable
 from ...local.process import poll
 from ...protocol.types import CHUNKS, NodeKind, NodeState
 from ...runtime.ask import NoAnswer

@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[3]
 CACHE = Path(os.environ.get('NEO_REHEARSAL_CACHE') or ROOT / '.rehearsal').absolute()
 SUITE, PYTHON_VERSION = 'bookworm', '3.11'
 BASE_PACKAGES = 'python3,openssh-server,openssh-client,supervisor,iproute2,procps,ca-certificates'
-PINS = ROOT / 'neo/scripts/setup/files/tested.txt'
+PINS = ROOT / 'neo/setup/files/tested.txt'
 
 
 class Failure(AssertionError):

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from neo.runtime.threaded import ThreadedNode
+from neo.runtime.threads.threaded import ThreadedNode
 
 from .threads import ERRORS
 from .toys import Core, Echo, running

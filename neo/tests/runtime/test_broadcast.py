@@ -2,10 +2,10 @@
 from contextlib import ExitStack
 from typing import Any
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol.codec import encode
 from neo.protocol.packets import Invalidate, Ping
-from neo.runtime.connection import Stream
+from neo.runtime.network.connection import Stream
 
 from ..counting import calls_of
 from .peer import Peer, until

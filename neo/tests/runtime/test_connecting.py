@@ -5,11 +5,11 @@ import time
 
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol import limits
 from neo.protocol.packets import Ping
-from neo.runtime import host_addresses
-from neo.runtime.loop import Loop
+from neo.runtime.daemon.loop import Loop
+from neo.runtime.network import host_addresses
 
 from .toys import Echo, Records, Toy, events_of, running
 

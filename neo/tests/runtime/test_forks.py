@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ...runtime.forks import Process, begin_anew, page
+from ...runtime.system.forks import Process, begin_anew, page
 from ..forks import fork
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol import limits
 from neo.protocol.codec import ALIVE, encode
 from neo.protocol.packets import Abort, Error, Invalidate, ListRecords, Load, Ping, Store, Sync

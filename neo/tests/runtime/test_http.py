@@ -9,12 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from neo.configuration.options import ADMIN, read
 from neo.protocol import limits
 from neo.protocol.versions import preamble
-from neo.runtime.http import Answer, Page
-from neo.runtime.loop import Loop
+from neo.runtime.daemon.loop import Loop
+from neo.runtime.network.http import Answer, Page
 from neo.scripts import neoadmin
-from neo.scripts.options import ADMIN, read
 
 from .toys import Echo, Records
 

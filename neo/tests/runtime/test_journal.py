@@ -8,7 +8,7 @@ import pytest
 
 DAEMON = """
 import logging
-from neo.runtime.logs import Log
+from neo.runtime.system.logs import Log
 log = Log('S1', verbose=True)
 for level in logging.DEBUG, logging.INFO, logging.WARNING:
     log(level, 'message')

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from neo.client.log import Log as ClientLog
-from neo.runtime.logs import Log
+from neo.client.session.log import Log as ClientLog
+from neo.runtime.system.logs import Log
 
 WRITTEN = 'a name\n2026-01-01 00:00:00.000 M1 INFO all is well\x1b[2J'
 SHOWN = r'a name\n2026-01-01 00:00:00.000 M1 INFO all is well\x1b[2J'

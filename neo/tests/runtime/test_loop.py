@@ -6,17 +6,17 @@ from functools import partial
 
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.master.leading.state import StateError
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.packets import Invalidate, Load, Ping, Sync, TakeOids
 from neo.protocol.versions import preamble
-from neo.runtime import clock
-from neo.runtime.connection import Connection, Stream
+from neo.runtime.daemon.loop import Loop
 from neo.runtime.driver import Driver
-from neo.runtime.listening import ListenError
-from neo.runtime.loop import Loop
+from neo.runtime.network.connection import Connection, Stream
+from neo.runtime.network.listening import ListenError
+from neo.runtime.system import clock
 from neo.storage.engine.interface import EngineError
 
 from .peer import Peer, until

@@ -3,10 +3,10 @@ import threading
 import time
 
 from neo.protocol.packets import Invalidate, Load, Sync, TakeOids
-from neo.runtime import clock
-from neo.runtime.background_thread import IDLE
-from neo.runtime.reader_thread import NAP
-from neo.runtime.threaded import ThreadedNode
+from neo.runtime.system import clock
+from neo.runtime.threads.background_thread import IDLE
+from neo.runtime.threads.polling import NAP
+from neo.runtime.threads.threaded import ThreadedNode
 
 from .peer import until
 from .toys import Core, Echo, running

@@ -10,10 +10,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from neo.procedures import certificates
+from neo.procedures.certificates import extensions, host, new_key, secret
 from neo.protocol.types import NodeKind
-from neo.runtime.tls import Certificates, Session
-from neo.scripts.ctl import certificates
-from neo.scripts.ctl.certificates import extensions, host, new_key, secret
+from neo.runtime.security.tls import Certificates, Session
 
 from .test_tls import together
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from neo.cluster.node import Node
+from neo.cluster.nodes.node import Node
 from neo.protocol.packets import Load, Ping
 from neo.protocol.types import NodeKind
 

@@ -17,9 +17,9 @@ from ...protocol import limits
 from ...protocol.codec import Decoder, encode
 from ...protocol.packets import Identify, Ping, ReadSnapshot
 from ...protocol.versions import READ, preamble
-from ...runtime import clock
 from ...runtime.readers import channel
 from ...runtime.readers.process import ReaderLoop
+from ...runtime.system import clock
 from ...storage import engine
 from ...storage.readers.reader import Reader
 from ...storage.readers.shared import Grant

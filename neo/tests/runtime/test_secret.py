@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from neo.protocol.versions import MAGIC, preamble
-from neo.runtime.secret import PROOF, RANDOM, SecretError, Secrets, Session
+from neo.runtime.security.secret import PROOF, RANDOM, SecretError, Secrets, Session
 
 SECRET = 'correct horse battery'
 ALL = 'node: of the nodes only\nclient: of all applications\nread-only client: of all the reports\n'

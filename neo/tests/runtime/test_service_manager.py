@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from neo.protocol.types import ClusterState
-from neo.runtime.loop import Loop
-from neo.runtime.service_manager import ServiceManager
+from neo.runtime.daemon.loop import Loop
+from neo.runtime.daemon.service_manager import ServiceManager
 
 from .toys import Echo, Records
 

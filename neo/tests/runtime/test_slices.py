@@ -6,14 +6,14 @@ from functools import partial
 
 import pytest
 
-from neo.cluster import events
-from neo.cluster.node import Node
+from neo.cluster.nodes import events
+from neo.cluster.nodes.node import Node
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.packets import Ping
 from neo.protocol.versions import preamble
-from neo.runtime.connection import Connection
 from neo.runtime.driver import Driver
+from neo.runtime.network.connection import Connection
 from neo.runtime.slices import Slices
 
 from .peer import until

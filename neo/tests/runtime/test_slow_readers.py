@@ -3,7 +3,7 @@ import select
 import socket
 from contextlib import ExitStack
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.packets import Error, Load, Ping

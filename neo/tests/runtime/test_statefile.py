@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from neo.cluster.partition_table import PartitionTable
+from neo.cluster.table.partition_table import PartitionTable
 from neo.master.leading.state import FORMATS, OLDEST, State, StateError
 from neo.protocol.types import CellState, Member, Table
-from neo.runtime.statefile import SavedState, StateFile
+from neo.runtime.daemon.statefile import SavedState, StateFile
 
 from ..full_disk import SmallDisk
 

@@ -7,7 +7,7 @@ from statistics import median
 import pytest
 
 from neo.client.core.operation import Operation
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol.packets import Load, Sync, TakeOids
 
 from .peer import Peer, until

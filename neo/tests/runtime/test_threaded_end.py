@@ -7,7 +7,7 @@ import pytest
 
 from neo.client.core.operation import Operation
 from neo.local.ports import Port
-from neo.runtime.threaded import ThreadedNode
+from neo.runtime.threads.threaded import ThreadedNode
 
 from .peer import until
 from .threads import (ERRORS, Closed, Lost, hears, in_threads, invalidate, join, load,

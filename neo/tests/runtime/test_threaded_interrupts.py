@@ -11,7 +11,7 @@ import pytest
 from neo.protocol.packets import Error, Load, Sync
 from neo.protocol.types import ErrorCode
 from neo.runtime.driver import Driver
-from neo.runtime.threaded import ThreadedNode
+from neo.runtime.threads.threaded import ThreadedNode
 
 from ..alarms import alarms, before_line
 from .peer import Peer, until

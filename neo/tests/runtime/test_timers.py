@@ -1,6 +1,6 @@
 from math import inf
 
-from neo.runtime import clock
+from neo.runtime.system import clock
 from neo.runtime.timers import Timers
 
 

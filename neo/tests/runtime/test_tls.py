@@ -13,22 +13,22 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
 
-from neo.cluster import events
-from neo.cluster.node import Node
-from neo.cluster.roles import STORAGE
+from neo.cluster.nodes import events
+from neo.cluster.nodes.node import Node
+from neo.cluster.nodes.roles import STORAGE
+from neo.procedures.certificates import (CLIENT, NODE, authority, init, issue, new_key, pem, save,
+                                         secret, signed)
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.limits import MiB
 from neo.protocol.packets import Load, Ping
 from neo.protocol.types import NodeKind
 from neo.protocol.versions import preamble
-from neo.runtime.loop import Loop
-from neo.runtime.protection import Protection, protection
-from neo.runtime.secret import Secrets
-from neo.runtime.threaded import ThreadedNode
-from neo.runtime.tls import CertificateError, Certificates, Session
-from neo.scripts.ctl.certificates import (CLIENT, NODE, authority, init, issue, new_key, pem, save,
-                                          secret, signed)
+from neo.runtime.daemon.loop import Loop
+from neo.runtime.security.protection import Protection, protection
+from neo.runtime.security.secret import Secrets
+from neo.runtime.security.tls import CertificateError, Certificates, Session
+from neo.runtime.threads.threaded import ThreadedNode
 
 from .peer import Peer, until
 from .toys import Core, Echo, Records, Toy

@@ -8,13 +8,14 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.events import Certified, Received
+from neo.cluster.nodes.events import Certified, Received
+from neo.procedures.certificates import NODE, init, issue
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.packets import Ping
 from neo.protocol.versions import HELLO, MAGIC, preamble
-from neo.runtime.tls import ACCEPT, CONNECT, ONLY, PIECE, RECORD, Certificates, Secured, Session
-from neo.scripts.ctl.certificates import NODE, init, issue
+from neo.runtime.security.tls import (ACCEPT, CONNECT, ONLY, PIECE, RECORD, Certificates, Secured,
+                                      Session)
 
 from .test_tls import together
 

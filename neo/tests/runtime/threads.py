@@ -3,7 +3,7 @@ import os
 import threading
 
 from neo.protocol.packets import Load, Ping, TakeOids
-from neo.runtime.threaded import ThreadedNode
+from neo.runtime.threads.threaded import ThreadedNode
 
 from .peer import Peer
 from .toys import Core

@@ -7,13 +7,13 @@ from collections import deque
 from contextlib import contextmanager
 
 from neo.client.core.operation import Operation
-from neo.cluster import events
-from neo.cluster.node import Node
+from neo.cluster.nodes import events
+from neo.cluster.nodes.node import Node
 from neo.protocol import limits
 from neo.protocol.packets import Invalidate, Load, Ping, Sync, TakeOids
 from neo.protocol.types import NodeKind
-from neo.runtime.logs import Log
-from neo.runtime.loop import Loop
+from neo.runtime.daemon.loop import Loop
+from neo.runtime.system.logs import Log
 
 BOMB = 1 << 60
 GREETING = 1 << 62              # request id

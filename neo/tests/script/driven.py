@@ -2,8 +2,8 @@
 codec."""
 from collections import deque
 
-from neo.cluster import events
-from neo.cluster.turn import finish_turn, take_turn
+from neo.cluster.nodes import events
+from neo.cluster.nodes.turn import finish_turn, take_turn
 from neo.protocol.codec import HEADER_SIZE, decode, encode
 
 

@@ -49,7 +49,7 @@ from neo.master.node import Master
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.types import MAX_TID, Encoding, Record
-from neo.storage.engine.memory import MemoryEngine
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.node import Storage
 
 from .stage import Stage

@@ -4,10 +4,10 @@ import copy
 import random
 from collections import deque
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol.limits import FREE_SPACE_RESERVE
 from neo.protocol.packets import Lock, Ping
-from neo.storage.engine.memory import MemoryEngine
+from neo.simulation.engine.memory import MemoryEngine
 
 from .driven import Driven, through_codec
 from .words import Names, Words

@@ -4,9 +4,10 @@ from typing import Any
 
 import pytest
 
+from neo.configuration import advertising
+from neo.configuration.options import ADMIN, MASTER, STORAGE, read
 from neo.scripts import neomaster, neostorage
-from neo.scripts.daemon import advertising, checks
-from neo.scripts.options import ADMIN, MASTER, STORAGE, read
+from neo.scripts.daemon import checks
 
 MAINS = {MASTER: neomaster.main, STORAGE: neostorage.main}
 THREE = '-m a:10000,b:10000,c:20000 '

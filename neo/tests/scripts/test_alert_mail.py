@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from aiosmtpd.smtp import SMTP, AuthResult
 
-from ...scripts.ctl.certificates import init, issue
+from ...configuration.options import ADMIN, UsageError, read
+from ...procedures.certificates import init, issue
 from ...scripts.daemon import alerting
-from ...scripts.options import ADMIN, UsageError, read
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart Zürich (S2) again.\n'
 PASSWORD = ' open sesame#'

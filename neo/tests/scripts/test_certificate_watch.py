@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from neo.admin.alerts import LASTS, OVER, Alerts
-from neo.cluster.roles import NODE, STORAGE
+from neo.cluster.nodes.roles import NODE, STORAGE
+from neo.procedures.certificates import init, issue
 from neo.protocol.packets import ConditionChanged, DescribeCluster
-from neo.runtime.tls import Certificates
-from neo.scripts.ctl.certificates import init, issue
+from neo.runtime.security.tls import Certificates
 from neo.scripts.daemon.certificate_watch import INTERVAL, CertificateWatch
 from neo.simulation.simulation import Simulation
 

@@ -11,10 +11,10 @@ from stat import S_IMODE
 
 import pytest
 
-from neo.runtime.secret import Secrets
-from neo.runtime.tls import Certificates
+from neo.procedures.certificates import CLIENT, LIST, NODE, init, issue, listed, read_certificate
+from neo.runtime.security.secret import Secrets
+from neo.runtime.security.tls import Certificates
 from neo.scripts import neoctl
-from neo.scripts.ctl.certificates import CLIENT, LIST, NODE, init, issue, listed, read_certificate
 
 from ..pages import text
 from ..process.test_operations import commands, pattern

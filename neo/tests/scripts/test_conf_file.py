@@ -5,9 +5,9 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ...configuration.conf_syntax import UsageError
+from ...configuration.options import DAEMONS, OPTIONS, read
 from ...saved_files import MARKS
-from ...scripts.conf_syntax import UsageError
-from ...scripts.options import DAEMONS, OPTIONS, read
 
 KEYS = [option.key for option in OPTIONS]
 LINES = st.one_of(

@@ -9,19 +9,20 @@ from typing import Any
 import pytest
 
 from ... import __version__
+from ...configuration.conf_syntax import UsageError, parse_sections
 from ...protocol.packets import DescribeCluster
 from ...runtime.ask import ask
 from ...scripts import neoctl
-from ...scripts.conf_syntax import UsageError, parse_sections
-from ...scripts.setup import restarts, settings
-from ...scripts.setup.bundle import Bundle, read_bundle
-from ...scripts.setup.changes import Changes
-from ...scripts.setup.contents import CURRENT, NEO_CONF
-from ...scripts.setup.deploy import ssh, target
-from ...scripts.setup.environments import Environment
-from ...scripts.setup.programs import PREVIOUS
-from ...scripts.setup.release import check_step, own_release
-from ...scripts.setup.sites import read_site
+from ...setup.bundles import settings
+from ...setup.bundles.bundle import Bundle, read_bundle
+from ...setup.bundles.contents import CURRENT, NEO_CONF
+from ...setup.bundles.release import check_step, own_release
+from ...setup.bundles.sites import read_site
+from ...setup.changes import Changes
+from ...setup.deploy import ssh, target
+from ...setup.install import restarts
+from ...setup.install.environments import Environment
+from ...setup.install.programs import PREVIOUS
 from .. import former
 from ..daemons import wait_for
 from ..pages import DOCS, text
@@ -71,7 +72,7 @@ def test_neo_2_2_reads_the_bundles(cluster: None, tmp_path: Path) -> None:
                    check=True)
     subprocess.run([sys.executable, '-c', '''if 1:
         from neo.scripts import neoctl, options
-        from neo.scripts.setup.bundle import read_bundle
+        from neo.setup.bundles.bundle import read_bundle
         assert neoctl.__version__.startswith('2.2')
         files = read_bundle('neo-cluster/%s.tar').files
         assert not any('aws' in path for path in files)

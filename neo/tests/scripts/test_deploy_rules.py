@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
+from ...configuration.conf_syntax import UsageError
 from ...protocol.types import ClusterState
 from ...scripts import neoctl
-from ...scripts.conf_syntax import UsageError
-from ...scripts.setup import checks, configuration, programs, restarts
-from ...scripts.setup.bundle import Bundle, read_bundle
-from ...scripts.setup.changes import Changes
-from ...scripts.setup.contents import CURRENT, RELEASES
-from ...scripts.setup.release import PACKAGE, Release
+from ...setup.bundles.bundle import Bundle, read_bundle
+from ...setup.bundles.contents import CURRENT, RELEASES
+from ...setup.bundles.release import PACKAGE, Release
+from ...setup.changes import Changes
+from ...setup.install import checks, configuration, programs, restarts
 from ..cluster.test_health import described
 
 HOST = '192.0.2.1'              # nothing connects to it

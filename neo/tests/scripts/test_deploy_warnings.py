@@ -6,12 +6,12 @@ import pytest
 
 from ... import __version__
 from ...cluster.ids import tid_at
+from ...configuration.conf_syntax import UsageError
 from ...protocol.types import Backup, BackupAge
 from ...scripts import neoctl
-from ...scripts.conf_syntax import UsageError
-from ...scripts.setup.contents import CURRENT
-from ...scripts.setup.deploy import agent, ssh
-from ...scripts.setup.release import order
+from ...setup.bundles.contents import CURRENT
+from ...setup.bundles.release import order
+from ...setup.deploy import agent, ssh
 from ..cluster.test_health import described
 from .test_deploy import HOSTS, choose
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from neo.client import environment
+from neo.configuration.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, options_of, read
 from neo.scripts import neoadmin, neobackup, neoctl, neomigrate, neostorage
-from neo.scripts.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, options_of, read
 
 from .test_options import commented_in
 

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from neo.scripts.conf_syntax import UsageError, parse_sections
-from neo.scripts.options import ADMIN, MASTER, STORAGE, defaults_of, read
+from neo.configuration.conf_syntax import UsageError, parse_sections
+from neo.configuration.options import ADMIN, MASTER, STORAGE, defaults_of, read
 
 MAIN = """\
 [DEFAULT]

@@ -3,11 +3,11 @@ from typing import Any
 
 import pytest
 
+from neo.procedures.admin_connection import Admins
 from neo.protocol.packets import DescribeCluster, Error, Identify, KillNode
 from neo.protocol.types import ClusterState, ErrorCode
 from neo.runtime.ask import NoAnswer
 from neo.scripts import neoctl
-from neo.scripts.ctl.admin_connection import Admins
 
 from ..ctl.test_show import description
 from ..runtime.toys import Toy, running

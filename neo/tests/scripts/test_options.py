@@ -9,14 +9,15 @@ from pathlib import Path
 import pytest
 
 from neo import __version__
+from neo.configuration import options
+from neo.configuration.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, read
 from neo.master.leading.state import State
 from neo.protocol.types import Protection
-from neo.runtime.listening import ListenError
-from neo.runtime.statefile import StateFile
-from neo.scripts import neoadmin, neomaster, neostorage, options
+from neo.runtime.daemon.statefile import StateFile
+from neo.runtime.network.listening import ListenError
+from neo.scripts import neoadmin, neomaster, neostorage
 from neo.scripts.daemon import checks
 from neo.scripts.daemon.lifecycle import protection_of
-from neo.scripts.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, read
 from neo.storage import engine
 from neo.storage.engine.interface import EngineError
 

@@ -15,15 +15,17 @@ from typing import Any
 import pytest
 
 from ...client.uri import resolve_tls
-from ...scripts import neoctl, options
-from ...scripts.conf_syntax import UsageError
-from ...scripts.setup import checks, nightly
-from ...scripts.setup.bundle import Bundle, read_bundle
-from ...scripts.setup.changes import Changes
-from ...scripts.setup.contents import NEO_CONF, PROGRAMS, SECTIONS, SYSTEMD
-from ...scripts.setup.layout import file_name
-from ...scripts.setup.peers import compare_clock
-from ...scripts.setup.zope import ZopeConf
+from ...configuration import options
+from ...configuration.conf_syntax import UsageError
+from ...scripts import neoctl
+from ...scripts.setup import nightly
+from ...setup.bundles.bundle import Bundle, read_bundle
+from ...setup.bundles.contents import NEO_CONF, PROGRAMS, SECTIONS, SYSTEMD
+from ...setup.bundles.layout import file_name
+from ...setup.changes import Changes
+from ...setup.install import checks
+from ...setup.install.peers import compare_clock
+from ...setup.install.zope import ZopeConf
 from ..pages import text
 
 HOSTS = ['192.0.2.%d' % number for number in range(1, 7)]       # nothing connects to them
@@ -206,7 +208,8 @@ def test_damaged_bundles(init: Init) -> None:
 def test_install_needs_no_cryptography() -> None:
     subprocess.run([sys.executable, '-c', 'import sys; sys.modules["cryptography"] = None;'
                     ' from neo.scripts import neoctl;'
-                    ' from neo.scripts.setup import application, commands, machine'], check=True)
+                    ' from neo.setup import commands;'
+                    ' from neo.setup.install import application, machine'], check=True)
 
 
 def test_clocks(init: Init) -> None:

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from neo.runtime.statefile import StateFile
+from neo.configuration.options import ADMIN, MASTER, STORAGE, UsageError, read
+from neo.runtime.daemon.statefile import StateFile
 from neo.scripts import neomaster, neostorage
-from neo.scripts.options import ADMIN, MASTER, STORAGE, UsageError, read
 from neo.storage import engine
 
 from ..pages import text

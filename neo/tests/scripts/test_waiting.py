@@ -2,7 +2,7 @@
 import io
 
 from ...migrate.progress import IN_LOG
-from ...scripts.ctl.waiting import Line
+from ...procedures.waiting import Line
 
 
 class Terminal(io.StringIO):

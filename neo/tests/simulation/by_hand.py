@@ -5,8 +5,8 @@ from typing import Any
 from neo.protocol.packets import Sync
 from neo.simulation import two_sites
 from neo.simulation.two_sites import Session, SimulatedHost, TwoSites
+from neo.standby.connection import Site, State
 from neo.standby.follower import Follower
-from neo.standby.sites import Site, State
 
 
 class Line(Session):

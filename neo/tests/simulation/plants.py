@@ -4,13 +4,13 @@ from types import SimpleNamespace
 from neo.client.core.client import Client
 from neo.client.core.reads import snapshot_reads
 from neo.client.core.reads.changes import Changes
-from neo.cluster.events import Send
 from neo.cluster.ids import first_ttid
-from neo.cluster.node import handles
+from neo.cluster.nodes.events import Send
+from neo.cluster.nodes.node import handles
 from neo.master.node import Master
-from neo.master.serving import commits
-from neo.master.serving.checking import Checking
-from neo.master.serving.tids import Finishing, Transactions
+from neo.master.serving.checks.checking import Checking
+from neo.master.serving.commit import commits
+from neo.master.serving.commit.tids import Finishing, Transactions
 from neo.master.starting.in_doubt import Locked
 from neo.master.starting.verification import Verification
 from neo.master.tables import Tables

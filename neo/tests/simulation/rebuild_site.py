@@ -3,8 +3,8 @@ from random import Random
 from typing import Any
 
 
-from neo.cluster import health, summary
-from neo.cluster.disks import low_space
+from neo.cluster.balancing.disks import low_space
+from neo.cluster.monitoring import health, summary
 from neo.protocol.packets import (DescribeCluster)
 from neo.simulation.rebuilds import Rebuilds
 from neo.simulation.simulation import Simulation

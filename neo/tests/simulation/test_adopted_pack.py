@@ -4,7 +4,7 @@ from typing import Any
 import pytest
 from neo.client.core.primary_requests import Adopt
 
-from neo.cluster.facts import Facts
+from neo.cluster.table.facts import Facts
 from neo.protocol.versions import NEO_2_1, OLDEST
 from neo.simulation.simulation import Simulation
 

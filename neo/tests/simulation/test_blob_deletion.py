@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from neo.client.blobs import ownership, pins
-from neo.client.blobs.bucket import Unfinished
-from neo.client.blobs.names import BLOBS, Reference
+from neo.client.blobs.bucket.names import BLOBS, Reference
+from neo.client.blobs.bucket.prefix import Unfinished
+from neo.client.blobs.deletion import ownership, pins
 from neo.client.core.primary_requests import Question
-from neo.cluster.blob_settings import pin_of, rounds_of
+from neo.cluster.table.blob_settings import pin_of, rounds_of
 from neo.protocol.packets import AdoptFacts, ForceStart, SetBlobStore, SetDeletion, Truncate
 from neo.protocol.types import MAX_TID
 from neo.simulation.blobs import RESUME, BlobSites, owner_of, run_blobs

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from neo.client.exception import BrokenData
-from neo.cluster import summary
+from neo.cluster.monitoring import summary
 from neo.protocol.packets import AddStorages, DescribeCluster, ForceStart, Tweak
 from neo.protocol.types import CheckedRow
 from neo.storage.engine.interface import BrokenData as Broken

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import summary
+from neo.cluster.monitoring import summary
 from neo.cluster.placement import Placement
 from neo.master.serving.checks.passes import Pass
 from neo.protocol.checksum import checksum

@@ -13,7 +13,7 @@ from neo.protocol.types import MAX_TID, NO_PACK, REMOVED_BY_PACK, Cut, Pack, Ups
 from neo.simulation.two_sites import START
 from neo.standby import lineage
 from neo.standby.batch import Reading
-from neo.standby.sites import Site, State
+from neo.standby.connection import Site, State
 
 from .by_hand import ByHand, changed, commit, small_sites
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
-from neo.client.imports import BATCH_BYTES, BATCH_RECORDS
+from neo.client.writing.imports import BATCH_BYTES, BATCH_RECORDS
 from neo.cluster.ids import tid_at, time_of
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import STORED_AT_ONCE

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import health, summary
-from neo.cluster.downgrade import obstacles_in
+from neo.cluster.monitoring import health, summary
+from neo.cluster.table.downgrade import obstacles_in
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS, OID_MARGIN, STALE_NAME
 from neo.protocol.packets import DescribeCluster, ForceStart, PlanFollowing, SetPackGc, Truncate

@@ -7,8 +7,8 @@ import pytest
 
 from neo.client.core.holds import Snapshot
 from neo.client.exception import RequestRefused
-from neo.cluster import summary
 from neo.cluster.ids import time_of
+from neo.cluster.monitoring import summary
 from neo.protocol.limits import AMOUNTS, FILL_STUCK, HoldLimits, PackCadence
 from neo.protocol.packets import DescribeCluster, PlanHistory, ReleaseHold, SetPolicy, Truncate
 from neo.protocol.types import MAX_TID, HoldKind

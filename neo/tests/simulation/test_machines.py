@@ -5,8 +5,8 @@ import pytest
 
 from neo.admin.node import Admin
 from neo.admin.watch import Watch
-from neo.cluster import health
-from neo.cluster.machines import machines
+from neo.cluster.monitoring import health
+from neo.cluster.monitoring.machines import machines
 from neo.master.node import Master
 from neo.protocol.limits import MAX_ABSENT_ADMINS
 from neo.protocol.packets import DescribeCluster, ForgetAdmin, SetMaintenance

@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import health, summary
-from neo.cluster.partition_table import HAS_LIST
+from neo.cluster.monitoring import health, summary
+from neo.cluster.table.partition_table import HAS_LIST
 from neo.ctl.node import Ctl
 from neo.protocol.packets import (ChangeMasters, DescribeCluster, ForceStart, SetClusterState,
                                   TableInForce, WriteTable)

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import summary
+from neo.cluster.monitoring import summary
 from neo.protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, Retire,
                                   SetReplicas, Tweak)
 from neo.protocol.types import MAX_TID, CheckedRow

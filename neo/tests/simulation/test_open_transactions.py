@@ -7,7 +7,7 @@ import pytest
 
 from neo.client.exception import TransactionFailed
 from neo.ctl.node import Ctl
-from neo.master.serving.blocking_clients import LOOK
+from neo.master.serving.commit.blocking_clients import LOOK
 from neo.protocol.limits import AMOUNTS, LOCK_PATIENCE
 from neo.protocol.packets import AddStorages, DescribeCluster, DropStorage, Retire, Tweak
 from neo.protocol.types import CHUNKS

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import summary
+from neo.cluster.monitoring import summary
 from neo.protocol.packets import SetBlobStore, SetPolicy
 from neo.protocol.types import Bucket
 from neo.protocol.versions import NEO_2_1

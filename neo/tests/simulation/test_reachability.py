@@ -4,8 +4,8 @@ from typing import Any
 import pytest
 
 from neo.admin.alerts import Alerts
-from neo.cluster import health
-from neo.cluster.roles import READER
+from neo.cluster.monitoring import health
+from neo.cluster.nodes.roles import READER
 from neo.protocol.packets import AddStorages, DescribeCluster, SetPrimary
 from neo.protocol.versions import NEO_2_1, OLDEST
 from neo.simulation.disk import Disk

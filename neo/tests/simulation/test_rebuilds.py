@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import health
+from neo.cluster.monitoring import health
 from neo.protocol.packets import (AddStorages, DropStorage, Retire,
                                   SetMaintenance, SetPolicy, SetReplicas, Tweak)
 from neo.simulation.two_sites import START, TwoSites

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import health, summary
+from neo.cluster.monitoring import health, summary
 from neo.protocol.packets import (DescribeCluster, DropStorage, ForceStart, SetMaintenance,
                                   SetPolicy, Truncate)
 from neo.protocol.types import Member

@@ -11,7 +11,7 @@ from neo.client.core.primary_requests import KeepGarbage
 from neo.client.core.reads.scans import TransactionsChunk
 from neo.client.exception import (ClusterRefused, ClusterUnavailable, OutcomeUnknown, SiteChanged,
                                   TransactionFailed)
-from neo.cluster.sites import SiteRole, is_paused
+from neo.cluster.table.sites import SiteRole, is_paused
 from neo.protocol import limits
 from neo.protocol.packets import Finish, ListTransactions
 from neo.protocol.types import ClusterState

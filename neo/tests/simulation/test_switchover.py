@@ -9,17 +9,17 @@ import pytest
 from msgpack import packb
 from ZODB.POSException import ReadOnlyError
 
-from neo.cluster import health, summary
-from neo.cluster.sites import SiteRole, claim_of, is_paused, without_fence
+from neo.cluster.monitoring import health, summary
+from neo.cluster.table.sites import SiteRole, claim_of, is_paused, without_fence
 from neo.ctl.awaited import Abandoned
 from neo.ctl.switched import Switched
-from neo.master.serving.switchover import Switching
+from neo.master.serving.sites.switchover import Switching
+from neo.procedures import sites as command
 from neo.protocol.limits import RESTART_CHECK, RESTART_IDLE, SWITCH_PAUSE
 from neo.protocol.packets import ForceStart, ReportTakeover, Switchover, Takeover, Truncate
 from neo.protocol.types import MAX_ID, NO_SITE, Offer
 from neo.protocol.versions import NEO_2_1, PRESENT
 from neo.runtime.ask import NoAnswer, NotReady
-from neo.scripts.ctl import sites as command
 from neo.simulation.inventory import record_of
 from neo.simulation.simulation import Simulation
 from neo.simulation.switchovers import SWITCHOVER, TAKEOVER, role, table_of

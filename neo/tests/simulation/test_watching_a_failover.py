@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import health
-from neo.cluster.activity import INTERVAL
+from neo.cluster.monitoring import health
+from neo.cluster.monitoring.activity import INTERVAL
 from neo.protocol.packets import SetPrimary
 from neo.protocol.types import NodeKind
 from neo.simulation.simulation import Simulation

@@ -1,6 +1,6 @@
 """Two small nodes that talk about numbers, to see the virtual world work."""
 
-from neo.cluster.node import Node, handler_table, handles
+from neo.cluster.nodes.node import Node, handler_table, handles
 from neo.protocol import limits
 from neo.protocol.packets import Identify, Sync
 from neo.protocol.types import NodeKind

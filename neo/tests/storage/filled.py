@@ -1,7 +1,7 @@
 """A storage with rows that are out of date, and another one that it copies them from."""
 from typing import Any
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.cluster.placement import Placement
 from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, FindMissing, Identify,
                                   ListRecords, ListTombstones, ListTransactions, NodesChanged,
@@ -9,9 +9,9 @@ from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Filled, Find
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, ErrorCode, Member, NodeInfo,
                                 NodeKind, NodeState, OidRange, RecordPosition, RowTid, Table,
                                 TableKey, TombstoneSegment)
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.columns import split
 from neo.storage.engine.interface import BrokenData
-from neo.storage.engine.memory import MemoryEngine
 from neo.storage.replication.replicator import FILL
 
 from ..engine import samples

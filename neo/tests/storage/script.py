@@ -2,8 +2,8 @@
 import random
 from typing import Any
 
-from neo.cluster import events
 from neo.cluster.ids import first_ttid
+from neo.cluster.nodes import events
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import CLIENT_PATIENCE
 from neo.protocol.packets import (Abort, ClusterStateChanged, Error, GaveWay, HasVoted, Identify,
@@ -11,8 +11,8 @@ from neo.protocol.packets import (Abort, ClusterStateChanged, Error, GaveWay, Ha
                                   TableInForce, Unlock, Vote, WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, Metadata, NodeInfo,
                                 NodeKind, NodeState, Record, Table, Unfinished)
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.commit.reservations import UNCLAIMED
-from neo.storage.engine.memory import MemoryEngine
 from neo.storage.node import Storage
 
 from ..script import driven

@@ -11,10 +11,10 @@ from neo.protocol.checksum import checksum
 from neo.protocol.packets import (ConditionChanged, Digest, DigestRows, Outvoted, TableInForce,
                                   WriteTable)
 from neo.protocol.types import (CellState, ErrorCode, RecordPosition, StoredRecord)
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import COPIED
-from neo.storage.engine.memory import MemoryEngine
-from neo.storage.engine.sqlite import SqliteEngine
-from neo.storage.engine.sqlite_opening import PAGE_SIZE
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite_opening import PAGE_SIZE
 
 from .script import CLUSTER_ID, HISTORY, PARTITIONS, TTID, Script, record, table
 

@@ -3,8 +3,8 @@ import random
 
 import pytest
 
-from neo.cluster import events
-from neo.cluster.roles import CLIENT
+from neo.cluster.nodes import events
+from neo.cluster.nodes.roles import CLIENT
 from neo.protocol import limits
 from neo.protocol.checksum import checksum
 from neo.protocol.codec import HEADER_SIZE, decode, encode

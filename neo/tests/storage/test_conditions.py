@@ -1,19 +1,19 @@
 """What is wrong with a storage: a full disk, broken data.  It says so, and serves the rest."""
 import pytest
 
-from neo.cluster.disks import low_space
-from neo.cluster import events
-from neo.cluster.node import Refused
-from neo.cluster.wording_2_1 import disk_shortage
+from neo.cluster.balancing.disks import low_space
+from neo.cluster.monitoring.wording_2_1 import disk_shortage
+from neo.cluster.nodes import events
+from neo.cluster.nodes.node import Refused
 from neo.protocol import limits
 from neo.protocol.checksum import NO_DATA
 from neo.protocol.packets import (ConditionChanged, FindTransactions, ListRecords,
                                   ListTransactions, Load, Measure, ObjectHistory, Store, Vote,
                                   WhatBecameOf)
 from neo.protocol.types import NO_PACK, Encoding, ErrorCode, Metadata, Record, Span
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import BrokenData
-from neo.storage.engine.memory import MemoryEngine
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.tests.engine import samples
 
 from .script import ROWS, TTID, Script, metadata, record

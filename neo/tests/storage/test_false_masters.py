@@ -3,7 +3,7 @@ from __future__ import annotations
 
 import pytest
 
-from neo.cluster import events, roles
+from neo.cluster.nodes import events, roles
 from neo.protocol.limits import MAX_ANNOUNCED
 from neo.protocol.packets import (ClusterStateChanged, Error, Fill, RemoveAbove, RequestTerm,
                                   Settle, TableChanged)

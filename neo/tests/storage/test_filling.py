@@ -1,7 +1,7 @@
 """Rows that are out of date here: what is written to them, and how they are copied."""
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.packets import (ClientIsSilent, ClusterStateChanged, Conflict, FillProgress,

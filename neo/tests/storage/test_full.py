@@ -7,7 +7,7 @@ from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.packets import DiskFull, Filled, Store, Vote
 from neo.protocol.types import ErrorCode, Pack
-from neo.storage.engine.memory import MemoryEngine
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.pack_slices import PACK
 
 from ..engine import samples

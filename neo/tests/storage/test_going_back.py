@@ -3,10 +3,10 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.downgrade import of_stored, stored
+from neo.cluster.table.downgrade import of_stored, stored
 from neo.protocol import limits
 from neo.protocol.types import Cut, Dispute, ErrorCode, Table, Upstream
-from neo.storage.engine.memory import MemoryEngine
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.state import FORMATS, OBSTACLES, State
 
 from .script import CLUSTER, HISTORY, TTID, Script, record, table

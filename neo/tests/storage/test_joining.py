@@ -1,13 +1,13 @@
 """Who a storage is, whom it obeys and whom it lets in."""
 import pytest
 
-from neo.cluster import discovery, events
+from neo.cluster.nodes import discovery, events
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, Identify, Load, Measure, RequestTerm,
                                   ReserveOids, TableInForce, Vote, WriteTable)
 from neo.protocol.types import CHUNKS, NO_PACK, ClusterState, ErrorCode, NodeKind
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import EngineError
-from neo.storage.engine.memory import MemoryEngine
 from neo.storage.state import FORMATS, State
 
 from .script import (CANDIDATE, CLUSTER_ID, HISTORY, MASTER_ADDRESS, PARTITIONS, TTID, Error,

@@ -1,7 +1,7 @@
 """Which of several masters a storage follows, and what it says of that to the others."""
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol.limits import CANDIDATE_TIME
 from neo.protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Error, FindLast,
                                   Identify, MastersKnown, RequestTerm, TableInForce, WriteTable)

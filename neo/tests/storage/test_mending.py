@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.checksum import NO_DATA, checksum
@@ -11,8 +11,8 @@ from neo.protocol.packets import (ConditionChanged, CopiedFrom, Digest, FoundEqu
                                   ListTransactions, TableInForce, WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, Encoding, ErrorCode, Member, Pack,
                                 Record, RecordPosition, Table, TableKey)
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import BrokenData
-from neo.storage.engine.memory import MemoryEngine
 from neo.storage.replication.damage import PLACES
 
 from ..engine import samples

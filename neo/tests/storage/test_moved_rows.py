@@ -1,14 +1,14 @@
 """What is left of rows that were taken away is removed, and nothing else is."""
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, Lock, Store, TableInForce, Vote,
                                   WriteTable)
 from neo.protocol.types import ClusterState, ErrorCode, RowTid, TableKey
 from neo.storage.commit.preparing import PREPARE
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.storage.replication.cleanup import LEFTOVERS
 
 from ..engine import samples

@@ -1,16 +1,16 @@
 """What the table says of a pack is done in slices, and told."""
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.cluster.placement import Placement
 from neo.protocol.packets import (ClusterStateChanged, ConditionChanged, Conflict, Filled,
                                   ListRecords, NodesChanged, PackProgress, RequestTerm, Settle,
                                   Shrink, Store)
 from neo.protocol.types import (CHUNKS, MAX_ID, NO_PACK, ClusterState, Encoding, ErrorCode,
                                 NodeInfo, NodeKind, NodeState, Pack)
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import BrokenData
-from neo.storage.engine.memory import MemoryEngine
-from neo.storage.engine.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..engine import samples
 from . import filled

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from ...cluster import events, roles
+from ...cluster.nodes import events, roles
 from ...protocol import limits
 from ...protocol.packets import (Abort, ClusterStateChanged, DropLocked, Error, Identify,
                                  LeaveTrail, Load, Lock, ReadSnapshot, RemoveAbove, RequestTerm,

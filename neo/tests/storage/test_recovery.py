@@ -1,14 +1,14 @@
 """What is left of transactions when the master, the connection or the process goes."""
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, FindTransactions, Load, Lock, RequestTerm,
                                   Settle, Store, Vote, WhatBecameOf)
 from neo.protocol.types import CHUNKS, ClusterState, ErrorCode, RowTid, Span, Unfinished
+from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.commit.preparing import PREPARE
 from neo.storage.engine.interface import EngineError
-from neo.storage.engine.memory import MemoryEngine
 
 from .script import CANDIDATE, ROWS, TTID, Error, Script, kept, metadata, record
 

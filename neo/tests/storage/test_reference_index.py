@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster import columns
+from neo.cluster.records import columns
 from neo.protocol import limits
 from neo.protocol.limits import INDEX_SPAN, INDEX_TRIMMED
 from neo.protocol.packets import ListCurrent, LoadIndex, LoadObjects, StoreIndex, TrimIndex

@@ -2,7 +2,7 @@
 
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.protocol import limits
 from neo.protocol.packets import ClientIsSilent, DoesWait, GiveWay, TransactionBlocks, Vote
 from neo.protocol.versions import NEO_2_0, PRESENT

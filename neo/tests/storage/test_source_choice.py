@@ -1,7 +1,7 @@
 """From whom rows are copied, when some of those who have them are of no use."""
 import pytest
 
-from neo.cluster import events
+from neo.cluster.nodes import events
 from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.checksum import checksum

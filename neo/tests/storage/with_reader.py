@@ -2,7 +2,7 @@
 from random import Random
 from typing import Any
 
-from ...cluster import events
+from ...cluster.nodes import events
 from ...protocol.packets import Identify, ReadSnapshot
 from ...protocol.types import NodeKind
 from ...storage.readers import shared

@@ -12,7 +12,7 @@ from ZODB.utils import p64
 
 from ...client.blobs.imports import ForeignBlob, Upload
 from ...client.exception import NEOStorageError
-from ...client.imports import Imports
+from ...client.writing.imports import Imports
 from ..alarms import before_line
 from ..daemons import Cluster
 from .blob_calls import LARGE, commit, read

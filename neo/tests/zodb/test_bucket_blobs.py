@@ -22,10 +22,10 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError, POSKeyError
 from ZODB.utils import p64, u64, z64
 
-from ...client.blobs import references
-from ...client.blobs.bucket import BucketClient
+from ...client.blobs.bucket.names import Reference
+from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.imports import ForeignBlob
-from ...client.blobs.names import Reference
+from ...client.blobs.upkeep import references
 from ...client.exception import BrokenData, BucketUnavailable, MissingObject, TransactionFailed
 from ...protocol.packets import SetBlobStore
 from ...protocol.types import Bucket

@@ -16,12 +16,12 @@ import pytest
 import ZODB.config
 from ZODB.utils import p64, z64
 
-from ...client import cache_file
 from ...client.blobs import directory as blob_dir
-from ...client.cache_file import Unusable, read, write
 from ...client.exception import StorageClosed
+from ...client.session import cache_file
+from ...client.session.cache_file import Unusable, read, write
 from ...client.Storage import Storage
-from ...runtime import threaded
+from ...runtime.threads import threaded
 from ..alarms import before_line
 from ..daemons import Cluster, wait_for
 from ..forkserver import ROOT

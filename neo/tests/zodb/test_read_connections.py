@@ -189,7 +189,7 @@ def test_a_child_leaves_the_connections_of_its_parent_alone(
 
 
 def is_ours(code: Any) -> bool:
-    return bool(code.co_filename.endswith(('/client/read_connections.py', '/runtime/blocking.py')))
+    return bool(code.co_filename.endswith(('/session/read_connections.py', '/threads/blocking.py')))
 
 
 @pytest.mark.parametrize('error', [KeyboardInterrupt, TimeoutError, None])

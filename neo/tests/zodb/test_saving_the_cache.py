@@ -14,9 +14,10 @@ from typing import Any, cast
 import pytest
 from ZODB.utils import p64, z64
 
-from ...client.cache_file import BLOCK, LATEST, MAGIC, SHARE, CacheFile, Unusable, read, reason
 from ...client.exception import StorageClosed
-from ...runtime.locks import Once
+from ...client.session.cache_file import (BLOCK, LATEST, MAGIC, SHARE, CacheFile, Unusable, read,
+                                          reason)
+from ...runtime.system.locks import Once
 from ..daemons import Cluster
 from .calls import commit
 

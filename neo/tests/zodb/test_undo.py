@@ -17,7 +17,7 @@ from ZODB.tests.hexstorage import HexStorage
 from ZODB.utils import maxtid, oid_repr, p64, u64, z64
 from zope.interface.verify import verifyObject
 
-from ...client.undo import _prepare
+from ...client.writing.undo import _prepare
 from ..alarms import before_line
 from ..daemons import Cluster
 from .calls import TWO, TWO_EQUAL, begin, commit

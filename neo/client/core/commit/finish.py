@@ -1,7 +1,7 @@
 """*Finish*, and what became of it when the primary was lost meanwhile."""
-from ....cluster.context import Context
 from ....cluster.ids import without_chunks
-from ....cluster.node import handles
+from ....cluster.nodes.context import Context
+from ....cluster.nodes.node import handles
 from ....protocol import limits
 from ....protocol.errors import ProtocolError
 from ....protocol.packets import Finish, Invalidate, MayBeAhead, WhatBecameOf

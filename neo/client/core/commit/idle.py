@@ -1,13 +1,13 @@
 """Aborting idle transactions that block others.
 
-The primary requests this (neo/master/serving/blocking_clients.py).  A transaction that has already
-failed is aborted at once, since an application that hangs would never do so."""
+The primary requests this (neo/master/serving/commit/blocking_clients.py).  A transaction that has
+already failed is aborted at once, since an application that hangs would never do so."""
 import logging
 from typing import TYPE_CHECKING
 
-from ....cluster.facts import packed_so_far
-from ....cluster.node import Peer, handles
-from ....cluster.partition_table import PartitionTable
+from ....cluster.nodes.node import Peer, handles
+from ....cluster.table.facts import packed_so_far
+from ....cluster.table.partition_table import PartitionTable
 from ....protocol.limits import MAX_OPEN
 from ....protocol.packets import EndIdle, UndosTaken
 from ....protocol.types import NodeKind

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from ....cluster.ids import without_chunks
-from ....cluster.partition_table import PartitionTable
+from ....cluster.table.partition_table import PartitionTable
 from ....protocol.limits import RESTORE_BATCH
 from ....protocol.types import MAX_ID, MAX_OID, Imported, Record, StoredMetadata
 from ...exception import NEOStorageError, StoreAgain, TransactionFailed

@@ -3,8 +3,8 @@ it needs according to the current table, and continues without the others."""
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from ....cluster.node import Peer
-from ....cluster.partition_table import PartitionTable
+from ....cluster.nodes.node import Peer
+from ....cluster.table.partition_table import PartitionTable
 from ....protocol import limits
 from ....protocol.packets import Error
 from ....protocol.types import ErrorCode

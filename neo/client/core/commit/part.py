@@ -1,5 +1,5 @@
 """One storage's part in a transaction, until *finish* is sent."""
-from ....cluster.context import Context
+from ....cluster.nodes.context import Context
 from ....protocol.checksum import NO_DATA
 from ....protocol.errors import ProtocolError
 from ....protocol.packets import GaveWay, MayBeAhead, Store, Vote

@@ -5,7 +5,7 @@ Storages reserve their locks (neo/storage/commit/reservations.py) until the retr
 votes, or until the promise ends."""
 from typing import TYPE_CHECKING
 
-from ....cluster.node import Peer, handles
+from ....cluster.nodes.node import Peer, handles
 from ....protocol.packets import HasVoted
 from ....protocol.types import NodeKind
 from .states import FINISHING, VOTED

@@ -7,15 +7,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from ....cluster.ids import without_chunks
-from ....cluster.node import Peer, handles
-from ....cluster.partition_table import read_only_text
+from ....cluster.nodes.node import Peer, handles
+from ....cluster.table.partition_table import read_only_text
 from ....protocol import limits
 from ....protocol.packets import Conflict, DoesWait, GiveWay, Vote
 from ....protocol.types import Ballot, Imported, Metadata, NodeKind, ObjectSerial, Record, Spent
 from ...exception import NEOStorageError, PrimaryLost, ReadOnlyError, StoreAgain, TransactionFailed
 from ..operation import DONE, Operation, failed, succeeded
-from ..sites.state import OTHER_SITE
 from ..reads.loads import keep
+from ..sites.state import OTHER_SITE
 from . import outages
 from .part import RECORD_OVERHEAD, Part, pointer, size_of
 from .states import ENDED, FINISHING, MAY_BECOME, OPEN, VOTED, VOTING, TransactionState

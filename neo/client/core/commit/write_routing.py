@@ -1,7 +1,7 @@
 """Where transactions write (docs/architecture.md, "Life of a transaction"; reads: failover.py)."""
 from collections.abc import Callable
 
-from ....cluster.partition_table import PartitionTable
+from ....cluster.table.partition_table import PartitionTable
 
 
 class Routing:

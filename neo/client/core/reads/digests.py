@@ -1,8 +1,8 @@
 """The reads with which a restore is made exact, verified and resumed."""
 from typing import TYPE_CHECKING, Any
 
-from ....cluster import digests
-from ....cluster.node import Peer
+from ....cluster.nodes.node import Peer
+from ....cluster.records import digests
 from ....protocol.codec import inflated
 from ....protocol.errors import ProtocolError
 from ....protocol.packets import (CopyHistory, DigestHistory, FindExisting, ListRecords,

@@ -3,8 +3,8 @@ read, the client asks another, or the same one a little later."""
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from ....cluster.context import Context
-from ....cluster.node import Peer
+from ....cluster.nodes.context import Context
+from ....cluster.nodes.node import Peer
 from ....protocol import limits
 from ....protocol.errors import ProtocolError
 from ....protocol.packets import Error

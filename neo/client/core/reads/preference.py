@@ -1,7 +1,7 @@
 """Which copy of each partition a client prefers to read (docs/design/reads.md)."""
 from collections.abc import Mapping, Sequence
 
-from ....cluster.topology import common_levels
+from ....cluster.balancing.topology import common_levels
 
 Copies = tuple[str, ...]        # ids of storages
 Nearness = tuple[bool, bool, int]       # higher is nearer

@@ -3,7 +3,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from ....cluster.node import Peer
+from ....cluster.nodes.node import Peer
 from ....protocol import limits
 from ....protocol.errors import ProtocolError
 from ....protocol.packets import Error, LoadSome

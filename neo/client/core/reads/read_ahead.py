@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Container, Iterable, Sequence
 from typing import Any
 
-from ....cluster.references import references
+from ....cluster.records.references import references
 from ....protocol.limits import TRAIL
 from ....protocol.types import CHUNKS
 from .cache import Entry

@@ -2,7 +2,7 @@
 from array import array
 from typing import TYPE_CHECKING, Any
 
-from ....cluster import columns
+from ....cluster.records import columns
 from ....protocol.limits import INDEX_LOADED, INDEX_SPAN
 from ....protocol.packets import ListCurrent, ListObjects, LoadObjects
 from ....protocol.types import CHUNKS

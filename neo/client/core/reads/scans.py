@@ -4,7 +4,7 @@ from itertools import islice
 from operator import attrgetter, lt
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ....cluster.node import Peer
+from ....cluster.nodes.node import Peer
 from ....protocol.packets import FindEarlier, PrepareUndo
 from ....protocol.types import MAX_ID
 from ...exception import SiteChanged

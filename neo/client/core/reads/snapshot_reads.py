@@ -6,7 +6,7 @@ connections of its own, and takes the lock once to cache the answers (docs/desig
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from ....cluster.node import Peer
+from ....cluster.nodes.node import Peer
 from ....protocol.limits import TRAIL
 from ....protocol.packets import LeaveTrail, ReadSnapshot
 from ....protocol.types import CHUNKS, ClusterState, Found

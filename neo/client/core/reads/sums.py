@@ -2,8 +2,8 @@
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ....cluster import usage
-from ....cluster.references import class_name
+from ....cluster.records import usage
+from ....cluster.records.references import class_name
 from ....protocol.packets import ListObjects, ListRecords, SumObjects, SumRecords
 from ....protocol.types import CHUNKS, NO_PACK, Encoding, RecordPosition, StoredRecord
 from .scans import Chunk

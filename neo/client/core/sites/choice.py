@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any, cast
 
-from ....cluster.sites import SiteRole, claim_of, outranks
-from ....cluster.timelines import history_of
+from ....cluster.table.sites import SiteRole, claim_of, outranks
+from ....cluster.table.timelines import history_of
 from ....protocol import limits
 from ....protocol.packets import ReportTakeover
 from ....protocol.types import NO_SITE, Claim, ClusterState, Site

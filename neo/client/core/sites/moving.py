@@ -3,7 +3,7 @@ by a new one that has either the same timeline or another."""
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from ....cluster import discovery
+from ....cluster.nodes import discovery
 from ..primary_requests import KeepGarbage
 from .state import SiteState, continues
 from .watch import Watch

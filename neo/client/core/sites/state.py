@@ -1,7 +1,7 @@
 """What a site reports about itself, and what follows from the reports of two sites."""
 from typing import Any, NamedTuple, cast
 
-from ....cluster.sites import SiteRole, role_of
+from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.types import Site, TableKey, Upstream
 
 OTHER_SITE = ('An application follows a switchover only if master_nodes lists the masters of one'

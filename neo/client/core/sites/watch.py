@@ -4,10 +4,10 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from ....cluster.addresses import readable
-from ....cluster.context import Context
-from ....cluster.discovery import FINAL, Seek
-from ....cluster.node import Peer
-from ....cluster.roles import WATCHER
+from ....cluster.nodes.context import Context
+from ....cluster.nodes.discovery import FINAL, Seek
+from ....cluster.nodes.node import Peer
+from ....cluster.nodes.roles import WATCHER
 from ....protocol import limits
 from ....protocol.packets import DescribeRole, Error, Identify
 from ....protocol.types import NodeKind

@@ -2,7 +2,7 @@
 import logging
 from collections.abc import Callable
 
-from ....cluster.node import Node, Peer
+from ....cluster.nodes.node import Node, Peer
 from ....protocol.limits import OUTVOTED_AT_ONCE
 from ....protocol.packets import Digest, ListEntries, Outvoted
 from ....protocol.types import MAX_TID, RecordPosition

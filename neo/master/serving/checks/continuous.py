@@ -2,15 +2,15 @@
 import logging
 
 from ....cluster.formatting import duration, rows_text
-from ....cluster.node import Node
-from ....cluster.policies import CHECK_EVERY, POLICIES, period_words
+from ....cluster.nodes.node import Node
+from ....cluster.table.policies import CHECK_EVERY, POLICIES, period_words
 from ....protocol.packets import DigestRows
 from ....protocol.types import MAX_ID, ClusterState, Figure, PolicyStatus, RecordPosition
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables
-from ..checking import Cells, Checking
-from ..tids import Transactions
+from ..commit.tids import Transactions
+from .checking import Cells, Checking
 from .comparison import Comparison, RepairingComparison, Task
 from .findings import Findings
 from .passes import Pass

@@ -2,7 +2,7 @@
 from collections.abc import Callable, Collection
 
 from ....cluster.ids import tid_text
-from ....cluster.node import Peer
+from ....cluster.nodes.node import Peer
 from ....protocol.checksum import checksum
 from ....protocol.limits import FOUND_AT_ONCE
 from ....protocol.packets import Digest, FindRecords, ListEntries

@@ -9,13 +9,13 @@
 import logging
 from collections.abc import Collection
 
-from ....cluster.node import Node, Peer
+from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import FoundEqual
 from ....protocol.types import MAX_TID, ClusterState
 from ...announcements import Announcements
 from ...members import Members
 from ...tables import Tables
-from ..condemned_cells import Untouched, condemned
+from .condemned_cells import Untouched, condemned
 from .verdict import NOTHING
 
 MEND = 'mend'                   # timer

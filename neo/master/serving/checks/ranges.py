@@ -1,7 +1,7 @@
 """One range of many partitions, which all storages read at the same time."""
 from collections.abc import Callable
 
-from ....cluster.node import Peer
+from ....cluster.nodes.node import Peer
 from ....protocol.packets import DigestRows
 from ....protocol.types import RecordPosition
 from .requests import Answers, Requests

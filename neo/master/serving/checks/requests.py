@@ -2,8 +2,8 @@
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from ....cluster.context import Context
-from ....cluster.node import Node, Peer
+from ....cluster.nodes.context import Context
+from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import Digest, DigestRows, Error
 
 Answers = dict[str, Any]        # by storage id

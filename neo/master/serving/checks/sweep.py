@@ -6,7 +6,7 @@
 from collections import deque
 from collections.abc import Callable, Iterable
 
-from ....cluster.node import Node, Peer
+from ....cluster.nodes.node import Node, Peer
 from ....protocol import limits
 from ....protocol.types import RecordPosition
 from .comparison import Comparison

@@ -2,7 +2,7 @@
 from collections.abc import Callable
 
 from ...tables import Tables
-from ..packing import DONE, Packing
+from ..history.packing import DONE, Packing
 
 
 class Turns:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from ZODB.utils import p64, u64
 
-from ....backup.errors import BackupError
-from ....backup.directory import Directory
+from ....backup.store.directory import Directory
+from ....backup.store.errors import BackupError
 from ....local.process import poll
 from ..clocks import DAY
 from ..life import Life, operation

@@ -4,12 +4,12 @@ from typing import Any
 
 from ZODB.utils import p64, u64
 
-from ....cluster.blob_settings import url_of
-from ....cluster.summary import policies
+from ....cluster.monitoring.summary import policies
+from ....cluster.table.blob_settings import url_of
 from ....local.process import poll
-from ....local.seaweedfs import program
 from ....runtime.ask import NoAnswer
 from ...buckets import new_prefix
+from ...servers.seaweedfs import program
 from ..life import Life, operation
 from ..model import Violation
 from ..requests import Request

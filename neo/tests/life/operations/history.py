@@ -9,10 +9,10 @@ from ZODB.POSException import UndoError
 from ZODB.serialize import referencesf
 from ZODB.utils import p64, u64
 
-from ....client.undo import id_of
+from ....client.writing.undo import id_of
 from ....cluster.ids import time_of
-from ....cluster.summary import pack as pack_state
-from ....cluster.summary import policies
+from ....cluster.monitoring.summary import pack as pack_state
+from ....cluster.monitoring.summary import policies
 from ....local.process import poll
 from ...daemons import DEADLINE, wait_for
 from ..life import Life, operation

@@ -3,7 +3,7 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-from ....cluster.partition_table import PartitionTable
+from ....cluster.table.partition_table import PartitionTable
 from ....local.process import poll
 from ...daemons import wait_for
 from ..clocks import DAY

@@ -2,7 +2,7 @@
 import time
 from pathlib import Path
 
-from ....cluster.summary import pack as pack_state
+from ....cluster.monitoring.summary import pack as pack_state
 from ...daemons import wait_for
 from ..life import Life, operation
 from ..sites import DEADLINE

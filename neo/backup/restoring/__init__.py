@@ -1,0 +1,1 @@
+"""`--restore` in all its forms."""

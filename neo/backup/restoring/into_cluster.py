@@ -1,0 +1,240 @@
+"""Restoring into a cluster: one thread reads, one sends, and one has the storages verify
+(docs/design/backups.md, "Restores")."""
+from collections import deque
+from collections.abc import Callable, Generator, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from functools import partial
+from typing import Any, NamedTuple
+
+from transaction.interfaces import TransientError
+
+from ...client.copying.verifying import digest_of, existing
+from ...client.core.client import Client
+from ...client.core.commit.import_batch import BROUGHT_BACK, StreamedImport, are_enough
+from ...client.exception import NEOStorageError
+from ...client.reading.history import wait_for
+from ...cluster.records.digests import MODULUS
+from ...cluster.table.partition_table import PartitionTable
+from ...migrate.migration import Differ
+from ...migrate.progress import Progress
+from ...protocol.checksum import checksum
+from ...protocol.limits import MiB
+from ...protocol.types import NO_BUCKETS
+from .portions import Mismatch, Portion, Portions, Rules
+from .removals import Removals
+from .restore import BackupSide, ClusterSide, Restore
+
+SEGMENT = 16 * MiB              # bytes that are verified together, and then never again
+AHEAD = 4                       # portions that are read before they are needed
+
+
+class Checkpoint(NamedTuple):
+    """So many transactions, up to `tid`, are verified.  Their oids are all below `oids`."""
+    tid: int = 0
+    transactions: int = 0
+    oids: int = 0
+
+
+class ClusterRestore(Restore):
+    """Imports records as they were stored.  `compress` encodes them again.  With `for_standby`,
+    references to buckets and the metadata of packed transactions stay as they are too, and anything
+    but an exact copy is refused."""
+
+    source: BackupSide
+    destination: ClusterSide
+
+    def __init__(self, source: BackupSide, destination: ClusterSide, progress: Progress,
+                 stop: Callable[[], bool] = lambda: False, compress: str | None = None,
+                 for_standby: bool = False, segment: int = SEGMENT) -> None:
+        super().__init__(source, destination, progress, stop)
+        self._rules = Rules(True, for_standby, compress)
+        self._segment = segment
+        self._verified = Checkpoint()
+        self._is_noted = False          # by the primary, which needs NEO 2.2 on all nodes for that
+
+    def run(self, quick: bool = False) -> None:
+        """Import and verify what the destination lacks.  If it has the earlier transactions in
+        another form, as `neomigrate` copies them, compare and copy as applications see them."""
+        destination = self.destination
+        self._state, facts = destination.read_state(), destination.facts()
+        in_bucket = (facts.policies.blobs if facts.policies else NO_BUCKETS).current is not None
+        self._rules = self._rules._replace(keeps_chunks=self._rules.for_standby or (
+            not in_bucket and facts.next_oid > 0))      # NEO 2.1 neither reports nor skips oids
+        self._key = int.from_bytes(checksum(repr((
+            self.source.identity, self._state.history, self._rules)).encode())[:7])
+        key, *numbers = destination.note_checkpoint() or (None,)
+        if key == self._key and len(numbers) == len(Checkpoint._fields) and (
+                numbers[0] <= self._state.last and facts.packed <= self.source.facts().packed):
+            self._verified, self._is_noted = Checkpoint(*numbers), True
+            self.skipped = self._verified.transactions
+        try:
+            while not self._attempt():
+                pass
+        except Mismatch:
+            if self._rules.for_standby:
+                raise Differ('%s is not empty, and not an exact copy of the backup. Use a cluster'
+                             ' that is new or was emptied by `neoctl truncate 0x0`'
+                             % destination.name)
+            super().run()
+
+    def _attempt(self) -> bool:
+        """Continue from the last checkpoint.  Return False after a failure that may pass."""
+        source, destination, start = self.source, self.destination, self._verified
+        try:
+            self.last = self._last_tid()
+            if self.last > source.point:
+                raise self._foreign(self.last)
+            removals = Removals(start.oids - 1, partial(existing, destination.storage, start.tid))
+            if start.tid < self.last:
+                self._pass(removals, True)
+            self.compared = self._verified.transactions - self.skipped
+            self._prepare()
+            try:
+                self._pass(removals, False)
+            except Mismatch as error:
+                raise Differ('%s differs from what was copied, %s' % (destination.name, error))
+            self._last_tid()
+        except TransientError as error:
+            destination.unavailable(error)
+            if not self._is_noted:      # storages of NEO 2.1 cannot say which objects exist
+                self._verified, self.skipped = Checkpoint(), 0
+            return False
+        self.copied = self._verified.transactions - self.skipped - self.compared
+        self.last = self._verified.tid
+        source.oid_was_used(removals.highest)
+        return True
+
+    def _last_tid(self) -> int:
+        state = self.destination.read_state()
+        if state.past != self._state.past:
+            raise NEOStorageError(BROUGHT_BACK)
+        return state.last
+
+    def _prepare(self) -> None:
+        self._mark(True)                # the comparison has shown that this is the right cluster
+        if self._adopts:
+            self.destination.adopt_settings(self._facts)
+            self._adopts = False
+        self.destination.prepare_import()
+
+    def _pass(self, removals: Removals, compares: bool) -> None:
+        """Verify the transactions that the destination has, or import and verify the others."""
+        source, after = self.source, self._verified.tid
+        last = self.last if compares else source.point
+        self.progress.start('comparing' if compares else 'copying', source.bytes_up_to(after),
+                            source.bytes_up_to(last), True)
+        with _thread('read') as reader, _thread('verify') as verifier, closing(Portions(
+                source, self.destination, self._rules, removals, compares)) as portions:
+            read = self._watched(_ahead(reader, portions.read(after, last)))
+            self._verify(verifier, read if compares else self._imported(read, portions.is_suitable),
+                         last if compares else 0)
+        self.progress.end(source.bytes_up_to(last), self._verified.transactions)
+
+    def _watched(self, portions: Iterator[Portion]) -> Generator[Portion, None, None]:
+        count = self._verified.transactions
+        for portion in portions:
+            self._update(portion.position, count)
+            count += len(portion.described)
+            yield portion.completed()
+
+    # -- importing --------------------------------------------------------------------------------
+    def _imported(self, portions: Iterator[Portion],
+                  is_suitable: Callable[[PartitionTable], bool]) -> Generator[Portion, None, None]:
+        """Import the portions.  Yield each batch as one portion without records, once it is
+        committed."""
+        access = self.destination.storage._access
+        session, under_way = access.ready(), deque[tuple[StreamedImport, Portion]]()
+        importing, size, digest = None, 0, 0
+
+        def committed() -> Portion:
+            session.run(wait_for, under_way[0][0])
+            access.delivery.deliver()
+            return under_way.popleft()[1]
+
+        try:
+            for portion in portions:
+                if importing is None:
+                    while under_way and (under_way[0][0].done or are_enough(
+                            [batch.size for _, batch in under_way])):
+                        yield committed()
+                    importing = session.call(_begin, StreamedImport(self._state.past, is_suitable),
+                                             under_way[-1][0] if under_way else None)
+                session.run(_add, importing, portion.records, portion.described)
+                size, digest = size + portion.size, digest + portion.digest
+                if portion.described:
+                    under_way.append((importing, portion._replace(
+                        records=[], size=size, digest=digest)))
+                    importing, size, digest = None, 0, 0
+            while under_way:
+                yield committed()
+        except (Exception, GeneratorExit):
+            # The next attempt must know how far this one has come.
+            if importing is not None:
+                session.call(Client.give_up_import, importing, NEOStorageError('given up'))
+            while under_way:
+                committed()             # its error is the cause of those that follow
+            raise
+
+    # -- verifying --------------------------------------------------------------------------------
+    def _verify(self, verifier: ThreadPoolExecutor, portions: Generator[Portion, None, None],
+                end: int) -> None:
+        """Have the storages digest each segment.  Segments are contiguous, and reach at least up to
+        `end`, so that anything else in the destination shows too."""
+        asked = deque[Future[None]]()
+        start = reached = self._verified
+        size = digest = 0
+        try:
+            for portion in portions:
+                size, digest = size + portion.size, digest + portion.digest
+                if portion.described:
+                    count = reached.transactions + len(portion.described)
+                    reached = Checkpoint(portion.described[-1][0].tid, count, portion.highest + 1)
+                    if size >= self._segment:
+                        asked.append(verifier.submit(self._check, start, reached, digest))
+                        start, size, digest = reached, 0, 0
+                while asked and (asked[0].done() or len(asked) > 2):
+                    asked.popleft().result()
+        finally:
+            portions.close()
+        reached = reached._replace(tid=max(reached.tid, end))
+        if reached != start:
+            asked.append(verifier.submit(self._check, start, reached, digest))
+        while asked:
+            asked.popleft().result()
+
+    def _check(self, start: Checkpoint, reached: Checkpoint, digest: int) -> None:
+        if digest_of(self.destination.storage, start.tid, reached.tid) != digest % MODULUS:
+            raise Mismatch('in the transactions after %#018x, up to %#018x'
+                           % (start.tid, reached.tid))
+        if self._verified == start:     # else an earlier segment has failed
+            self._is_noted = bool(self.destination.note_checkpoint((self._key, *reached)))
+            self._verified = reached
+
+
+def _begin(core: Client, importing: StreamedImport, after: StreamedImport | None) -> Any:
+    return core.imports.begin(core, importing, after)
+
+
+def _add(core: Client, importing: StreamedImport, *portion: Any) -> Any:
+    return importing.add(core, *portion)
+
+
+@contextmanager
+def _thread(name: str) -> Iterator[ThreadPoolExecutor]:
+    """Yield an executor with one thread.  A second Ctrl-C does not wait for it."""
+    executor, waits = ThreadPoolExecutor(1, 'neobackup ' + name), True
+    try:
+        yield executor
+    except KeyboardInterrupt:
+        waits = False
+        raise
+    finally:
+        executor.shutdown(waits, cancel_futures=True)
+
+
+def _ahead(reader: ThreadPoolExecutor, portions: Iterator[Portion]) -> Iterator[Portion]:
+    coming = deque([reader.submit(next, portions, None) for _ in range(AHEAD)])
+    while (portion := coming.popleft().result()) is not None:
+        coming.append(reader.submit(next, portions, None))
+        yield portion

@@ -1,0 +1,227 @@
+"""Restoring one object into a running cluster, with the deleted objects that it refers to."""
+import os
+import sqlite3
+import sys
+import tempfile
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from functools import cache
+from typing import NamedTuple
+
+from ZODB.Connection import TransactionMetaData
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64, u64, z64
+
+from ...client.packing.references import of_record
+from ...cluster.ids import tid_text
+from ...cluster.records.references import class_name
+from ...cluster.table.timelines import since
+from ...protocol.types import Encoding
+from ..source.source import Source
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.entries import BLOB, CHUNK, METADATA, RECORD, REMOVED, TRANSACTION, Entry, logical
+from ..store.errors import BackupError
+from ..store.files import Summary
+
+USER = 'neobackup'              # of the transactions that restore objects
+PROBED = 1000                   # transactions, to recognize a pruned database
+
+
+class Wanted(NamedTuple):
+    """The revision `tid` of an object is to follow `serial`, which the cluster has."""
+    tid: int
+    class_name: str
+    serial: bytes
+    exists: bool
+
+
+class ObjectRestore:
+    """Restores from a point in time of a branch.  `spool` is a temporary directory, and
+    `update(count)` receives the number of transactions read.  After `plan`, `wanted` has the
+    objects to write, and `lost` the referenced ones that the backup lacks too."""
+
+    def __init__(self, directory: Directory, branch: Branch, point: int, source: Source, spool: str,
+                 update: Callable[[int], None]) -> None:
+        self._directory, self._branch, self._point = directory, branch, point
+        self._source, self._storage = source, source.storage
+        self._spool, self._update = spool, update
+        self._has_transaction = cache(lambda tid: source.metadata(tid) is not None)
+        self._last = 0                  # the last transaction up to the point
+        self._pruned = 0                # of the cluster
+        self.wanted: dict[int, Wanted] = {}
+        self.lost: list[int] = []
+
+    def plan(self, oid: int) -> None:
+        """Find the objects to restore.  This reads the whole backup to index the references."""
+        try:
+            with closing(sqlite3.connect(os.path.join(self._spool, 'index'))) as index:
+                index.execute('PRAGMA journal_mode = OFF')
+                index.execute('CREATE TABLE object (oid INTEGER PRIMARY KEY, tid, class, refs,'
+                              ' created)')
+                index.executemany(
+                    'INSERT INTO object VALUES (?, ?, ?, ?, ?) ON CONFLICT (oid) DO UPDATE SET'
+                    ' tid = excluded.tid, class = excluded.class, refs = excluded.refs',
+                    self._revisions())
+                self._check_cluster(index)
+                self._walk(index, oid)
+        except sqlite3.OperationalError as error:
+            raise BackupError('%s: %s. Set TMPDIR to a directory with enough space'
+                              % (self._spool, error))
+
+    def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None, int]]:
+        """Yield the rows of the index.  No tid means deleted; no references means unreadable."""
+        tid = count = 0
+        for entry in self._directory.entries(self._branch.chain, self._point, False):
+            if entry[0] == TRANSACTION:
+                tid, count = entry[1], count + 1
+                self._update(count)
+            elif entry[0] == REMOVED or entry[0] == RECORD and entry[2] is None:
+                yield entry[1], None, '', None, tid
+            elif entry[0] != CHUNK:
+                yield (entry[1], tid, class_name(Encoding.PLAIN, entry[2]), _references(entry[2]),
+                       tid)
+        self._last = tid
+
+    def _check_cluster(self, index: sqlite3.Connection) -> None:
+        """Check that the cluster is the backup's database, in which oids mean the same objects.
+        That fails if it was restored from old copies; a truncation never reuses oids."""
+        oldest, _ = self._branch.chain[0]
+        state, last = self._source.read_state(), self._last
+        if self._branch.has_placeholders and not self._source.facts.read().placeholders:
+            raise BackupError('this is the backup of a copy made with --no-blobs: its empty'
+                              ' placeholders must not replace the blobs of cluster %s'
+                              % self._source.name)
+        self._pruned = state.pruned
+        same = state.cluster_id == oldest.cluster_id and since(
+            state.cuts, self._branch.files[0].history)
+        if self._has_transaction(last) or same and self._has_transaction(oldest.first):
+            return
+        if state.cluster_id == oldest.cluster_id and (
+                oldest.first if same else last) <= state.pruned:
+            return
+        # A standby or a restored cluster may have pruned it, but not the oldest live revisions.
+        if last > state.pruned or not any(self._has_transaction(tid) for tid, in index.execute(
+                'SELECT DISTINCT tid FROM object WHERE tid ORDER BY tid LIMIT ?', (PROBED,))):
+            raise BackupError('cluster %s holds a different database: it never had %s' % (
+                self._source.name, tid_text(last)))
+
+    def _walk(self, index: sqlite3.Connection, first: int) -> None:
+        waiting, seen = deque([first]), {first}
+        while waiting:
+            oid = waiting.popleft()
+            serial, exists = self._present(oid)
+            tid, name, references, created = index.execute(
+                'SELECT tid, class, refs, created FROM object WHERE oid = ?', (oid,)
+            ).fetchone() or (None, '', None, 0)
+            if created and serial != z64:
+                self._check_identity(oid, created, name)
+            if exists and oid != first:
+                continue
+            if tid is None and oid == first:
+                raise BackupError('there was no object %#x at %s' % (oid, tid_text(self._point)))
+            if tid is None:
+                self.lost.append(oid)
+                continue
+            if references is None:
+                raise BackupError('cannot read the references of object %#x, perhaps because of a'
+                                  ' compressing or encrypting wrapper: restore into a FileStorage'
+                                  % oid)
+            self.wanted[oid] = Wanted(tid, name, serial, exists)
+            new = {u64(references[at:at + 8]) for at in range(0, len(references), 8)} - seen
+            seen |= new
+            waiting += sorted(new)
+
+    def _check_identity(self, oid: int, created: int, name: str) -> None:
+        """Check that the cluster means the same object by this oid as the backup, in which
+        transaction `created` wrote it first.  After a takeover, NEO 2.1 gave out oids again.
+        If that transaction may have been pruned, only the class `name` can tell."""
+        if oid == 0 or self._has_transaction(created):
+            return
+        if created <= self._pruned and (
+                self._source.read_state().cluster_id == self._branch.files[0].cluster_id
+                or not name or self._class_of(oid) in (None, name)):
+            return
+        oldest = self._storage.history(p64(oid), sys.maxsize)[-1]
+        if oldest['user_name'] != USER.encode():
+            raise BackupError(
+                'cluster %s has reused oid %#x for another object: it lacks %s, which created the'
+                ' one in the backup. Restore into a FileStorage, and import from there' % (
+                    self._source.name, oid, tid_text(created)))
+
+    def _class_of(self, oid: int) -> str | None:
+        try:
+            return class_name(Encoding.PLAIN, self._storage.load(p64(oid))[0])
+        except POSKeyError:
+            return None
+
+    def _present(self, oid: int) -> tuple[bytes, bool]:
+        """Return the tid of the object's last revision in the cluster, and whether it exists."""
+        try:
+            return self._storage.getTid(p64(oid)), True
+        except POSKeyError:
+            pass
+        try:
+            return self._storage.history(p64(oid))[0]['tid'], False
+        except POSKeyError:
+            return z64, False
+
+    def commit(self) -> int:
+        """Commit the wanted objects in one transaction, and return its tid.  Raises
+        ConflictError."""
+        storage = self._storage
+        transaction = TransactionMetaData(USER, 'restore object %#x as of %s' % (
+            next(iter(self.wanted)), tid_text(self._point)))
+        records = list(self._records())         # before anything is locked
+        storage.tpc_begin(transaction)
+        try:
+            for oid, data, path in records:
+                serial = self.wanted[oid].serial
+                if path is None:
+                    storage.store(p64(oid), serial, data, '', transaction)
+                else:
+                    storage.storeBlob(p64(oid), serial, data, path, '', transaction)
+            storage.tpc_vote(transaction)
+            return int(u64(storage.tpc_finish(transaction)))
+        finally:
+            storage.tpc_abort(transaction)
+
+    def _records(self) -> Iterator[tuple[int, bytes, str | None]]:
+        """Yield `(oid, data, blob path)`.  A blob file is complete once the next item is
+        yielded."""
+        tids = sorted({wanted.tid for wanted in self.wanted.values()})
+        chain = [(file, last) for file, last in self._branch.chain
+                 if bisect_right(tids, file.name.after) < bisect_right(tids, last)]
+        path = None
+        for entry in logical(self._wanted_entries(chain, tids[-1]),
+                             self._directory.contents.read_blob):
+            if entry[0] == CHUNK:
+                assert path is not None
+                with open(path, 'ab') as file:
+                    file.write(entry[1])
+                continue
+            path = None
+            if entry[0] == BLOB:
+                handle, path = tempfile.mkstemp(dir=self._spool)
+                os.close(handle)
+            yield entry[1], entry[2], path
+
+    def _wanted_entries(self, chain: list[tuple[Summary, int]], last: int) -> Iterator[Entry]:
+        """Yield the stored entries of the wanted revisions, so that no other blob is read."""
+        tid, is_wanted = 0, False
+        for entry in self._directory.stored_entries(chain, last):
+            if entry[0] == METADATA:
+                tid, is_wanted = entry[1], False
+            elif entry[0] != CHUNK:
+                is_wanted = entry[1] in self.wanted and self.wanted[entry[1]].tid == tid
+            if is_wanted:
+                yield entry
+
+
+def _references(data: bytes) -> bytes | None:
+    try:
+        return b''.join(of_record(data))
+    except Exception:                   # an invalid pickle can raise anything
+        return None

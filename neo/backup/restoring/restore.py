@@ -1,0 +1,295 @@
+"""Restoring a point in time into a cluster or a FileStorage: a migration from a backup."""
+import os
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import cached_property, partial
+from itertools import accumulate, chain, groupby, islice, pairwise
+from typing import Any
+
+from ZODB.utils import u64
+
+from ...client.blobs.imports import ForeignBlob
+from ...client.copying.facts import ClusterFacts
+from ...client.exception import RequestRefused
+from ...client.packing.deletions import is_of_pack
+from ...cluster.table.facts import Facts, beyond
+from ...cluster.table.policies import for_restore
+from ...migrate.cluster import NEOSide
+from ...migrate.filestorage import NewFileSide
+from ...migrate.migration import Differ, Migration
+from ...migrate.sides import Past, Side, extension_of
+from ...protocol.limits import MiB
+from ...protocol.packets import NoteRestore
+from ...protocol.types import MAX_TID, HoldKind, Policies, StoredMetadata, Upstream
+from ..source.holes import PACKED
+from ..source.source import Source, State
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.entries import (BLOB, CHUNK, METADATA, RECORD, STORED_BLOB, TRANSACTION, Entry,
+                             logical, transactions)
+from ..store.files import Summary
+from .removals import Removals
+
+
+class BackupSide(Side):
+    """A branch up to a point in time.  Large data is kept in the directory `spool`.  The stored
+    entries pass through `available`."""
+
+    size: Any
+
+    def __init__(self, directory: Directory, branch: Branch, point: int, spool: str,
+                 available: Callable[[Iterator[Entry]], Iterator[Entry]] = iter) -> None:
+        super().__init__(directory.path)
+        self._available = available
+        self.point, self.spool, self.contents = point, spool, directory.contents
+        self._directory = directory
+        self._chain = [(file, last) for file, last in branch.chain if file.name.after < point]
+        self.size = sum(file.transactions for file, _ in self._chain)
+        self.has_blobs = any(file.blobs for file, _ in self._chain)
+        self.read_bytes = 0             # an estimate, of `stored_transactions`
+        holes = [hole for hole in branch.packed_holes() if hole.start <= point]
+        self._starts = [hole.start for hole in holes]
+        self._stops = list(accumulate([hole.stop for hole in holes], max))
+        self._facts = facts_at(directory, branch, point)
+        # Restores with the same identity store the same, as far as both go.
+        first = branch.chain[0][0]
+        self.rewrite = max(file.name.rewrite for file, _ in branch.chain)
+        self.identity = (first.cluster_id, first.began, branch.number, branch.files[0].history,
+                         holes, self._facts.packed, self.rewrite)
+
+    def facts(self) -> Facts:
+        return self._facts
+
+    def oid_was_used(self, oid: int) -> None:
+        self._facts = self._facts._replace(next_oid=max(self._facts.next_oid, oid + 1))
+
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        assert not start                # what is restored depends on all before it
+        removals, in_files = Removals(), dict[int, ForeignBlob]()
+
+        def read(entry: Entry) -> Iterable[bytes]:
+            """Spool only the blobs that have no content file."""
+            if entry[0] != STORED_BLOB:
+                return self.contents.read_blob(entry)
+            size, digest = entry[6:]
+            open_file = partial(self.contents.open, digest, size)
+            in_files[entry[1]] = ForeignBlob(open_file, size, digest)
+            return ()
+
+        entries = logical(self._available(self._directory.stored_entries(self._chain, self.point)),
+                          read)
+        for past, removed in transactions(entries, self.spool, keeps_blobs=True):
+            blobs = {oid: in_files.pop(oid, spooled) for oid, spooled in past.blobs.items()}
+            in_files.clear()
+            revisions = [(oid, None, None) for oid in removals.deletions(removed, removals.highest)]
+            for oid, data, data_tid in past.revisions:
+                if data_tid is not None and self.is_packed(data_tid):
+                    data_tid = None
+                revisions.append((oid, data, data_tid))
+                removals.see(oid, data is not None)
+            self.position += 1
+            # An undo would go back to what may be missing.
+            yield past._replace(revisions=revisions, blobs=blobs,
+                                status=PACKED if past.tid <= self._facts.packed else past.status)
+        self.oid_was_used(removals.highest)
+
+    def stored_transactions(self, after: int, last: int) -> Iterator[
+            tuple[StoredMetadata, Iterator[Entry]]]:
+        """Yield the transactions above `after`, up to `last`, with their stored entries.  Only the
+        files that have them are opened."""
+        for (file, end), (start, stop) in zip(self._chain, pairwise(self._offsets)):
+            if min(end, last) > max(after, file.name.after):
+                entries = self._available(self._directory.stored_entries([(file, end)], last))
+                for number, (metadata, own) in enumerate(_by_transaction(entries), 1):
+                    if metadata.tid > after:
+                        yield metadata, own
+                        self.read_bytes = start + (stop - start) * number // file.transactions
+
+    def bytes_up_to(self, tid: int) -> int:
+        """Estimate the size of the transactions up to this one, with their blobs."""
+        for (file, end), (start, stop) in zip(self._chain, pairwise(self._offsets)):
+            if tid < end:
+                first = max(file.name.after, file.first - 1)
+                return start + (stop - start) * max(0, tid - first) // (file.name.last - first)
+        return self._offsets[-1]
+
+    @cached_property
+    def _offsets(self) -> list[int]:
+        directory = self._directory
+        return [0, *accumulate([
+            directory.size([file.name])
+            + (file.blobs and sum(blob.size for blob in directory.blobs(file.name)))
+            for file, _ in self._chain])]
+
+    def is_packed(self, tid: int) -> bool:
+        at = bisect_right(self._starts, tid)
+        return bool(at) and tid <= self._stops[at - 1]
+
+
+def _by_transaction(entries: Iterator[Entry]) -> Iterator[tuple[StoredMetadata, Iterator[Entry]]]:
+    metadata = None
+
+    def current(entry: Entry) -> Any:
+        nonlocal metadata
+        if entry[0] == METADATA:
+            metadata = entry
+        return metadata
+
+    for found, own in groupby(entries, current):
+        yield StoredMetadata(*found[1:]), islice(own, 1, None)
+
+
+class ClusterSide(NEOSide):
+    """A cluster, read back as for a backup: blobs need no files, whatever wrapper stored them."""
+
+    def __init__(self, source: Source, spool: str,
+                 unavailable: Callable[[Exception], None]) -> None:
+        # A cluster has already accepted the ids in the backup.
+        super().__init__('cluster %s' % source.name, source.storage, unavailable, future=True)
+        self._source, self._spool = source, spool
+        self.unavailable = unavailable
+
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        return self._resume(self._read, lambda past: past.tid, start)
+
+    def adopt_settings(self, facts: Facts) -> list[str]:
+        """Adopt them with a margin: the source may have allocated oids after the last file."""
+        return super().adopt_settings(facts._replace(next_oid=beyond(facts.next_oid)))
+
+    def adopt_policies(self, policies: Policies) -> list[str]:
+        return self._retry(ClusterFacts.adopt_policies, for_restore(policies))
+
+    def mark_restore(self, restoring: bool) -> None:
+        self._retry(ClusterFacts.mark_restore, restoring)
+
+    def read_state(self) -> State:
+        return self._retry(lambda _: self._source.read_state())
+
+    def upstream(self) -> Upstream | None:
+        """Return the cluster that this one follows, if it is a standby."""
+        table = self.storage._history.table()
+        return table.upstream if table.follows else None
+
+    def note_checkpoint(self, numbers: tuple[int, ...] = ()) -> tuple[int, ...]:
+        """Return the checkpoint that the primary keeps, after replacing it by any `numbers`."""
+        with suppress(RequestRefused):          # by an older release
+            return tuple(self.ask(NoteRestore(numbers)).numbers)
+        return ()
+
+    def prepare_import(self) -> None:
+        """Hold packs back, and drop the oids that were taken before the settings were adopted."""
+        self._hold(HoldKind.IMPORT, 0)
+        self.storage._access.call(lambda core: core.oids.clear())
+
+    def _read(self, start: int) -> Iterator[Past]:
+        found = self._source.transactions(start, self._source.read_state().last + 1)
+        for past, _ in transactions(chain.from_iterable(entries for _, entries in found),
+                                    self._spool):
+            yield past
+
+
+class FileSide(NewFileSide):
+    """A FileStorage, read back in the same way.  Blobs are recognized by their files."""
+
+    def __init__(self, path: str, blob_dir: str | None, spool: str) -> None:
+        super().__init__(path, blob_dir)
+        self._spool = spool
+
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        for past, _ in transactions(self._entries(start), self._spool):
+            yield past
+
+    def _entries(self, start: int) -> Iterator[Entry]:
+        for transaction in self._iterate(start):
+            yield (TRANSACTION, u64(transaction.tid), transaction.status, transaction.user,
+                   transaction.description, extension_of(transaction), ())
+            for record in transaction:
+                found = u64(record.oid), record.data, record.data_txn and u64(record.data_txn)
+                path = self._has_files and self.storage.fshelper.getBlobFilename(
+                    record.oid, record.tid)
+                if path and os.path.exists(path):
+                    yield BLOB, *found
+                    with open(path, 'rb') as file:
+                        while chunk := file.read(MiB):
+                            yield CHUNK, chunk
+                else:
+                    yield RECORD, *found
+
+
+class Restore(Migration):
+
+    source: BackupSide
+
+    def restore(self) -> None:
+        """Compare the existing transactions, copy the rest, and read it back.  Raises
+        Interrupted."""
+        self.carry_facts()
+        self.run()
+        self.check()
+        if self.destination.last_tid() != self.last:
+            raise Differ('another client has committed to %s during the restore'
+                         % self.destination.name)
+        self.finish()
+        self._mark(False)
+
+    def _copy(self, transactions: Iterator[Past]) -> None:
+        self._mark(True)                # the comparison has shown that this is the right cluster
+        super()._copy(transactions)
+
+    def _mark(self, restoring: bool) -> None:
+        if isinstance(self.destination, ClusterSide):
+            self.destination.mark_restore(restoring)
+
+    def _differ(self, ours: Past | None, theirs: Past) -> Differ:
+        return self._foreign(theirs.tid)
+
+    def _foreign(self, tid: int) -> Differ:
+        return Differ(
+            '%s is not empty, and its transaction %#018x is not part of this restore. Use a new'
+            ' file, or a cluster that is new or was emptied by `neoctl truncate 0x0`%s' % (
+                self.destination.name, tid, '. A restore cannot be resumed once --keep has removed'
+                ' what it had restored' if self.source.rewrite else ''))
+
+
+def facts_at(directory: Directory, branch: Branch, point: int) -> Facts:
+    """Return the facts for a restore of this point in time.  Later packs do not count; oids that
+    were given out later do, and so do a later `pack-gc false` and the latest policies."""
+    files = [(file, min(last, point), most) for file, last, most in _bounded(branch)
+             if file.name.after < point]
+    known = [Facts(file.packed) if file.facts is None else file.facts
+             for file, last, _ in files if file.name.last <= last]
+    packed = max([facts.packed for facts in known], default=0)
+    collected = max([facts.collected for facts in known], default=0)
+    for file, last, most in files:
+        for hole in file.holes:
+            if hole.packed and hole.start <= last:
+                packed, collected = max(packed, min(hole.stop, most)), max(collected, hole.stop)
+    for file, last, most in reversed(files):
+        # The summary does not say when the pack ran, but its deletions do.
+        if most > packed and (file.name.last > last or file.facts is None and file.level):
+            packed = max(packed, min(most, _last_collection(directory, file, last)))
+    newest = [branch.files[-1] for branch in directory.branches if branch.files][-1:]
+    settings = [*[file for file, _, _ in files[-1:]], *newest]
+    latest = next((file.facts for file in newest if file.facts), Facts())
+    return Facts(packed, collected,
+                 max([file.facts.next_oid for file in directory.intact.values() if file.facts],
+                     default=0),
+                 all(file.facts.collects for file in settings if file.facts),
+                 min(packed, branch.absent), latest.policies,
+                 branch.has_placeholders).up_to(point)
+
+
+def _bounded(branch: Branch) -> Iterator[tuple[Summary, int, int]]:
+    """Yield the chain, each file with the highest tid to which the cluster may have been packed
+    when it was written.  NEO 2.1 recorded that only at the beginning of each file."""
+    later = [*[file.packed for file, _ in branch.chain[1:]], MAX_TID]
+    for (file, last), most in zip(branch.chain, later):
+        yield file, last, most if file.facts is None else file.facts.packed
+
+
+def _last_collection(directory: Directory, file: Summary, last: int) -> int:
+    """Return the tid of the last transaction of a pack in this file, up to `last`; 0 if none."""
+    return max((entry[1] for entry in directory.entries([(file, last)], last, False)
+                if entry[0] == TRANSACTION and is_of_pack(StoredMetadata(entry[1], 0, *entry[2:]))),
+               default=0)

@@ -1,0 +1,208 @@
+"""A backup or a running cluster as the source of a copy without history
+(neo/migrate/without_history.py)."""
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Any
+
+from ...client.encoding.compression import compressor
+from ...client.exception import MissingObject
+from ...client.packing.deletions import is_of_pack
+from ...cluster.ids import without_chunks
+from ...cluster.table.facts import Facts
+from ...migrate.cluster import NEOSide
+from ...migrate.histories import History, Wanted
+from ...migrate.progress import Progress
+from ...migrate.sides import MigrationError, Past
+from ...migrate.without_history import StateCopy
+from ...protocol.types import CHUNKS, Encoding, StoredMetadata, StoredRecord
+from ..source.source import Source
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.entries import CHUNK, METADATA, STORED, Entry, logical, transactions
+from .restore import facts_at
+
+COMPRESSIONS = {Encoding.ZLIB: 'zlib', Encoding.ZSTD: 'zstd'}
+UNREAD = b''                    # in place of the digest of a blob whose chunks are not needed
+
+
+def _changes(entries: Iterable[Entry], collected: int) -> Iterator[tuple[Past, list[int]]]:
+    """Yield the transactions of these stored entries with their oids.  Garbage that was deleted
+    after `collected` stays: its pack may yet find that it is referenced again."""
+    past, oids = None, list[int]()
+    for entry in entries:
+        if entry[0] == METADATA:
+            if past is not None:
+                yield past, oids
+            past, oids = _past(StoredMetadata(*entry[1:])), []
+        elif entry[0] != CHUNK and entry[1] < CHUNKS:
+            assert past is not None
+            if past.tid <= collected or entry[0] != STORED or entry[2] != Encoding.COLLECTED:
+                oids.append(entry[1])
+    if past is not None:
+        yield past, oids
+
+
+def _past(metadata: StoredMetadata) -> Past:
+    return Past(metadata.tid, *metadata[2:6], [])
+
+
+def _selected(entries: Iterable[Entry], wanted: Wanted, with_blobs: bool) -> Iterator[Entry]:
+    """Yield the wanted ones of these stored entries, without transactions that have none."""
+    oids, keeps_chunks = set[int](), False
+    for entry in entries:
+        if entry[0] == METADATA:
+            oids = wanted(entry[1])
+            if oids:
+                yield entry
+        elif entry[0] == CHUNK:
+            if keeps_chunks:
+                yield entry
+        elif entry[1] in oids:
+            keeps_chunks = with_blobs
+            yield entry
+        else:
+            keeps_chunks = False
+
+
+def _nothing(entry: Entry) -> Iterable[bytes]:
+    return ()
+
+
+class BackupHistory(History):
+    """A branch up to a point in time.  Large data is kept in the directory `spool`.  The stored
+    entries pass through `available` if their blobs are needed."""
+
+    def __init__(self, directory: Directory, branch: Branch, point: int, spool: str,
+                 with_blobs: bool,
+                 available: Callable[[Iterator[Entry]], Iterator[Entry]] = iter) -> None:
+        super().__init__(directory.path, with_blobs)
+        self._available = available
+        self._directory, self._spool = directory, spool
+        self._chain, self._point = branch.chain, point
+        self.compression = 'no'         # of the last compressed record that `changes` has seen
+        self._facts = facts_at(directory, branch, point)
+        self._collected = max([self._facts.collected, *[
+            file.facts.collected for file in branch.files
+            if file.facts and file.facts.collected <= point]])
+
+    def facts(self) -> Facts:
+        return self._facts
+
+    def _entries(self, after: int, last: int) -> Iterator[Entry]:
+        """Yield the stored entries of the files that this range touches."""
+        return self._directory.stored_entries([it for it in self._chain if it[1] > after], last)
+
+    def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
+        entries = map(self._note_compression, self._entries(after, self._point))
+        return (it for it in _changes(entries, self._collected) if it[0].tid > after)
+
+    def _note_compression(self, entry: Entry) -> Entry:
+        if entry[0] == STORED:
+            self.compression = COMPRESSIONS.get(entry[2], self.compression)
+        return entry
+
+    def first_from(self, tid: int) -> Past | None:
+        return next((past for past, _ in self.changes(tid - 1)), None)
+
+    def read(self, after: int, last: int, wanted: Wanted) -> Iterator[Past]:
+        entries = _selected(self._entries(after, last),
+                            lambda tid: wanted(tid) if tid > after else set(), self.with_blobs)
+        if self.with_blobs:
+            entries = self._available(entries)
+        read = self._directory.contents.read_blob if self.with_blobs else _nothing
+        for past, _ in transactions(logical(entries, read), self._spool, keeps_blobs=True):
+            yield past
+
+
+class ClusterHistory(History):
+    """A cluster that may commit and pack meanwhile.  `side` retries after transient errors."""
+
+    def __init__(self, side: NEOSide, name: str, spool: str, with_blobs: bool) -> None:
+        super().__init__(side.name, with_blobs)
+        self._side, self._spool = side, spool
+        self._source = Source(name, side.storage)
+        self._began = self._indexed = self._retry(self._source.read_state)
+
+    def _retry(self, call: Callable[[], Any]) -> Any:
+        return self._side._retry(lambda _: call())
+
+    def _state(self) -> Any:
+        state = self._retry(self._source.read_state)
+        if state.past != self._began.past:
+            raise MigrationError('%s was truncated, or its start was forced, during the copy. Run'
+                                 ' the same command again' % self.name)
+        return state
+
+    def facts(self) -> Facts:
+        return self._side.facts()
+
+    def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
+        """Read only metadata, except for the transactions of an unfinished pack."""
+        state = self._indexed = self._state()
+        if not after:
+            self._retry(partial(self._source.hold, state.last))
+
+        def read(start: int) -> Iterator[tuple[Past, list[int]]]:
+            for metadata in self._side.storage._history.stored_metadata(start, state.last + 1):
+                tid, oids = metadata.tid, list(without_chunks(metadata.oids))
+                if oids and tid > state.collected and is_of_pack(metadata):
+                    for _, entries in self._source.stored_transactions(
+                            tid, tid + 1, lambda *_: UNREAD):
+                        (_, oids), = _changes(entries, state.collected)
+                yield _past(metadata), oids
+        return self._side._resume(read, lambda found: found[0].tid, after + 1)
+
+    def read(self, after: int, last: int, wanted: Wanted) -> Iterator[Past]:
+        return self._side._resume(partial(self._read, last, wanted), lambda past: past.tid,
+                                  after + 1)
+
+    def _read(self, last: int, wanted: Wanted, start: int) -> Iterator[Past]:
+        source, with_blobs, oids, packed = self._source, self.with_blobs, set[int](), 0
+
+        def known(record: StoredRecord, size: int) -> bytes | None:
+            return None if with_blobs and record.oid in oids else UNREAD
+
+        for metadata, entries in source.stored_transactions(start, last + 1, known):
+            tid, oids = metadata.tid, wanted(metadata.tid)
+            if not metadata.ttid:       # records whose metadata is missing, so they are not indexed
+                oids = set(metadata.oids)
+            read = partial(self._read_blob, tid) if with_blobs else _nothing
+            selected = _selected(entries, {tid: oids}.__getitem__, with_blobs)
+            for past, removed in transactions(logical(selected, read), self._spool, True):
+                if removed and tid > packed and tid > (packed := self._state().packed):
+                    raise MigrationError(
+                        '%s is missing object %#x of transaction %#018x, which no pack has removed:'
+                        ' run `neoctl check`' % (self.name, removed[0], tid))
+                yield past._replace(blobs={oid: it for oid, it in past.blobs.items()
+                                           if (tid, oid) not in self._side.lost})
+
+    def _read_blob(self, tid: int, entry: Entry) -> Iterator[bytes]:
+        try:
+            yield from self._source.read_blob(entry[1], tid)
+        except MissingObject:
+            if not self._side.may_lack_objects:
+                raise
+            self._side.lost.add((tid, entry[1]))
+
+    def is_overtaken(self, after: int, last: int, lacks: bool) -> bool:
+        state = self._state()
+        # The index cannot show what was in a transaction whose metadata is gone.
+        return bool(state.whole_from > last and (lacks or state.pruned > after))
+
+    def was_packed(self) -> bool:
+        return bool(self._state().packed > self._indexed.last)
+
+
+class StateRestore(StateCopy):
+    """Restores one state.  Unless `compress` is given, a cluster gets the compression of the last
+    compressed record in the backup."""
+
+    def __init__(self, history: BackupHistory, spool: str, destination: Any, progress: Progress,
+                 stop: Callable[[], bool], compress: str | None) -> None:
+        super().__init__(history, spool, destination, progress, stop)
+        self._history, self._compress = history, compress
+
+    def copy_from(self, start: int) -> None:
+        if self._compress is None and isinstance(self.destination, NEOSide):
+            self.destination.storage._imports._compress = compressor(self._history.compression)
+        super().copy_from(start)

@@ -1,0 +1,1 @@
+"""`--keep`: what expires, and how files are merged and removed."""

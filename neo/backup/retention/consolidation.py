@@ -1,0 +1,174 @@
+"""Rewriting expired files, so that they become the full backup of a later point in time.
+
+A rewritten file covers the same tids as those that it replaces, and merging.py removes those.
+Rewritten and original files make a valid chain in any mix, so the work can stop after each file.
+"""
+from collections.abc import Callable, Generator, Iterable, Iterator
+from itertools import takewhile
+
+from ...cluster.ids import tid_text
+from ...cluster.table.facts import Facts
+from ...protocol.limits import MiB
+from ..source.source import State
+from ..store.branches import Branch, by_survey
+from ..store.directory import Directory
+from ..store.entries import BLOB, STARTS, STORED_BLOB, Entry
+from ..store.files import Hole, Omitted, Summary
+from ..store.tasks import in_thread
+from .horizon import Horizon, expired_branches, facts_of, find_horizon, is_due, rolling_branch
+from .merging import LARGE, SOME, doubled
+from .survey import Survey
+
+GAIN = .1                       # of its size: files are rewritten if that frees at least so much
+AT_ONCE = .15                   # of the expired files: no more is written before some are removed
+
+Group = list[Summary]           # consecutive files of one branch
+
+
+def consolidate(directory: Directory, state: State, keep: float,
+                notify: Callable[[str], None]) -> Iterator[None]:
+    """Rewrite expired files of the current backup, if that is due, unless NEO 2.1 can still read
+    it.  Raises Damaged."""
+    current = rolling_branch(directory)
+    if current is None or current.files[-1].format == 1 or any(
+            name.rewrite for name, _ in doubled(directory)):
+        return
+    if ends := list(dead_ends(directory, current, state, keep)):
+        for files, hole in ends:
+            if (yield from _cut(directory, files, hole)):
+                notify('the end of branch %d has expired' % files[0].name.branch)
+        return
+    horizon = find_horizon(directory, current, state, keep)
+    if not is_due(directory, current, horizon, state, keep):
+        return
+    survey = Survey(directory, horizon)
+    yield from survey.read()
+    groups, count = plan(survey, horizon), 0
+    room = max(MiB, AT_ONCE * directory.size(survey.findings))
+    for files in groups:
+        room -= sum(survey.findings[file.name].left for file in files)
+        if count and room < 0:
+            break
+        summary = _summary(files, survey, horizon, files is groups[-1])
+        if not (yield from _write(directory, current.number, summary, files,
+                                  (entry for file in files for entry in survey.remaining(file)))):
+            return
+        count += len(files)
+    notify('the points before %s have expired: rewrote %d file%s' % (
+        tid_text(horizon.facts.whole_from), count, 's' * (count != 1)))
+
+
+def plan(survey: Survey, horizon: Horizon) -> list[Group]:
+    """Return the groups to rewrite, each into one file, the most rewarding first.  The file at the
+    horizon always comes last: its rewrite records that the work is done."""
+    findings = survey.findings
+    limit = min(LARGE, max(MiB, AT_ONCE / 3 * sum(it.left for it in findings.values())))
+    groups: list[Group] = []
+    left = 0.0
+    for file, _ in horizon.chain:
+        if file.name.after < min(horizon.facts.whole_from, file.name.last):
+            left += findings[file.name].left
+            if not groups or left > limit or groups[-1][-1].name.branch != file.name.branch:
+                groups.append([])
+                left = findings[file.name].left
+            groups[-1].append(file)
+
+    def reward(files: Group) -> float:
+        return sum(findings[it.name].gain for it in files) / (
+            sum(findings[it.name].left for it in files) or 1)
+
+    groups = [files for files in groups if reward(files) >= GAIN or len(files) >= SOME]
+    final = horizon.chain[-1][0]
+    last = groups.pop() if groups and groups[-1][-1] is final else [final]
+    return [*sorted(groups, key=reward, reverse=True), last]
+
+
+def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> Summary:
+    """Return the summary of the rewritten file, except for what `_write` adds."""
+    first, last, facts = files[0], files[-1], horizon.facts
+    earlier = takewhile(lambda link: link[0] is not first, horizon.chain)
+    summary = last._replace(
+        packed=first.packed, began=first.began,
+        holes=tuple([hole for file in files for hole in file.holes]),
+        omitted=Omitted(
+            _omitted(files, survey.number, sum(survey.findings[it.name].records for it in files)),
+            survey.number, sum(by_survey(file for file, _ in earlier)),
+            facts.whole_from if is_last else max(file.omitted.done for file in files)))
+    own = facts_of(last)
+    return summary._replace(
+        holes=_holes(summary, facts),
+        facts=own._replace(packed=max(own.packed, facts.packed),
+                           collected=max(own.collected, facts.collected)))
+
+
+def _omitted(files: Group, survey: int = 0, records: int = 0) -> tuple[tuple[int, int], ...]:
+    """Return `Omitted.records` for these files together, and what a new survey omits."""
+    return tuple([it for it in (*enumerate(by_survey(files)), (survey, records)) if it[1]])
+
+
+def _holes(summary: Summary, facts: Facts) -> tuple[Hole, ...]:
+    """Return the holes after a pack.  One from 0 says that transactions may be left out, and one
+    from 1 replaces all that end within it."""
+    absent = max([facts.pruned, *[hole.stop for hole in summary.holes if not hole.start]])
+    return (*[Hole(0, absent, True)] * bool(absent), Hole(1, facts.whole_from, True), *[
+        hole for hole in summary.holes
+        if hole.start and (hole.stop > facts.whole_from or _is_cut(summary, hole))])
+
+
+def dead_ends(directory: Directory, current: Branch, state: State, keep: float) -> Iterator[
+        tuple[Group, Hole]]:
+    """Yield the files of each expired branch that go beyond what later branches continue from, and
+    the hole that takes the place of that part."""
+    expired = expired_branches(directory, current, state, keep)
+    others = [branch for branch in directory.branches if branch not in expired]
+    if any(branch.problem for branch in others):
+        return                          # its chain does not show all that it needs
+    for branch in expired:
+        needed = max([last for other in others for file, last in other.chain
+                      if file.name.branch == branch.number], default=0)
+        files = [file for file in branch.files if max(needed, file.name.after) < file.name.last]
+        if files:
+            start = max(needed, files[0].name.after) + 1
+            if not any(hole.start <= start and _is_cut(files[-1], hole)
+                       for hole in files[-1].holes):
+                yield files, Hole(start, max(it.end for it in expired) + 1, False)
+
+
+def _is_cut(file: Summary, hole: Hole) -> bool:
+    return not hole.packed and hole.stop > file.name.last
+
+
+def before(hole: Hole, entries: Iterable[Entry]) -> Iterator[Entry]:
+    return takewhile(lambda entry: entry[0] not in STARTS or entry[1] < hole.start, entries)
+
+
+def _cut(directory: Directory, files: Group, hole: Hole) -> Generator[None, None, bool]:
+    first = files[0]
+    summary = first._replace(holes=(*[it for it in first.holes if it.start < hole.start], hole),
+                             omitted=first.omitted._replace(records=_omitted(files)))
+    return _write(directory, directory.branches[-1].number, summary, files,
+                  before(hole, directory.file_entries(first.name)))
+
+
+def _write(directory: Directory, newest: int, summary: Summary, files: Group,
+           entries: Iterable[Entry | None]) -> Generator[None, None, bool]:
+    """Add the file that replaces `files`.  Return False if the branch `newest` has got a successor
+    meanwhile, which may need what the file omits."""
+    first = transactions = blobs = 0
+    with directory.new_file(max(file.format for file in files)) as writer:
+        for entry in entries:
+            if entry is not None:
+                writer.add(entry)
+                if entry[0] in STARTS:
+                    first, transactions = first or entry[1], transactions + 1
+                blobs += entry[0] == BLOB or entry[0] >= STORED_BLOB
+            yield
+        yield from in_thread(writer.sync)
+        if directory.branches[-1].number != newest:
+            return False
+        name = files[0].name._replace(last=files[-1].name.last, rewrite=1 + max(
+            name.rewrite for branch in directory.branches for name in branch.names))
+        directory.add(writer, summary._replace(
+            name=name, upto=name.last, first=first, transactions=transactions, blobs=blobs,
+            complete=any(file.complete for file in files)))
+    return True

@@ -1,0 +1,76 @@
+"""`--keep`: when to remove an old full backup with its branches.  Within the current one, points
+expire by consolidation."""
+from collections.abc import Callable, Iterator
+
+from ..source.source import State
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.files import Summary
+from ..verifying.losses import check_no_loss
+from .horizon import age
+
+GROWTH = .1                     # of a full backup: below that, the next one waits twice as long
+
+
+def new_copy_pays(directory: Directory, state: State, keep: float) -> bool:
+    """Return whether a backup that NEO 2.1 must be able to read, and that therefore cannot be
+    consolidated, holds expired data that a new full backup would omit."""
+    current = directory.current
+    if current is None or current.problem or current.files[-1].format > 1:
+        return False
+    files = [file for file, _ in current.chain]
+    full = next((at + 1 for at, file in enumerate(files) if file.complete), len(files))
+    old = age(state, files[0].began, files[full - 1].name.last)
+    if old < keep or state.packed <= files[0].packed and current.number == current.copy:
+        return False
+    names = [file.name for file in files]
+    return old >= 2 * keep or directory.size(names[full:]) >= GROWTH * directory.size(names[:full])
+
+
+def replaced_for(directory: Directory, copy: int, state: State) -> float | None:
+    """Return for how many seconds this full backup has had a complete and intact successor."""
+    own = [branch for branch in directory.branches if branch.copy == copy]
+    since = max([age(state, file.time, file.name.last)
+                 for _, file in _completions(directory) if file.name.branch > own[-1].number],
+                default=None)
+    # After a truncation, an older copy can have later transactions than its replacement.
+    return since and min(since, *[age(state, 0, branch.last) for branch in own])
+
+
+def expired_copies(directory: Directory, state: State, keep: float) -> list[Branch]:
+    """Return the branches of the full backups that were replaced at least `keep` seconds ago."""
+    copies = {copy for copy in {branch.copy for branch in directory.branches}
+              if (seconds := replaced_for(directory, copy, state)) is not None and seconds >= keep}
+    return [branch for branch in directory.branches if branch.copy in copies]
+
+
+def remove_expired(directory: Directory, state: State, keep: float,
+                   notify: Callable[[str], None]) -> Iterator[None]:
+    """Remove the expired full backups, once their replacement and the current one have been read
+    back.  Raises Damaged or LostObjects."""
+    expired, current = expired_copies(directory, state, keep), directory.current
+    if not expired or current is None:
+        return
+    kept = [branch for branch, file in _completions(directory)
+            if age(state, file.time, file.name.last) >= keep][-1]
+    for name in sorted({file.name for file, _ in [*kept.chain, *current.chain]}):
+        for _ in directory.frames(name):
+            yield
+        for blob in directory.blobs(name):
+            if blob.included:
+                for _ in directory.contents.read(blob.digest, blob.size):
+                    yield
+    for branch in {branch.copy: branch for branch in expired}.values():
+        yield from check_no_loss(directory, branch, current, state)
+    old = [name for branch in expired for name in branch.names]
+    size = directory.size(old)
+    if (yield from directory.remove_in_steps(old)):
+        notify('removed %d old files, %.1f MB' % (len(old), size / 1e6))
+
+
+def _completions(directory: Directory) -> Iterator[tuple[Branch, Summary]]:
+    """Yield each intact branch with the first file that has completed a backup in it."""
+    for branch in directory.branches:
+        file = next((file for file in branch.files if file.complete), None)
+        if file is not None and not branch.problem:
+            yield branch, file

@@ -1,0 +1,125 @@
+"""`--keep -n`: what would expire, when the rest will, and the space that this frees."""
+import os
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+
+from ...cluster.ids import tid_text, utc
+from ...migrate.progress import MB
+from ..source.source import State
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.entries import STORED_BLOB, Entry
+from ..store.files import Name, Summary
+from ..verifying.losses import check_no_loss
+from .consolidation import before, dead_ends, plan
+from .horizon import (age, consolidated, facts_of, find_horizon, is_due, longest_wait, newly_packed,
+                      rolling_branch)
+from .merging import doubled
+from .old_full_backups import expired_copies, new_copy_pays, replaced_for
+from .survey import Survey
+from .unused_contents import Named, is_in_doubt
+
+
+class Preview:
+    """Works on a directory that is locked for reading.  Dates assume that commits continue."""
+
+    def __init__(self, directory: Directory, state: State, keep: float) -> None:
+        self._directory, self._state, self._keep = directory, state, keep
+        self._gone: set[Name] = set()   # files that would be removed or replaced
+        self._written = 0.0             # bytes of the files that would replace them
+        self._named = Named()           # the contents that would stay
+
+    def lines(self) -> Iterator[str]:
+        """Yield the report.  Raises Damaged or LostObjects, as the expiry would."""
+        directory, current = self._directory, self._directory.current
+        if current is None:
+            yield 'nothing expires: no backup was completed'
+            return
+        yield from self._older_copies(current)
+        for name in self._gone:         # the same run continues without them
+            directory.forget(name)
+        if current.problem:
+            yield 'branch %d is damaged: a new full backup would start' % current.number
+        elif self._state.can_downgrade and all(it.format == 1 for it in directory.intact.values()):
+            yield ('NEO 2.1 can read this backup, so only a new full backup replaces it: %s' % (
+                'one would start now' if new_copy_pays(directory, self._state, self._keep)
+                else 'none is due'))
+        elif (rolling := rolling_branch(directory)) is None:
+            yield 'nothing expires in full backup %d while there is another one' % current.copy
+        else:
+            yield from self._current(rolling)
+        self._gone.update(name for file, within in doubled(directory) if file.rewrite
+                          for name in within)
+        yield 'would free about %.1f MB' % (
+            max(0, directory.size(self._gone) - self._written + self._unnamed()) / MB)
+
+    def _older_copies(self, current: Branch) -> Iterator[str]:
+        directory = self._directory
+        expired = expired_copies(directory, self._state, self._keep)
+        for copy, branch in {it.copy: it for it in directory.branches
+                             if it.copy != current.copy}.items():
+            seconds = replaced_for(directory, copy, self._state)
+            if branch in expired:
+                deque(check_no_loss(directory, branch, current, self._state), 0)
+                self._gone.update(name for it in expired if it.copy == copy for name in it.names)
+                yield 'would remove full backup %d, which ends with %s' % (
+                    copy, tid_text(branch.last))
+            elif seconds is None:
+                yield 'full backup %d stays until a later one is complete and intact' % copy
+            else:
+                yield 'full backup %d expires on %s' % (copy, self._date(self._keep - seconds))
+
+    def _current(self, current: Branch) -> Iterator[str]:
+        directory, state, keep = self._directory, self._state, self._keep
+        for files, hole in dead_ends(directory, current, state, keep):
+            self._replace(files, before(hole, directory.file_entries(files[0].name)))
+            if files[0].name.after + 1 < hole.start:
+                self._written += directory.size([files[0].name])
+            yield 'would remove the end of branch %d, from %s' % (
+                files[0].name.branch, tid_text(hole.start))
+        horizon, done = find_horizon(directory, current, state, keep), consolidated(current)
+        if is_due(directory, current, horizon, state, keep):
+            survey = Survey(directory, horizon)
+            deque(survey.read(), 0)
+            for files in plan(survey, horizon):
+                if self._gone.isdisjoint(file.name for file in files):
+                    self._written += sum(survey.findings[file.name].left for file in files)
+                    self._replace(files, (it for file in files for it in survey.remaining(file)))
+            done = horizon.facts.whole_from
+            yield 'would remove the points before %s' % tid_text(done)
+        # Each pack, with the first file that knows of it:
+        packs = sorted({min(facts_of(file).whole_from, file.name.last): file
+                        for file in reversed(list(newly_packed(current, done)))}.items())
+        for point, file in packs[:1] + packs[1:][-1:]:
+            left = keep - age(state, file.time, file.name.last)
+            done = point
+            yield 'the points before %s expire between %s and %s' % (
+                tid_text(point), self._date(left), self._date(left + longest_wait(keep)))
+        yield '%s until the cluster has been packed' % (
+            'later points stay' if done else 'nothing expires')
+
+    def _date(self, seconds: float) -> str:
+        return utc(self._state.time + max(0, seconds))[:10]
+
+    def _replace(self, files: list[Summary], entries: Iterable[Entry | None]) -> None:
+        self._gone.update(file.name for file in files)
+        if any(file.blobs for file in files):
+            for entry in entries:
+                if entry is not None and entry[0] == STORED_BLOB and entry[7]:
+                    self._named.add(self._directory.contents.name(entry[7]))
+
+    def _unnamed(self) -> int:
+        """Return the bytes of the contents that a sweep would remove."""
+        directory, size = self._directory, 0
+        if is_in_doubt(directory) and not self._gone.issuperset(
+                [*directory.damaged, *[name for it in directory.branches if it.problem
+                                       for name in it.names]]):
+            return 0
+        used = {file.name for branch in directory.branches for file in branch.files}
+        deque(self._named.add_files(directory, used - self._gone), 0)
+        for name in directory.contents.names():
+            with suppress(FileNotFoundError):
+                if name not in self._named:
+                    size += os.stat(directory.contents.path(name)).st_size
+        return size

@@ -1,0 +1,1 @@
+"""Appending new transactions."""

@@ -1,0 +1,411 @@
+"""Appending new transactions to a backup: choosing the branch, and writing file after file."""
+import time
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing
+from itertools import chain, islice
+from typing import NamedTuple
+
+from ZODB.POSException import POSError
+
+from ...client.blobs.bucket.names import Reference
+from ...cluster.ids import tid_text
+from ...cluster.table.facts import Facts
+from ...cluster.table.timelines import since
+from ...migrate.migration import Interrupted
+from ...protocol.limits import MiB
+from ...protocol.types import CHUNKS, NO_POLICIES, StoredMetadata
+from ..source.downloads import Downloads, Vanished
+from ..source.holes import Holes
+from ..source.pace import Pace, PaceBeside
+from ..source.source import Source, State
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.entries import REMOVED, STORED, STORED_BLOB, Entry, Oids
+from ..store.errors import BackupError
+from ..store.files import FORMAT, Name, Summary, Writer
+from ..store.tasks import in_thread
+from .pinning import Pinning
+from .reuse import Reuse
+
+# A file ends with the transaction that exceeds one of these limits; a crash loses that much.
+FILE_SIZE = 64 * MiB
+FILE_SECONDS = 30.0
+WAIT = 0.1              # seconds between two checks whether a pack has finished
+# Seconds for which new commits wait, so that a full backup can draw level with the current branch.
+# They wait so much longer after each attempt that fails.
+HANDOVER = 0.1
+
+
+class Tip(NamedTuple):
+    """Where the next file goes, as in Name and Summary."""
+    copy: int
+    branch: int
+    parent: int = 0
+    fork: int = 0
+    after: int = 0
+    whole_from: int = 0         # where the holes of earlier files end
+    complete: bool = False      # was a backup completed in this branch?
+    pruned: int = 0
+
+
+class Copying:
+    """`stop()` is asked after each transaction, and `notify(text)` announces a new branch.
+    `copied` counts transactions, `written` bytes.  For `share`, see Pace."""
+
+    def __init__(self, directory: Directory, source: Source, notify: Callable[[str], None],
+                 stop: Callable[[], bool], share: float | None = 1.0) -> None:
+        self._directory, self.source, self._notify, self._stop = directory, source, notify, stop
+        self.copied = self.written = 0
+        self._pace = Pace(share, lambda: self.source.count_commits())
+        self._has_begun = False
+        self.pinning = Pinning(directory, notify)
+        self._failures: dict[Reference, int] = {}       # see Downloads
+        self.may_lack_blobs = False
+        self.may_keep_format = True     # see `_format`
+        self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
+        self._beside: Tip | None = None         # of the file that another thread is writing
+        self._file_beside: Generator[None, None, Summary | None] | None = None
+        # A directory that is used only once must not hold packs back for days.
+        self._key = directory.key_of_hold if directory.branches else 0
+        # The full backup that this process has begun: its number, and the oids that it has.
+        self._announced: set[str] = set()
+        self._stored: tuple[int, Oids] = 0, Oids()
+
+    def catch_up(self) -> State:
+        """Copy until the backup is complete or the cluster is empty, and return the cluster's
+        state.  Raises Interrupted."""
+        self._pace_beside.may_run.clear()
+        try:
+            while True:
+                state = self.read_state()
+                if not state.last or self._advance(self._tip(state), state, FILE_SECONDS):
+                    return state
+        finally:
+            self._pace_beside.may_run.set()
+
+    def copy_all(self, seconds: float) -> bool:
+        """Add a file to a new full backup, while the current one waits.  Return whether it is
+        complete."""
+        state = self.read_state()
+        return not state.last or self._advance(
+            self.unfinished(state) or self._new_copy(state), state, seconds)
+
+    def copy_beside(self) -> Generator[None, None, None]:
+        """Make a new full backup in another thread, and yield whenever `catch_up` may run.  End
+        when it is complete, or when `catch_up` has had to leave the current branch."""
+        handover, has_begun, pace = HANDOVER, False, self._pace_beside
+        pace.cancelled.clear()
+        while (state := self.read_state()).last and not pace.cancelled.is_set():
+            tip = self.unfinished(state) or self._new_copy(state)
+            if self._may_start(tip, state):
+                if not (has_begun and tip.after):
+                    pace.begin(state.last)
+                    has_begun = True
+                with self._directory.new_file(self._format(state)) as writer:
+                    summary = yield from self._write_beside(writer, tip, state, handover)
+                    current = self._directory.current
+                    # A restore takes the newest complete branch, so that must not lag behind.
+                    if summary and summary.complete and current and summary.name.last < (
+                            current.last) and self.can_continue(current):
+                        summary, handover = summary._replace(complete=False), handover + HANDOVER
+                    if self._add(writer, summary):
+                        return
+            yield
+
+    def _write_beside(self, writer: Writer, tip: Tip, state: State,
+                      first: float) -> Generator[None, None, Summary | None]:
+        write = self._writing(writer, tip, state, FILE_SECONDS, self._pace_beside)
+
+        def write_and_sync() -> Summary | None:
+            summary = write()
+            writer.sync()
+            return summary
+        self._beside = tip
+        self._file_beside = in_thread(write_and_sync, self._pace_beside.cancel, first)
+        try:
+            return (yield from self._file_beside)
+        finally:
+            self._beside = self._file_beside = None
+
+    def _cancel_beside(self) -> None:
+        """Make `copy_beside` discard its current file and end."""
+        self._pace_beside.cancel()
+        if self._file_beside is not None:
+            self._file_beside.close()
+            self._beside = None
+
+    def read_state(self) -> State:
+        state, file = self.source.read_state(), self._directory.any_file
+        if file is not None and file.cluster_id != state.cluster_id:
+            raise BackupError('%s holds the backup of another cluster, %snamed %s: use a new'
+                              ' directory' % (self._directory.path, 'also ' * (
+                                  file.cluster == self.source.name), file.cluster))
+        return state
+
+    # -- to which branch ------------------------------------------------------------------------
+    def _tip(self, state: State) -> Tip:
+        current = self._directory.current
+        tip = current and self._continued(current, state) or self.unfinished(state)
+        if tip:
+            return tip
+        if current is None:
+            return self._new_copy(state)
+        tip = self._forked(current, state)
+        if tip:
+            self._notify('the cluster was rolled back or promoted: branch %d continues from %s' % (
+                tip.branch, tid_text(tip.fork)))
+            return tip
+        self._announce('%s; starting a new full backup' % (
+            current.problem or _overtaken(current, state)
+            or 'the cluster was rolled back to an earlier state'))
+        return self._new_copy(state)
+
+    def _announce(self, text: str) -> None:
+        """Notify once until the next file is written: a full backup may have to wait."""
+        if text not in self._announced:
+            self._announced.add(text)
+            self._notify(text)
+
+    def unfinished(self, state: State) -> Tip | None:
+        """Return the tip of the newest branch if that is unfinished and can be continued."""
+        branches = self._directory.branches
+        if branches and not branches[-1].complete:
+            return self._continued(branches[-1], state)
+        return None
+
+    def can_continue(self, branch: Branch) -> bool:
+        return self._continued(branch, self.read_state()) is not None
+
+    def spare_copies(self, state: State) -> list[Branch]:
+        """Return the unfinished full backups of timelines that have an intact backup."""
+        current, branches = self._directory.current, self._directory.branches
+        if current is None:
+            return []
+        if not self.can_continue(current) and self.unfinished(state):
+            branches = branches[:-1]    # no backup can be completed without the newest one
+        intact = {branch.origin.history for branch in branches
+                  if branch.origin and branch.complete and not branch.problem}
+        return [branch for branch in branches if not branch.complete and branch.origin
+                and branch.number == branch.copy and branch.origin.history in intact]
+
+    def _continued(self, branch: Branch, state: State) -> Tip | None:
+        origin = branch.origin
+        # A database restored from an old copy has the same timeline, but lacks its end.
+        if (branch.problem or origin is None or origin.history != state.history
+                or not self._has(branch.last, state, origin.pruned)):
+            return None
+        return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
+                   max([hole.stop for hole in branch.holes], default=0), branch.complete,
+                   origin.pruned)
+
+    def _forked(self, branch: Branch, state: State) -> Tip | None:
+        history = branch.origin.history if branch.origin else b''
+        cuts = since(state.cuts, history)
+        if not cuts or state.lacks_deletions(history):
+            return None
+        fork = min(branch.last, *[cut.tid for cut in cuts])
+        if not branch.best((fork, fork)) or not self._has(fork, state):
+            return None
+        return Tip(branch.copy, self._directory.next_number(), branch.number, fork, fork)
+
+    def _has(self, tid: int, state: State, pruned: int = 0) -> bool:
+        """Return whether the cluster has had this transaction, and still has the later ones that
+        it had when it was `pruned` so far."""
+        if tid > state.last or tid < state.pruned != pruned:
+            return False
+        return tid <= state.pruned or self.source.metadata(tid) is not None
+
+    def _new_copy(self, state: State) -> Tip:
+        newest = next(reversed(self._directory.branches), None)
+        if newest and not newest.complete and (reason := _overtaken(newest, state)):
+            self._announce('%s; starting the full backup again' % reason)
+            if not newest.spans():
+                self._directory.remove(newest.names)
+        number = self._directory.next_number()
+        return Tip(number, number, pruned=state.pruned)
+
+    # -- one file ---------------------------------------------------------------------------------
+    def _advance(self, tip: Tip, state: State, seconds: float) -> bool:
+        """Write the next file.  Return whether it completes the backup."""
+        if not tip.complete:
+            self._cancel_beside()       # it may be writing to this very branch
+        if not self._may_start(tip, state):
+            return False
+        if tip.complete and tip.after == state.last and self._has_settings(tip):
+            return True
+        if not (self._has_begun and tip.after):     # a run or a new full backup starts
+            self._pace.begin(state.last)
+            self._has_begun = True
+        with self._directory.new_file(self._format(state)) as writer:
+            return self._add(writer, self._writing(writer, tip, state, seconds, self._pace)())
+
+    def _may_start(self, tip: Tip, state: State) -> bool:
+        """Hold the history that the next file needs, and return whether it can be read now."""
+        if self._stop():
+            raise Interrupted
+        self.source.hold(min(it.after for it in (tip, self.unfinished(state), self._beside) if it),
+                         self._key)
+        if not tip.after:
+            # A copy that is being packed may still serve objects whose deletion has been pruned.
+            if state.pruned and self.source.facts.is_packing():
+                self._announce('the full backup starts once the running pack has finished')
+                time.sleep(WAIT)
+                return False
+            self._stored = tip.branch, Oids()
+        return True
+
+    def _writing(self, writer: Writer, tip: Tip, state: State, seconds: float,
+                 pace: Pace) -> Callable[[], Summary | None]:
+        """Return a function that writes the file as `_write_file` does, in any thread."""
+        holes = Holes(state, self._previous(tip), [it.last for it in self._directory.branches])
+        known = Reuse(self._directory, writer, tip.copy)
+        if self.pinning.references:
+            self.pinning.pin(self.source, state)
+
+        def waiting(tid: int) -> None:
+            pace.worked(tid)
+            if self._stop():
+                raise Interrupted
+
+        def write() -> Summary | None:
+            try:
+                with closing(Downloads(writer.contents, self.source.buckets.client, pace.worked,
+                                       waiting, self._failures, self.may_lack_blobs)) as downloads:
+                    return self._write_file(writer, tip, state, time.monotonic() + seconds, holes,
+                                            pace, known, downloads)
+            except Vanished:
+                return None
+            except (BackupError, POSError):
+                if _is_valid(tip, state, self.source.read_state()):
+                    raise
+                return None
+        return write
+
+    def _add(self, writer: Writer, summary: Summary | None) -> bool:
+        """Add the file if it has a summary.  Return whether it completes the backup."""
+        if summary is None:
+            return False
+        self._directory.add(writer, summary)
+        self._announced.clear()
+        self.written += self._directory.size([summary.name]) + writer.contents.written
+        return summary.complete
+
+    def _format(self, state: State) -> int:
+        """Return the format of the next file.  NEO 2.1 refuses a directory that has any file of
+        format 2, so one that it began stays in format 1 while the cluster can be downgraded."""
+        files = self._directory.intact.values()
+        if self.may_keep_format and state.can_downgrade and files and all(
+                file.format == 1 for file in reversed(files)):
+            return 1
+        return FORMAT
+
+    def _has_settings(self, tip: Tip) -> bool:
+        """Return whether the branch has the cluster's settings.  If not, it gets a file without
+        transactions."""
+        branch, = [it for it in self._directory.branches if it.number == tip.branch]
+        saved, now = branch.files[-1].facts or Facts(), self.source.facts.read()
+        return (saved.collects, saved.policies or NO_POLICIES) == (now.collects, now.policies)
+
+    def _write_file(self, writer: Writer, tip: Tip, state: State, deadline: float, holes: Holes,
+                    pace: Pace, known: Reuse, downloads: Downloads) -> Summary | None:
+        """Write transactions, and return their summary.  Return None unless it `_is_valid`.  This
+        may run in another thread, so it must not use the state of the directory."""
+        first, last, count, blobs = 0, tip.after, 0, 0
+        left_out = tip.after < tip.pruned
+        # A branch that forks can get the number of a full backup whose first file was discarded.
+        is_own = self._stored[0] == tip.branch == tip.copy
+        stored = self._stored[1] if is_own and not tip.complete else None
+        for metadata, entries in self.source.stored_transactions(
+                tip.after + 1, state.last + 1, known.digest, known.is_likely):
+            holes.see(metadata)
+            last = metadata.tid
+            if _may_be_left_out(metadata, tip, state, stored):
+                entries, emptied = _peek(entries)
+            else:
+                emptied = False
+            if emptied:
+                left_out = True
+                pace.worked(last)
+            else:
+                entries = (self.pinning.checked(entries) if self.pinning.references
+                           else downloads.including(last, entries))
+                blobs += self._write_entries(writer, last, entries, holes, stored, pace)
+                first, count = first or last, count + 1
+                self.copied += 1
+            if self._stop() or time.monotonic() >= deadline or (
+                    writer.size + writer.contents.added >= FILE_SIZE):
+                break
+        else:
+            if last != state.last:
+                raise BackupError('the cluster is missing its last transaction, %#018x: run'
+                                  ' `neoctl check`' % state.last)
+        try:
+            downloads.finish()
+        except Vanished:
+            self.copied -= count
+            raise
+        facts, after = self.source.facts.read(), self.source.read_state()
+        if not _is_valid(tip, state, after):
+            return None
+        for tid, oid, reference in downloads.lost:
+            self._notify('blob %#x of transaction %#018x is backed up without its file: %s is'
+                         ' missing or corrupt in the bucket' % (oid, tid, reference.key))
+        at_end = last == state.last
+        if left_out:
+            holes.left_out(after)
+        found = holes.end(after, at_end)
+        return Summary(
+            Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
+            state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
+            complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
+            upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
+
+    def _previous(self, tip: Tip) -> StoredMetadata | None:
+        """Return the transaction that the file follows, or a blank one if that was pruned."""
+        if not tip.after:
+            return None
+        return self.source.metadata(tip.after) or StoredMetadata(
+            tip.after, 0, ' ', b'', b'', b'', ())
+
+    def _write_entries(self, writer: Writer, tid: int, entries: Iterator[Entry], holes: Holes,
+                       stored: Oids | None, pace: Pace) -> int:
+        """Write one transaction, and return the number of its blobs."""
+        blobs = 0
+        for entry in entries:
+            writer.add(entry)
+            if entry[0] == REMOVED:
+                holes.removed(entry[1])
+            elif stored is not None and entry[0] >= STORED and entry[1] < CHUNKS:
+                stored.set(entry[1], True)
+            blobs += entry[0] >= STORED_BLOB
+            pace.worked(tid)
+        return blobs
+
+
+def _is_valid(tip: Tip, before: State, after: State) -> bool:
+    """Return whether a file that was read between these states counts.  After a rollback its
+    timeline is unknown, and pruning may have hidden deletions from it."""
+    return after.past == before.past and after.pruned <= max(tip.after, tip.pruned)
+
+
+def _overtaken(branch: Branch, state: State) -> str | None:
+    """Return why the branch cannot be continued, if pruning is the reason."""
+    if branch.origin is None or state.pruned <= max(branch.last, branch.origin.pruned):
+        return None
+    return ('packs have removed transaction metadata up to %s, and branch %d ends before that, so'
+            ' it would miss deletions' % (tid_text(state.pruned), branch.number))
+
+
+def _may_be_left_out(metadata: StoredMetadata, tip: Tip, state: State, stored: Oids | None) -> bool:
+    """Return whether a full backup does without this transaction if it has no record left.  Above
+    `pruned` it is needed if it may have deleted one of the objects that were `stored` before."""
+    tid = metadata.tid
+    return tid < state.last and (tid <= tip.pruned or (
+        stored is not None and state.prunes and tid <= state.packed
+        and not any(oid in stored for oid in metadata.oids)))
+
+
+def _peek(entries: Iterator[Entry]) -> tuple[Iterator[Entry], bool]:
+    """Return the same entries, and whether no record is left among them.  Records come first."""
+    start = list(islice(entries, 2))
+    return chain(start, entries), len(start) < 2 or start[1][0] == REMOVED

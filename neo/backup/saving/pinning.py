@@ -1,0 +1,154 @@
+"""A directory that only references blobs, and its pins (docs/design/backups.md, "Buckets")."""
+import os
+import socket
+import zlib
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import cached_property, partial
+
+from ...client.blobs import record as blob_record
+from ...client.blobs.bucket.names import Reference
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.bucket.tasks import Task
+from ...client.blobs.deletion import pins
+from ...client.exception import BucketUnavailable
+from ...cluster.table.blob_settings import url_of
+from ...disk import fsync_path
+from ...protocol.types import Bucket
+from ..source.source import Source, State
+from ..store.directory import LOCK, Directory
+from ..store.entries import REFERENCED, Entry
+from ..store.errors import BackupError, Damaged
+from ..store.files import Name
+from ..store.tasks import STEP
+from ..verifying.referenced import PIN, buckets_of, pin_names, references
+
+CHOICE = 'reference-blobs'      # an empty file: new files only reference the blobs in a bucket
+
+
+class Pinning:
+    """Keeps the pins of a directory that is locked for writing.  The name of a pin depends on the
+    path and on an inode, so that a copy of the directory does not confirm a round for the original,
+    also if it has the same path on another host.
+
+    `was_unpinned` is set once a pin was found missing although files need it."""
+
+    def __init__(self, directory: Directory, notify: Callable[[str], None]) -> None:
+        self._directory, self._notify = directory, notify
+        self._holder = 'backup %s on %s' % (os.path.realpath(directory.path), socket.gethostname())
+        self._pinned: set[Bucket] = set()
+        self._needs: dict[Name, set[bytes]] = {}        # the buckets that each file refers to
+        self.references = os.path.exists(self._path(CHOICE))
+        self.was_unpinned = False
+
+    @cached_property
+    def _name(self) -> str:
+        inode = os.stat(self._path(LOCK)).st_ino
+        return 'backup-%08x' % zlib.crc32(b'%d' % inode, self._directory.key_of_hold)
+
+    def choose(self, references: bool) -> None:
+        """Record whether this and later runs only reference."""
+        if references != self.references:
+            self._set(CHOICE, references)
+            self.references = references
+            self._notify('blobs in a bucket are %s from now on' % (
+                'only referenced' if references else 'included'))
+
+    def _path(self, name: str) -> str:
+        return os.path.join(self._directory.path, name)
+
+    def _set(self, name: str, exists: bool) -> None:
+        if exists != os.path.exists(self._path(name)):
+            if exists:
+                open(self._path(name), 'ab').close()
+            else:
+                os.remove(self._path(name))
+            fsync_path(self._directory.path)
+
+    # -- before references are read ---------------------------------------------------------------
+    def pin(self, source: Source, state: State) -> None:
+        """Pin the buckets of the cluster, unless that was done."""
+        for bucket in state.buckets:
+            if bucket not in self._pinned:
+                self._pin(source.buckets.client_of(bucket), list(self._directory.intact))
+
+    def _pin(self, client: BucketClient, files: list[Name]) -> None:
+        self._set(self._name + PIN, True)
+        if pins.read(client, self._name) is None:
+            is_needed = True
+            with suppress(Damaged):
+                is_needed = client.bucket.id in self._referenced_buckets(files)
+            pins.create(client, self._name, self._holder)
+            if is_needed:
+                self._report_new(client)
+        self._pinned.add(client.bucket)
+
+    def _report_new(self, client: BucketClient) -> None:
+        url, path = url_of(client.bucket), self._directory.path
+        others = [name for name in pin_names(self._directory)
+                  if name != self._name and pins.read(client, name)]
+        if others:
+            self._notify('%s was moved or copied, and has the new pin %s in %s. If it was moved,'
+                         ' run `neoctl blobs unpin %s`' % (path, self._name, url, others[0]))
+        else:
+            self.was_unpinned = True
+            self._notify('the pin of %s in %s was removed, so blobs that it references may have'
+                         ' been deleted. It is pinned again: run --check' % (path, url))
+
+    def checked(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        """Yield the entries, provided that their references are pinned."""
+        pinned = {bucket.id for bucket in self._pinned.copy()}
+        for entry in entries:
+            if entry[0] == REFERENCED:
+                id = blob_record.parse(entry[4]).reference.bucket
+                if id not in pinned:    # a standby may receive the record first
+                    raise BucketUnavailable('the cluster does not know the location of bucket %s'
+                                            % id.hex())
+            yield entry
+
+    def _referenced_buckets(self, files: list[Name]) -> set[bytes]:
+        self._needs = {name: self._needs[name] if name in self._needs else {
+            it.bucket for it in self._references([name])} for name in files}
+        return set().union(*self._needs.values())
+
+    def _references(self, files: list[Name]) -> Iterator[Reference]:
+        return (blob.reference for blob in references(self._directory, files) if blob.reference)
+
+    # -- the chore --------------------------------------------------------------------------------
+    def maintain(self, source: Source, state: State) -> Iterator[None]:
+        """Confirm the rounds that are due, and remove the pins once nothing needs them.  No other
+        chore may be running.  Raises an error of the bucket, or BackupError."""
+        directory, current = self._directory, self._directory.current
+        if current is not None and pin_names(directory):
+            buckets = {**buckets_of(directory), **{it.id: it for it in state.buckets}}
+            is_whole = not (directory.damaged or any(it.problem for it in directory.branches))
+            task = Task(partial(        # nobody waits for it at the exit
+                self._maintain, [source.buckets.client_of(it) for it in buckets.values()],
+                {it.id for it in state.buckets}, list(directory.intact),
+                min(current.last, state.last), is_whole))
+            while not task.done.wait(STEP):
+                yield
+            task.result()
+
+    def _maintain(self, clients: list[BucketClient], in_use: set[bytes], files: list[Name],
+                  last: int, is_whole: bool) -> None:
+        """The cluster has forgotten the buckets that are not `in_use`, so they may no longer exist.
+        Files that are added meanwhile follow `last`, and name nothing that is condemned."""
+        needed = {it.bucket.id for it in clients}
+        if is_whole and not (self.references and needed == in_use):
+            needed = self._referenced_buckets(files) | (in_use if self.references else set())
+        for client in clients:
+            if client.bucket.id not in needed:
+                if client.bucket.id in in_use:
+                    pins.remove(client, self._name)
+                continue
+            self._pin(client, files)
+            if round := pins.due(client, self._name, last):
+                if not is_whole:
+                    raise BackupError('a file is damaged or missing, and may reference any blob')
+                pins.confirm(client, self._name, self._holder, round, self._references(files))
+        if not (needed or self.references):
+            for name in pin_names(self._directory):
+                self._set(name + PIN, False)
+            self._notify('%s no longer references any blob: its pin was removed'
+                         % self._directory.path)

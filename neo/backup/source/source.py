@@ -1,0 +1,265 @@
+"""Reading a cluster as entries, in bounded memory, while it serves and packs."""
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from functools import partial
+from typing import Any, NamedTuple
+
+from ZODB.utils import p64
+
+from ...client.blobs import record as blob_record
+from ...client.copying.facts import ClusterFacts
+from ...client.core.client import Client
+from ...client.core.primary_requests import Question
+from ...client.core.reads.digests import RecordsWithChunks
+from ...client.core.reads.scans import RowsRead
+from ...client.encoding.records import verify
+from ...client.exception import BrokenData, NoObject, NoRevision
+from ...client.packing.deletions import is_of_pack
+from ...client.reading.all_copies import HistoryReader, by_storage, is_dangling
+from ...client.reading.iteration import chunks
+from ...client.Storage import Storage
+from ...cluster.formatting import printable
+from ...cluster.ids import without_chunks
+from ...cluster.table.downgrade import outgrows_neo_2_1
+from ...cluster.table.facts import Facts
+from ...cluster.table.timelines import since
+from ...protocol.checksum import checksum
+from ...protocol.limits import MAX_NAME, MiB
+from ...protocol.packets import Load, ObjectHistory, ReportBackupCheck
+from ...protocol.types import (CHUNKS, REMOVED_BY_PACK, Bucket, Cut, Encoding, HoldKind,
+                               StoredMetadata, StoredRecord)
+from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORED_BLOB, Entry,
+                             logical)
+from .chunks import ChunkReader
+
+# Called with a blob's record and size.  Returns its digest if its bytes need not be read.
+Known = Callable[[StoredRecord, int], bytes | None]
+
+
+class State(NamedTuple):
+    """The state of a cluster at `time`, or slightly later."""
+    time: float
+    cluster_id: bytes
+    history: bytes
+    past: Any                   # the client's timeline: reads from another one do not count
+    last: int
+    cuts: tuple[Cut, ...]
+    packed: int                 # no record above it was removed
+    collected: int              # objects are missing that were deleted as garbage up to there
+    pruned: int = 0             # emptied transactions up to there may be absent
+    prunes: bool = False        # the setting `pack-metadata`
+    can_downgrade: bool = False
+    buckets: tuple[Bucket, ...] = ()
+
+    @property
+    def whole_from(self) -> int:
+        """The first point in time from which packs have removed nothing."""
+        return Facts(self.packed, self.collected).up_to(self.last).whole_from
+
+    def lacks_deletions(self, history: bytes) -> bool:
+        """Return whether a truncation since that history may have removed a pack's deletions.  The
+        garbage stays away then, and no transaction says so."""
+        return any((cut.packed or not cut.term) and cut.tid < self.collected
+                   for cut in since(self.cuts, history))
+
+
+class Source:
+    """`storage` is a client of the cluster `name`, best without a cache."""
+
+    def __init__(self, name: str, storage: Storage) -> None:
+        self.name, self.storage = name, storage
+        self._access, self._history = storage._access, storage._history
+        self.facts, self.buckets = ClusterFacts(storage), storage._blobs.buckets
+        self._held: tuple[int, int] | None = None
+
+    def count_commits(self) -> int:
+        """Return how many transactions the cluster has committed since this client connected."""
+        self._access.run(Client.sync)
+        return self._access.core.commits_heard
+
+    @property
+    def masters(self) -> tuple[tuple[str, int], ...]:
+        """The addresses of the masters that the client knows, also once it is closed."""
+        return tuple(self._access.core.seek.masters)
+
+    def read_state(self) -> State:
+        """Return the current state.  The primary sends a table before it answers a later sync, so
+        the state includes every pack that has removed anything."""
+        while True:
+            now, past = time.time(), self._access.ready().core.past
+            last = self._access.run(Client.sync)
+            state: State = self._access.call(_state, now, last)
+            if state.past == past:
+                return state
+
+    def hold(self, tid: int, key: int = 0) -> None:
+        """Keep automatic packs from passing `tid` while this client is connected.  With the `key`
+        of a directory, the backups that it reports keep holding after others have been made."""
+        if (tid, key) != self._held:
+            self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key)
+            self._held = tid, key
+
+    def report_check(self, directory: str, passed: bool) -> None:
+        """Report the result of a check.  A primary older than NEO 2.3 raises RequestRefused."""
+        request = ReportBackupCheck(printable(directory)[-MAX_NAME:], passed)
+        self._access.run(lambda core: core.attempt(Question(request)))
+
+    def metadata(self, tid: int) -> StoredMetadata | None:
+        """Return the metadata of a transaction, or None: see `State.pruned`."""
+        return self._access.run(Client.transaction_info, tid)
+
+    def transactions(self, start: int, stop: int) -> Iterator[
+            tuple[StoredMetadata, Iterator[Entry]]]:
+        """Yield the transactions with start <= tid < stop, with their logical entries.  Consume
+        the entries of each one before asking for the next."""
+        for metadata, entries in self.stored_transactions(start, stop):
+            yield metadata, logical(entries, partial(self._read_object, metadata.tid))
+
+    def _read_object(self, tid: int, entry: Entry) -> Iterator[bytes]:
+        return self.read_blob(entry[1], tid)
+
+    def read_blob(self, oid: int, tid: int) -> Iterator[bytes]:
+        """Yield the bytes of one revision as an application reads them, through a cache file."""
+        with self.storage.openCommittedBlobFile(p64(oid), p64(tid)) as file:
+            while data := file.read(MiB):
+                yield data
+
+    def stored_transactions(self, start: int, stop: int, known: Known | None = None,
+                            is_likely_known: Callable[[StoredRecord], bool] | None = None
+                            ) -> Iterator[tuple[StoredMetadata, Iterator[Entry]]]:
+        """Yield the same with stored entries.  Blobs in a bucket are REFERENCED.  Others are read
+        ahead of time, unless they may be `known`; `is_likely_known` can narrow that down."""
+        history, is_likely_known = self._history, is_likely_known or (lambda _: known is not None)
+        described = history.stored_metadata(start, stop)
+        with closing(ChunkReader(self.storage, is_likely_known)) as chunks:
+            reader = HistoryReader(self.name, history.table(), history.stored_records, start, stop,
+                                   chunks.preview)
+            for metadata in reader.transactions(described):
+                yield metadata, self._entries(metadata, reader.records_of(metadata), known, chunks)
+            reader.check_end()
+
+    def _entries(self, metadata: StoredMetadata, records: Iterator[StoredRecord],
+                 known: Known | None, chunks: ChunkReader) -> Iterator[Entry]:
+        tid = metadata.tid
+        yield METADATA, *metadata
+        missing, collects = set(without_chunks(metadata.oids)), False
+        for record in records:
+            oid, _, encoding, expected, stored, data_tid = record
+            collects = collects or encoding == Encoding.COLLECTED
+            if oid >= CHUNKS:           # the deletion of a part of a blob
+                yield STORED, oid, encoding, expected, None, None
+                continue
+            if stored is None and encoding == REMOVED_BY_PACK:
+                continue
+            if is_dangling(record):
+                packed = self.read_state().packed     # a pack may have removed a deletion there
+                if (data_tid or 0) > packed:
+                    raise BrokenData('the data of object %#x of transaction %#018x is missing: run'
+                                     ' `neoctl check`' % (oid, tid))
+                if tid <= packed:
+                    continue
+            missing.discard(oid)
+            if stored is None:
+                yield STORED, oid, encoding, expected, None, None
+                continue
+            verify(oid, tid, expected, stored)
+            if encoding != Encoding.BLOB:
+                yield STORED, oid, encoding, expected, stored, data_tid
+                continue
+            blob = blob_record.parse(stored)
+            fields = oid, encoding, expected, stored, data_tid, blob.size
+            if blob.reference is not None:
+                yield REFERENCED, *fields, blob.reference.digest
+                continue
+            digest = known(record, blob.size) if known else None
+            yield STORED_BLOB, *fields, digest
+            if digest is None:
+                yield from self._chunks(oid, tid, blob, chunks)
+        if is_of_pack(metadata) and not collects:
+            yield from self._returned_chunks(tid)
+        for oid in sorted(missing):
+            yield REMOVED, oid
+
+    def _returned_chunks(self, tid: int) -> Iterator[Entry]:
+        """Yield the chunks that a pack has brought back, after it had deleted them.  No metadata
+        lists them, so only the other copies can show that one has lost a chunk."""
+        readable, found = self._history.table().readable, set[int]()
+        corrupt: dict[int, tuple[bytes, bytes]] = {}
+        for storage, own in by_storage(readable, range(len(readable))).items():
+            for page in chunks(self._access, partial(_with_chunks, storage, tid + 1), [own],
+                               (tid, None)):
+                for oid, _, encoding, expected, data, _ in page:
+                    if oid < CHUNKS or data is None or oid in found:
+                        continue
+                    if checksum(data) == expected:
+                        found.add(oid)
+                        corrupt.pop(oid, None)
+                        yield STORED, oid, encoding, expected, data, None
+                    else:
+                        corrupt[oid] = expected, data
+        for oid, (expected, data) in corrupt.items():
+            verify(oid, tid, expected, data)
+
+    def _chunks(self, oid: int, tid: int, blob: Any, chunks: ChunkReader) -> Iterator[Entry]:
+        size = 0
+        try:
+            for chunk in self._read_chunks(list(blob_record.oids_of(blob)), tid, chunks):
+                size += len(chunk)
+                yield CHUNK, chunk
+            if size != blob.size:
+                raise BrokenData('it has %d bytes instead of %d' % (size, blob.size))
+        except BrokenData as error:
+            if not self._is_packed(oid, tid):
+                raise BrokenData('blob %#x of transaction %#018x: %s' % (oid, tid, error))
+            yield REMOVED, oid
+
+    def _read_chunks(self, oids: list[int], tid: int, chunks: ChunkReader) -> Iterator[bytes]:
+        """Yield the data of these chunks; one that a copy has lost comes from another copy."""
+        done = 0
+        while done < len(oids):
+            try:
+                for chunk in chunks.read(oids[done:], tid):
+                    done += 1
+                    yield chunk
+            except BrokenData:
+                for _, _, _, _, expected, chunk, *_ in self._ask_each_copy(
+                        Load(oids[done], tid + 1)):
+                    if checksum(chunk) == expected:
+                        break
+                else:
+                    raise
+                done += 1
+                yield chunk
+
+    def _ask_each_copy(self, packet: Any) -> Iterator[Any]:
+        """Yield the answers of the copies that have the object of this request."""
+        table = self._history.table()
+        partition = table.placement.of_oid(packet.oid)
+        for storage in table.readable[partition]:
+            with suppress(NoObject, NoRevision):
+                yield self._access.run(_ask, packet, partition, storage)
+
+    def _is_packed(self, oid: int, tid: int) -> bool:
+        """Return whether a pack has removed that revision, or is about to."""
+        state = self.read_state()
+        if tid > state.packed:
+            return False
+        answers = self._ask_each_copy(ObjectHistory(oid, state.whole_from + 1, 1))
+        return tid != max([it.tid for _, revisions in answers for it in revisions], default=0)
+
+
+def _ask(core: Client, packet: Any, partition: int, storage: str) -> Any:
+    return core.attempt(RowsRead(packet, (partition,), storage))
+
+
+def _with_chunks(storage: str | None, stop: int, core: Client, partitions: tuple[int, ...],
+                 position: tuple[int, int | None]) -> Any:
+    return core.attempt(RecordsWithChunks(partitions, position, stop, storage))
+
+
+def _state(core: Client, now: float, last: int) -> State:
+    table = core.table
+    return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
+                 table.packed, table.last_pack.collected, table.pruned, table.policies.prunes,
+                 not outgrows_neo_2_1(table), tuple(table.policies.blobs.buckets))

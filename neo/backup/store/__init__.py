@@ -1,0 +1,1 @@
+"""The backup directory and its file format."""

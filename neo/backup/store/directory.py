@@ -1,0 +1,355 @@
+"""A backup directory: its files, and the locks for reading, adding and removing them."""
+import fcntl
+import os
+import zlib
+from bisect import bisect_left
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+
+from ...disk import fsync_path, make_directories
+from ...protocol.limits import MiB
+from .branches import Branch, branches_of
+from .contents import UNFINISHED, Contents
+from .entries import STARTS, Entry, logical, stored
+from .errors import BackupError, Damaged
+from .files import (DISCARDED, FORMAT, Extent, IndexedBlob, Name, Summary, Writer, read_entries,
+                    read_frames, read_index, read_summary)
+
+LOCK = 'lock'                   # a file; it contains a random token
+UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names
+STEP_BYTES, STEP_FILES = 256 * MiB, 1000        # that are removed at once by a chore
+
+
+class Directory:
+    """`intact` maps files to their summaries, and `damaged` maps the others to their errors, as far
+    as they were read.  Use it within `reading` or `writing`.
+
+    A writer ignores the small files that an intact merged file replaces: they can be the great
+    majority.  `covered` has their names, by merged file."""
+
+    def __init__(self, path: str, key: bytes | None = None) -> None:
+        self.path, self.key = path, key
+        self.contents = Contents(path, key)
+        self.intact: dict[Name, Summary] = {}
+        self.damaged: dict[Name, str] = {}
+        self.extents: set[Extent] = set()
+        self.covered: dict[Name, list[str]] = {}
+        self.unswept = 0                # the removals since the last sweep: see sweep.py
+        self.key_of_hold = 0            # by which the cluster knows it; set by `writing`
+        self._stamps: dict[Name, tuple[int, int] | None] = {}   # size and mtime at load
+        self._is_writer = False
+        self._harmed: set[int] = set()  # branches in which a writer reads all summaries too
+        self._branches: list[Branch] | None = None
+
+    # -- locks --------------------------------------------------------------------------------
+    @contextmanager
+    def reading(self) -> Iterator['Directory']:
+        """Lock the directory for reading: files may be added meanwhile, but not removed."""
+        with _locked(self.path, os.O_RDONLY | os.O_DIRECTORY, fcntl.LOCK_SH):
+            self.refresh()
+            if not self.branches:
+                raise BackupError('there is no backup in %s' % self.path)
+            yield self
+
+    @contextmanager
+    def writing(self) -> Iterator['Directory']:
+        """Create the directory if necessary, and lock it for writing.  After a failure, the new
+        directories are removed again if nothing was written."""
+        path = Path(self.path).absolute()
+        new = [it for it in (path, *path.parents) if not os.path.lexists(it)]
+        make_directories(self.path)
+        with self.alone() as lock:
+            self.key_of_hold = _key_of_hold(lock, self.path)
+            for name in os.listdir(self.path):
+                if name == UNSWEPT:
+                    self.unswept = 1
+                elif name.startswith(UNFINISHED):
+                    os.remove(os.path.join(self.path, name))
+            fsync_path(self.path)      # a killed writer may have left a name that is not durable
+            self._is_writer = True
+            self.refresh()
+            self.contents.recover()
+            try:
+                yield self
+            except BaseException:
+                with suppress(OSError):
+                    if new and os.listdir(path) == [LOCK]:
+                        os.remove(path / LOCK)
+                        for directory in new:
+                            directory.rmdir()
+                raise
+
+    @contextmanager
+    def alone(self) -> Iterator[int]:
+        """Prevent other processes from adding files, and yield the descriptor of the lock."""
+        with ExitStack() as stack:
+            try:
+                lock = stack.enter_context(_locked(
+                    os.path.join(self.path, LOCK), os.O_RDWR | os.O_CREAT,
+                    fcntl.LOCK_EX | fcntl.LOCK_NB))
+            except BlockingIOError:
+                raise BackupError('another neobackup is using %s: stop it, or let it finish'
+                                  % self.path)
+            yield lock
+
+    # -- contents -----------------------------------------------------------------------------
+    def refresh(self) -> None:
+        listing = sorted(os.listdir(self.path))
+        extents = set(filter(None, map(Extent.parse, listing[:bisect_left(listing, '0001')])))
+        if extents != self.extents:
+            self.extents, self._branches = extents, None
+        self.covered = {}
+        # A reader lists again, because the writer adds an extent after the files that it counts.
+        names = set(self._uncovered(listing) if self._is_writer else
+                    filter(None, map(Name.parse, os.listdir(self.path))))
+        for name in self._stamps.keys() - names:
+            self.forget(name)
+        for name in sorted(names - self.covered.keys()):
+            self._update(name)
+        if len({file.cluster_id for file in self.intact.values()}) > 1:
+            raise BackupError('%s holds files of several clusters: use one directory for each'
+                              % self.path)
+        harmed = {name.branch for name, within in self.covered.items() if within} & {
+            branch.number for branch in self.branches if branch.problem}
+        if harmed:
+            self._harmed |= harmed
+            self.refresh()
+
+    def _uncovered(self, listing: list[str]) -> Iterator[Name]:
+        """Yield the names in a sorted listing, and skip those that go into `covered`."""
+        at = 0
+        while at < len(listing):
+            text, start, at = listing[at], at, at + 1
+            name = Name.parse(text)
+            if name is None:
+                continue
+            prefix = '%04d-%04d-' % name[:2]
+            place = bisect_left(listing, '%s%016x.' % (prefix, name.after), start) - 1
+            longest = name if place <= start else Name.parse(listing[place])
+            if longest and not longest.rewrite and name.branch not in self._harmed:
+                stop = bisect_left(listing, '%s%016x' % (prefix, longest.last), start)
+                within = listing[start:place] + listing[place + 1:stop]
+                if within and '.r' not in ''.join(within):
+                    self._update(longest)
+                    if longest in self.intact and self.intact[longest].level:
+                        name, at, self.covered[longest] = longest, stop, within
+            yield name
+
+    def covered_by(self, merged: Name) -> list[Name]:
+        return list(filter(None, map(Name.parse, self.covered.get(merged, ()))))
+
+    def _update(self, name: Name) -> None:
+        if name not in self._stamps or self._stamps[name] != self._stamp(name):
+            self._load(name)
+
+    def _load(self, name: Name) -> None:
+        self.forget(name)
+        self._stamps[name] = self._stamp(name)
+        try:
+            self.intact[name] = read_summary(self.path, name, self.key)
+        except Damaged as error:
+            self.damaged[name] = str(error)
+
+    def _stamp(self, name: Name) -> tuple[int, int] | None:
+        try:
+            found = self.stat(name)
+        except OSError:
+            return None
+        return found.st_size, found.st_mtime_ns
+
+    def forget(self, name: Name) -> None:
+        """Act as if the file did not exist, until the next `refresh`."""
+        self._stamps.pop(name, None)
+        self.intact.pop(name, None)
+        self.damaged.pop(name, None)
+        self._branches = None
+
+    @property
+    def branches(self) -> list[Branch]:
+        """All branches, oldest first."""
+        if self._branches is None:
+            self._branches = branches_of([*self.intact, *self.damaged], self.extents, self.intact)
+        return self._branches
+
+    @property
+    def current(self) -> Branch | None:
+        """The newest branch in which a backup was completed."""
+        return next((branch for branch in reversed(self.branches) if branch.complete), None)
+
+    @property
+    def any_file(self) -> Summary | None:
+        """The summary of any file, which identifies the cluster."""
+        return next(iter(self.intact.values()), None)
+
+    def stat(self, name: Name | Extent) -> os.stat_result:
+        return os.stat(os.path.join(self.path, str(name)))
+
+    def size(self, names: Iterable[Name]) -> int:
+        return sum((self._stamps.get(name) or self._stamp(name) or (0,))[0] for name in names)
+
+    def frames(self, name: Name) -> Iterator[bytes]:
+        """Yield the frames of a file.  On Damaged, stop using that file."""
+        with self._watched(name):
+            yield from read_frames(self.path, name, self.key)
+
+    def file_entries(self, name: Name) -> Iterator[Entry]:
+        """Yield the entries as the file has them.  On Damaged, stop using that file."""
+        with self._watched(name):
+            yield from read_entries(self.path, name, self.key)
+
+    @contextmanager
+    def _watched(self, name: Name) -> Iterator[None]:
+        try:
+            yield
+        except Damaged as error:
+            self.set_damaged(name, str(error))
+            self._stamps.setdefault(name, None)
+            if name in self.covered:
+                self.refresh()
+            raise
+
+    def blobs(self, name: Name) -> Iterator[IndexedBlob]:
+        """Yield the blobs of a file that have a content file or a reference.  Raises Damaged."""
+        return read_index(self.path, name, self.key)
+
+    def set_damaged(self, name: Name, error: str) -> None:
+        """Stop using a file, until it changes."""
+        self.intact.pop(name, None)
+        self.damaged[name], self._branches = error, None
+
+    def entries(self, chain: Iterable[tuple[Summary, int]], point: int,
+                with_contents: bool = True) -> Iterator[Entry]:
+        """Yield the logical entries of a branch's chain up to a point in time.  Unless
+        `with_contents`, blobs may lack their bytes.  Raises Damaged."""
+        return logical(self._entries(chain, point),
+                       self.contents.read_blob if with_contents else lambda _: ())
+
+    def stored_entries(self, chain: Iterable[tuple[Summary, int]], point: int) -> Iterator[Entry]:
+        """Yield the same as stored entries.  This reads no content file."""
+        return stored(self._entries(chain, point))
+
+    def _entries(self, chain: Iterable[tuple[Summary, int]], point: int) -> Iterator[Entry]:
+        for file, last in chain:
+            if file.name.after >= point:
+                return
+            last = min(last, point)
+            for entry in read_entries(self.path, file.name, self.key):
+                if entry[0] in STARTS and entry[1] > last:
+                    break
+                yield entry
+
+    # -- changes ------------------------------------------------------------------------------
+    def new_file(self, format: int = FORMAT) -> closing[Writer]:
+        return closing(Writer(self.contents, format))
+
+    def add(self, writer: Writer, summary: Summary) -> None:
+        writer.finish(summary)
+        self._load(summary.name)
+        if summary.name in self.damaged:
+            raise Damaged('a file just written to %s cannot be read back: %s' % (
+                self.path, self.damaged[summary.name]))
+
+    def record_extent(self) -> None:
+        current = self.current
+        if current is not None and not current.problem:
+            self._add_extent(Extent(current.copy, current.number, current.last))
+
+    def _add_extent(self, extent: Extent) -> None:
+        if extent not in self.extents:
+            open(os.path.join(self.path, str(extent)), 'ab').close()
+            fsync_path(self.path)
+            self.extents.add(extent)
+
+    def next_number(self) -> int:
+        """Return a number that no branch has had, not even a discarded one."""
+        return max([0, *[it.number for it in self.branches],
+                    *[it.branch for it in self.extents]]) + 1
+
+    def remove_extents(self, extents: Iterable[Extent]) -> None:
+        for extent in list(extents):
+            with suppress(FileNotFoundError):
+                os.remove(os.path.join(self.path, str(extent)))
+            self.extents.discard(extent)
+            self._branches = None
+
+    @contextmanager
+    def without_readers(self) -> Iterator[None]:
+        """Keep readers out.  Raises BlockingIOError if there is one."""
+        with _locked(self.path, os.O_RDONLY, fcntl.LOCK_EX | fcntl.LOCK_NB):
+            yield
+
+    def swept(self, removals: int) -> None:
+        """Note that a sweep has ended, which began when `unswept` had this value."""
+        if removals == self.unswept:
+            self.unswept = 0
+            with suppress(FileNotFoundError):
+                os.remove(os.path.join(self.path, UNSWEPT))
+
+    def remove_in_steps(self, names: Iterable[Name],
+                        frees_contents: bool = True) -> Generator[None, None, bool]:
+        """Remove files that newer ones replace, as a chore.  Return False if a reader has
+        interrupted that; it leaves what a crash in `remove` would."""
+        left = sorted(names)
+        gone = self._branches_within(set(left))
+        try:
+            with self.without_readers():
+                self.remove_extents([extent for extent in self.extents if extent.branch in gone])
+        except BlockingIOError:
+            return False
+        while left:
+            step, size = list[Name](), 0
+            while left and size < STEP_BYTES and len(step) < STEP_FILES:
+                step.append(left.pop())
+                size += self.size(step[-1:])
+            if not self.remove(step, frees_contents):
+                return False
+            yield
+        return True
+
+    def _branches_within(self, names: set[Name]) -> set[int]:
+        return {branch.number for branch in self.branches
+                if branch.names and names.issuperset(branch.names)}
+
+    def remove(self, names: Iterable[Name], frees_contents: bool = True) -> bool:
+        """Remove files, or return False if a reader is active.  The newest go first, so that a
+        crash leaves the beginning of a branch."""
+        names = {it for name in names for it in (name, *self.covered_by(name))}
+        gone = self._branches_within(names)
+        newest = max([it.number for it in self.branches if it.number not in gone], default=0)
+        # A mirror of the directory may keep these, and must not take them for the latest backup.
+        discarded = [Extent(DISCARDED, it.number, max(name.last for name in it.names))
+                     for it in self.branches if it.number > newest]
+        with suppress(BlockingIOError), self.without_readers():
+            if frees_contents:
+                self.unswept += 1
+                with suppress(OSError):         # a full disk must not keep us from making room
+                    open(os.path.join(self.path, UNSWEPT), 'ab').close()
+            self.remove_extents([extent for extent in self.extents if extent.branch in gone])
+            for name in sorted(names, reverse=True):
+                with suppress(FileNotFoundError):
+                    os.remove(os.path.join(self.path, str(name)))
+                self.forget(name)
+                self.covered.pop(name, None)
+            for extent in discarded:
+                self._add_extent(extent)
+            return True
+        return False
+
+
+def _key_of_hold(lock: int, path: str) -> int:
+    """Return a number that differs from that of a copy, and of the same path on another host."""
+    with suppress(OSError):             # a full disk must not keep the chores from making room
+        if not os.pread(lock, 1, 0):
+            os.pwrite(lock, os.urandom(8).hex().encode(), 0)
+    return zlib.crc32(os.pread(lock, 16, 0) + os.fsencode(os.path.realpath(path))) or 1
+
+
+@contextmanager
+def _locked(path: str, flags: int, how: int) -> Iterator[int]:
+    file = os.open(path, flags, 0o666)
+    try:
+        fcntl.flock(file, how)
+        yield file
+    finally:
+        os.close(file)

@@ -1,0 +1,455 @@
+"""One file of a backup: a header, frames and a summary (docs/design/backups.md, "The format")."""
+import errno
+import os
+import re
+import struct
+import zlib
+from collections import deque
+from collections.abc import Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager, suppress
+from typing import Any, BinaryIO, NamedTuple
+
+import msgpack
+
+from ...client.blobs import record as blob_record
+from ...client.blobs.bucket.names import Reference
+from ...cluster.table.facts import Facts
+from ...disk import fsync_path
+from ...protocol.checksum import checksum
+from ...protocol.limits import MiB
+from ...protocol.types import Encoding, Policies
+from .contents import UNFINISHED, Additions, Contents, NewContent
+from .entries import CHUNK, LOST, REMOVED, STARTS, STORED_BLOB, Entry, logical
+from .errors import BackupError, Damaged
+from .seals import TAG, Seal, seal_of
+from .syncing import start_writeback
+from .workers import Workers
+
+MAGIC = b'NEO backup\n'
+FORMAT = 2                      # the latest
+HEADER = struct.Struct('>11sB?32s16s')  # magic, version, encrypted, salt, key check; a checksum
+START = HEADER.size + TAG               # where frames begin
+LENGTH = struct.Struct('>I')
+FRAME = MiB                     # bytes of entries in a frame
+SUMMARY = (1 << 64) - 1         # the frame number of the summary
+PLAIN, ZLIB, INDEX = b'\0', b'\1', b'\2'        # the first byte of a frame
+CHECKPOINT = 32 * MiB           # bytes of blobs in one transaction, after which they are saved
+INDEXED = 4096                  # blobs in an INDEX frame
+NAME = re.compile(r'(\d{4,})-(\d{4,})-([0-9a-f]{16})-([0-9a-f]{16})(?:\.r([1-9]\d*))?\.neobackup')
+DISCARDED = 0                   # replaces the number of a full backup: see Extent
+EXTENT = re.compile(r'0000-(\d{4,})-(\d{4,})-([0-9a-f]{16})\.extent')
+
+
+class Name(NamedTuple):
+    """The file has the transactions above `after`, up to `last`."""
+    copy: int                   # the first branch of its full backup
+    branch: int
+    after: int
+    last: int
+    rewrite: int = 0            # above 0, it replaces files with a lower number: consolidation.py
+
+    def __str__(self) -> str:
+        return '%04d-%04d-%016x-%016x%s.neobackup' % (
+            *self[:4], '.r%d' % self.rewrite if self.rewrite else '')
+
+    @classmethod
+    def parse(cls, text: str) -> 'Name | None':
+        found = NAME.fullmatch(text)
+        return found and cls(int(found[1]), int(found[2]), int(found[3], 16), int(found[4], 16),
+                             int(found[5] or 0))
+
+
+class Extent(NamedTuple):
+    """The name of an empty file: this branch has reached `last`.  It sorts before all other files,
+    so a copy of the directory that was cut short has it.  With the copy DISCARDED, the branch was
+    removed at that point."""
+    copy: int
+    branch: int
+    last: int
+
+    def __str__(self) -> str:
+        return '0000-%04d-%04d-%016x.extent' % self
+
+    @classmethod
+    def parse(cls, text: str) -> 'Extent | None':
+        found = EXTENT.fullmatch(text)
+        return found and cls(int(found[1]), int(found[2]), int(found[3], 16))
+
+
+class Hole(NamedTuple):
+    """The points in time with start <= tid < stop cannot be restored."""
+    start: int
+    stop: int
+    packed: bool                # otherwise a truncation caused the hole
+
+
+class Omitted(NamedTuple):
+    """What a rewritten file lacks, compared with the files that were read from the cluster."""
+    records: tuple[tuple[int, int], ...] = ()   # each survey that has omitted any, and how many
+    survey: int = 0             # the number of the survey by which it was written
+    before: int = 0             # earlier surveys must have omitted so many from earlier files
+    done: int = 0               # it has ended the consolidation up to this tid
+
+
+class Summary(NamedTuple):
+    name: Name
+    cluster: str
+    cluster_id: bytes
+    history: bytes
+    parent: int                 # the branch that covers everything up to `fork`; 0: none
+    fork: int
+    first: int                  # tid of its first transaction; 0: it has none
+    transactions: int
+    blobs: int
+    holes: tuple[Hole, ...]
+    packed: int                 # up to where the cluster was packed
+    complete: bool              # `last` was the last transaction at `time`, and can be restored
+    upto: int                   # `last`; NEO 2.1 took a later time from its own clock
+    began: float                # `time` of the first file that was merged into it
+    time: float
+    level: int                  # how often it was merged
+    facts: Facts | None = None  # of the cluster after the file was read; NEO 2.1 recorded none
+    pruned: int = 0             # how far the cluster was pruned when this branch began
+    omitted: Omitted = Omitted()
+    format: int = FORMAT        # from the header: `Writer.finish` ignores it
+
+
+class IndexedBlob(NamedTuple):
+    """A blob in the index of a file."""
+    tid: int
+    oid: int
+    checksum: bytes             # of its record
+    size: int
+    digest: bytes
+    included: bool              # it has a content file; otherwise it is only referenced
+    reference: Reference | None     # its object, if the cluster has it in a bucket
+    lost: bool = False          # that object could not be included
+
+
+class Writer:
+    """A new file in the directory of these `contents`.  `close` removes it unless it was finished.
+    Other threads compress and seal its frames, and write the contents of its blobs.
+
+    `size` counts the bytes written so far, without contents."""
+
+    def __init__(self, contents: Contents, format: int = FORMAT) -> None:
+        salt, key = os.urandom(32), contents.key
+        self.format, self._contents = format, contents
+        self._directory, self._seal = contents.directory, seal_of(salt, key, format)
+        self._path = os.path.join(self._directory, UNFINISHED + salt[:8].hex())
+        self._file = open(self._path, 'xb')
+        header = HEADER.pack(MAGIC, format, key is not None, salt, self._seal.key_check)
+        self._file.write(header + checksum(header))
+        self.size = START
+        self._pack = msgpack.Packer().pack
+        self._workers = Workers()
+        self.contents = Additions(contents, self._workers)
+        self._tid = 0
+        self._blob: tuple[Entry, NewContent] | None = None      # its chunks are arriving
+        # An entry waits for the digest of its blob, and the packed entries after it wait too.
+        self._delayed: deque[tuple[int, Entry, Future[tuple[int, bytes]], bytearray]] = deque()
+        self._waiting = self._end = bytearray()     # for the next frame; where entries are added
+        self._frames = 0
+        self._sealing: deque[tuple[int, bool, Future[bytes]]] = deque()
+        self._indexed: list[IndexedBlob] = []
+        self._index: list[tuple[int, int]] = []     # the number and offset of each INDEX frame
+        self._digests: dict[tuple[int, bytes], bytes] = {}      # by oid and checksum of the record
+        self._unsaved: list[IndexedBlob] = []       # new blobs of one transaction
+        self._unsaved_size = 0
+
+    def add(self, entry: Entry) -> None:
+        """Add an entry of either kind (entries.py).  Raises Damaged if it names a content file that
+        the directory lacks."""
+        kind = entry[0]
+        if self.format == 1:
+            for one in logical([entry], self._contents.read_blob):
+                self._waiting += self._pack(one)
+                self._cut()
+            return
+        if self._blob is not None:
+            if kind == CHUNK:
+                if self._delayed and self._delayed[0][2].done():
+                    self._resolve(len(self._delayed) - 1)
+                return self._blob[1].add(entry[1])
+            self._end_blob(kind == REMOVED and entry[1] == self._blob[0][1])
+        if kind < STORED_BLOB:
+            if kind in STARTS:
+                self._tid = entry[1]
+        elif entry[7] is None:
+            self._blob = entry, self.contents.new()
+            return
+        else:
+            if kind == STORED_BLOB:
+                self.contents.require(entry[7], entry[6])
+            self._add_to_index(self._tid, entry)
+        self._end += self._pack(entry)
+        if len(self._end) >= FRAME:
+            self._resolve(0)
+
+    def _end_blob(self, is_void: bool = False) -> None:
+        assert self._blob is not None
+        (entry, content), self._blob = self._blob, None
+        if is_void:
+            return content.discard()
+        self._end = bytearray()
+        self._delayed.append((self._tid, entry, content.end(), self._end))
+        self._resolve(self._workers.limit)
+
+    def _resolve(self, most: int) -> None:
+        """Pass on delayed entries until at most so many blobs are left."""
+        while len(self._delayed) > most:
+            tid, entry, content, following = self._delayed.popleft()
+            entry = *entry[:6], *content.result()
+            self._checkpoint(self._add_to_index(tid, entry))
+            self._waiting += self._pack(entry)
+            self._waiting += following
+        if not self._delayed:
+            self._end = self._waiting
+        self._cut()
+
+    def _checkpoint(self, blob: IndexedBlob) -> None:
+        """Save the blobs of a large transaction from time to time, for `read_notes`."""
+        if self._unsaved and self._unsaved[0].tid != blob.tid:
+            self._unsaved, self._unsaved_size = [], 0
+        self._unsaved.append(blob)
+        self._unsaved_size += blob.size
+        if self._unsaved_size >= CHECKPOINT:
+            self.contents.publish()
+            self._contents.add_note(blob.tid, INDEX + self._pack(self._unsaved))
+            self._unsaved, self._unsaved_size = [], 0
+
+    def digest_of(self, oid: int, of_record: bytes, wait: bool) -> bytes | None:
+        """Return the digest of a blob that was added with this oid and checksum.  `wait` also
+        finds the last ones, whose chunks must all have been added."""
+        if wait and (oid, of_record) not in self._digests:
+            if self._blob is not None:
+                self._end_blob()
+            self._resolve(0)
+        return self._digests.get((oid, of_record))
+
+    def _add_to_index(self, tid: int, entry: Entry) -> IndexedBlob:
+        kind, oid, encoding, of_record, data, _, size, digest = entry
+        reference = blob_record.parse(data).reference if encoding == Encoding.BLOB else None
+        blob = IndexedBlob(tid, oid, of_record, size, digest, kind == STORED_BLOB, reference,
+                           kind == LOST)
+        self._indexed.append(blob)
+        self._digests[oid, of_record] = digest
+        if len(self._indexed) == INDEXED:
+            self._write_index()
+        return blob
+
+    def _write_index(self) -> None:
+        self._submit(INDEX, self._pack(self._indexed))
+        self._indexed = []
+
+    def _cut(self, least: int = FRAME) -> None:
+        while len(self._waiting) >= least:
+            self._submit(None, bytes(memoryview(self._waiting)[:FRAME]))
+            del self._waiting[:FRAME]
+
+    def _flush(self) -> None:
+        if self._blob is not None:
+            self._end_blob()
+        self._resolve(0)
+        self._cut(1)
+        if self._indexed:
+            self._write_index()
+
+    def add_frame(self, frame: bytes) -> None:
+        """Add a frame of another file, whose format is not later than this one's.  Add all of its
+        frames, in their order."""
+        self._flush()
+        if frame[:1] == INDEX:
+            assert self.format > 1
+            for blob in _index_of(frame):
+                if blob.included:
+                    self.contents.hold(blob.digest)
+        self._submit(frame[:1], frame[1:])
+
+    def _submit(self, kind: bytes | None, data: bytes) -> None:
+        self._sealing.append((self._frames, kind == INDEX,
+                              self._workers.submit(self._sealed, self._frames, kind, data)))
+        self._frames += 1
+        self._write(self._workers.limit)
+
+    def _sealed(self, number: int, kind: bytes | None, data: bytes) -> bytes:
+        return self._seal.seal(number, _compressed(data) if kind is None else kind + data)
+
+    def _write(self, most: int) -> None:
+        """Write the frames that are sealed, and wait until at most so many others are left."""
+        while self._sealing and (len(self._sealing) > most or self._sealing[0][2].done()):
+            number, is_index, sealing = self._sealing.popleft()
+            sealed = sealing.result()
+            if is_index:
+                self._index.append((number, self.size))
+            self._file.write(LENGTH.pack(len(sealed)))
+            self._file.write(sealed)
+            self.size += LENGTH.size + len(sealed)
+            if number % 8 == 7:
+                self._workers.submit(start_writeback, self._file.fileno())
+
+    def sync(self) -> None:
+        """Make durable what was added, so that `finish` takes no time."""
+        self._flush()
+        self._write(0)
+        self._file.flush()
+        self.contents.publish()
+        os.fsync(self._file.fileno())
+
+    def finish(self, summary: Summary) -> None:
+        """Make the contents durable, then the file, then its name: only then does it count."""
+        self._flush()
+        self._write(0)
+        fields = {**summary._asdict(), 'end': self.size, 'index': self._index}
+        del fields['format']
+        if not summary.name.rewrite:
+            fields['name'] = summary.name[:4]
+            del fields['omitted']
+        sealed = self._seal.seal(SUMMARY, self._pack(fields))
+        self._file.write(sealed + LENGTH.pack(len(sealed)))
+        self._file.flush()
+        self.contents.publish()
+        os.fsync(self._file.fileno())
+        self._file.close()
+        os.rename(self._path, os.path.join(self._directory, str(summary.name)))
+        fsync_path(self._directory)
+        self._contents.remove_notes(summary.name.last)
+
+    def close(self) -> None:
+        self._workers.close()
+        self.contents.close()
+        with suppress(OSError):         # a full disk refuses again what it has refused
+            self._file.close()
+        with suppress(FileNotFoundError):
+            os.remove(self._path)
+
+
+def _compressed(data: bytes) -> bytes:
+    """Compress a frame, unless a sample shows that it is incompressible, as images and archives
+    are: those would take most of the time."""
+    if len(data) == FRAME:
+        sample = b''.join([data[at:at + 1024] for at in range(0, FRAME, FRAME // 16)])
+        if len(zlib.compress(sample, 1)) > .95 * len(sample):
+            return PLAIN + data
+    return ZLIB + zlib.compress(data, 1)
+
+
+def read_summary(directory: str, name: Name, key: bytes | None) -> Summary:
+    """Return the summary.  Raises Damaged for a torn file, BackupError for a wrong key."""
+    with _opened(directory, name, key) as opened:
+        return opened.summary
+
+
+def read_frames(directory: str, name: Name, key: bytes | None) -> Iterator[bytes]:
+    """Yield the frames as passed to `Writer.add_frame`.  Raises Damaged."""
+    with _opened(directory, name, key) as opened:
+        opened.file.seek(START)
+        number = 0
+        while opened.file.tell() < opened.end:
+            yield opened.frame(number)
+            number += 1
+
+
+def read_entries(directory: str, name: Name, key: bytes | None) -> Iterator[Entry]:
+    """Yield the entries as the file has them: a merged one can have both kinds.  Raises Damaged."""
+    entries = msgpack.Unpacker(use_list=False, max_buffer_size=0)
+    for frame in read_frames(directory, name, key):
+        if frame[:1] != INDEX:
+            data = memoryview(frame)[1:]
+            entries.feed(zlib.decompress(data) if frame[:1] == ZLIB else data)
+            yield from entries
+
+
+def read_index(directory: str, name: Name, key: bytes | None) -> Iterator[IndexedBlob]:
+    """Yield the blobs that have a digest, in no particular order.  Raises Damaged."""
+    with _opened(directory, name, key) as opened:
+        for number, place in opened.index_frames:
+            opened.file.seek(place)
+            yield from _index_of(opened.frame(number))
+
+
+def read_notes(contents: Contents) -> Iterator[IndexedBlob]:
+    """Yield the blobs that an interrupted writer has saved."""
+    for note in contents.notes():
+        yield from _index_of(note)
+
+
+def _index_of(frame: bytes) -> list[IndexedBlob]:
+    return [IndexedBlob._make((*row[:6], row[6] and Reference(*row[6]), any(row[7:8])))
+            for row in msgpack.unpackb(frame[1:])]
+
+
+class Opened(NamedTuple):
+    file: BinaryIO
+    seal: Seal
+    summary: Summary
+    end: int                    # of its frames
+    index_frames: tuple[tuple[int, int], ...]
+
+    def frame(self, number: int) -> bytes:
+        """Read the frame at the current position."""
+        place = self.file.tell()
+        length = int.from_bytes(self.file.read(LENGTH.size), 'big')
+        frame = self.seal.open(number, self.file.read(length)) if length <= 2 * FRAME else None
+        if frame is None:
+            raise Damaged('%s is damaged after byte %d' % (self.summary.name, place))
+        return frame
+
+
+@contextmanager
+def _opened(directory: str, name: Name, key: bytes | None) -> Iterator[Opened]:
+    try:
+        with open(os.path.join(directory, str(name)), 'rb') as file:
+            yield _read_summary(file, name, *_read_header(file, name, key))
+    except OSError as error:
+        if error.errno not in (errno.EIO, errno.ENOENT):
+            raise
+        raise Damaged('%s cannot be read: %s' % (name, error.strerror))
+
+
+def _read_header(file: BinaryIO, name: Name, key: bytes | None) -> tuple[Seal, int]:
+    header = file.read(HEADER.size)
+    if file.read(TAG) != checksum(header) or not header.startswith(MAGIC):
+        raise Damaged('%s is damaged at its beginning' % (name,))
+    _, version, encrypted, salt, key_check = HEADER.unpack(header)
+    if not 1 <= version <= FORMAT:
+        raise BackupError('%s was written by a later release (format %d): upgrade neobackup'
+                          % (name, version))
+    if encrypted and key is None:
+        raise BackupError('the backup is encrypted: specify its key with --encryption-key')
+    if not encrypted and key is not None:
+        raise BackupError('%s is not encrypted: omit --encryption-key, or use a new directory'
+                          % (name,))
+    seal = seal_of(salt, key, version)
+    if seal.key_check != key_check:
+        raise BackupError('%s was encrypted with a different key' % (name,))
+    return seal, version
+
+
+def _read_summary(file: BinaryIO, name: Name, seal: Seal, format: int) -> Opened:
+    stop = file.seek(-LENGTH.size, os.SEEK_END)
+    end = stop - int.from_bytes(file.read(), 'big')
+    data = None
+    if START <= end and stop - end <= 16 * FRAME:
+        file.seek(end)
+        data = seal.open(SUMMARY, file.read(stop - end))
+    found = data and msgpack.unpackb(data, use_list=False)
+    if not found or found['end'] != end:
+        raise Damaged('%s is truncated, or damaged at its end' % (name,))
+    if Name(*found['name']) != name:
+        raise Damaged('%s was renamed: its original name is %s' % (name, Name(*found['name'])))
+    found.update(name=name, format=format, omitted=Omitted(*found.get('omitted', ())),
+                 holes=tuple([Hole(*hole) for hole in found['holes']]))
+    facts = found.get('facts')
+    found['facts'] = facts and _facts_of(facts)
+    found.setdefault('pruned', 0)
+    return Opened(file, seal, Summary(*[found[field] for field in Summary._fields]), end,
+                  found.get('index', ()))
+
+
+def _facts_of(values: tuple[Any, ...]) -> Facts:
+    """Ignore what a later release has appended."""
+    facts = Facts(*values[:len(Facts._fields)])
+    policies: Any = facts.policies
+    return facts._replace(policies=policies and Policies.of(policies[:len(Policies._fields)]))

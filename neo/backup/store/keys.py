@@ -1,0 +1,40 @@
+"""Which bytes of a key file a backup directory is encrypted with.
+
+NEO 2.2 takes a byte order mark, UTF-16 or CRLF for part of the key.  A directory therefore has one
+of several spellings of its key, and any file with that key opens it.
+"""
+import os
+
+from ...saved_files import normalized, spellings
+from .errors import BackupError, Damaged
+from .files import Name, read_summary
+from .seals import read_key_file
+
+
+def key_for(directory: str, path: str) -> bytes:
+    """Return the spelling of the key in the file `path` that the directory uses.  A new directory
+    gets the one with which NEO 2.2 opens it, given the same file."""
+    content = read_key_file(path)
+    literal, key = content.strip(), normalized(content).strip()
+    usual = list(spellings(key))
+    candidates = list(dict.fromkeys([literal, *usual]))
+    try:
+        names = sorted(filter(None, map(Name.parse, os.listdir(directory))))
+    except OSError:                     # it is new, or opening it will report the error
+        names = []
+    for name in names:
+        try:
+            return next((other for other in candidates if _opens(directory, name, other)), key)
+        except Damaged:
+            continue
+    return literal if literal in usual else key
+
+
+def _opens(directory: str, name: Name, key: bytes) -> bool:
+    try:
+        read_summary(directory, name, key)
+    except Damaged:
+        raise
+    except BackupError:
+        return False
+    return True

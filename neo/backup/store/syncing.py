@@ -1,0 +1,55 @@
+"""Making much data durable without waiting for the disk again and again."""
+import ctypes
+import os
+import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+from ...disk import fsync_path
+
+FEW = 16                        # paths that are flushed one by one
+SYNCED_AS_A_WHOLE = 'ext4', 'xfs', 'btrfs', 'f2fs', 'tmpfs', 'overlay'
+REPORTS_ERRORS = [5, 8]         # the first Linux whose `syncfs` fails after a write error
+
+
+def fsync_paths(paths: list[str]) -> None:
+    """Flush files or directories of one file system.  If they are many, flush all of it instead.
+    Where that may do nothing or hide an error, flush several at a time, so that they can share a
+    disk flush."""
+    if len(paths) <= FEW:
+        for path in paths:
+            fsync_path(path)
+        return
+    descriptor = os.open(paths[0], os.O_RDONLY)
+    try:
+        if _kernel() < REPORTS_ERRORS or _file_system(descriptor) not in SYNCED_AS_A_WHOLE:
+            with ThreadPoolExecutor(FEW) as pool:
+                list(pool.map(lambda start: [*map(fsync_path, paths[start::FEW])], range(FEW)))
+        elif ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+            code = ctypes.get_errno()
+            raise OSError(code, os.strerror(code), paths[0])
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _kernel() -> list[int]:
+    return [int(number) for number in re.findall(r'\d+', os.uname().release)[:2]]
+
+
+def _file_system(descriptor: int) -> str | None:
+    """Return the type of the file system.  Device numbers would miss the subvolumes of Btrfs."""
+    with suppress(OSError), open('/proc/self/fdinfo/%d' % descriptor) as info, open(
+            '/proc/self/mountinfo', errors='replace') as mounts:
+        wanted = [line.split()[1] for line in info if line.startswith('mnt_id:')]
+        for fields in map(str.split, mounts):
+            if fields[:1] == wanted:
+                return fields[fields.index('-') + 1]
+    return None
+
+
+def start_writeback(descriptor: int) -> None:
+    """Let the disk write a file now, so that a later flush has little to wait for.  What it has
+    written leaves the page cache."""
+    with suppress(OSError):
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)

@@ -1,0 +1,91 @@
+"""Live objects that an older full backup has and a newer one lacks.
+
+If every copy has lost a record in the packed range, the cluster cannot tell that from a deletion.
+An older backup can: a pack never removes the last revision of an object unless it is a deletion.
+"""
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+
+from ...cluster.table.timelines import since
+from ..source.source import State
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.entries import BLOB, RECORD, REMOVED, TRANSACTION, Oids
+from ..store.errors import Damaged, LostObjects
+
+NAMED = 10                      # oids in a message
+Stored = tuple[int, dict[int, bool]]
+
+
+def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State) -> Iterator[None]:
+    """Raise LostObjects if `new` lacks the last revision of an object, and `old` has its data.
+
+    This is a chore: it yields after each entry.  Raises Damaged if `new` is corrupt.
+    """
+    if not new.packed_holes() or old.origin is None or state.lacks_deletions(old.origin.history):
+        return
+    if new.absent and shared_with(old, state) < new.absent:
+        return                          # what has deleted the objects may be in neither backup
+    lost, point = Oids(), new.latest()
+    older = _stored(directory, old, point)
+    tid = old_tid = 0
+    had: dict[int, bool] = {}
+    for entry in directory.entries(new.chain, point, False):
+        yield
+        if entry[0] == TRANSACTION:
+            before, tid = tid, entry[1]
+            while old_tid < tid and before < new.absent:
+                if before < old_tid <= new.absent:      # `new` has left it out
+                    for oid, has_data in had.items():
+                        lost.set(oid, has_data)
+                old_tid, had = yield from _next(older, point)
+        elif entry[0] in (RECORD, BLOB):
+            lost.set(entry[1], False)
+        elif entry[0] == REMOVED:
+            while old_tid < tid:
+                old_tid, had = yield from _next(older, point)
+            lost.set(entry[1], old_tid == tid and had.get(entry[1], False))
+    older.close()
+    if named := list(islice(lost, NAMED)):
+        raise LostObjects(_message(named, sum(1 for _ in lost), old))
+
+
+def shared_with(branch: Branch, state: State) -> int:
+    """Return the tid up to which the branch has the cluster's current timeline."""
+    if branch.origin is None or branch.origin.history == state.history:
+        return branch.last
+    return min(branch.last, min([cut.tid for cut in since(state.cuts, branch.origin.history)],
+                                default=0))
+
+
+def _stored(directory: Directory, branch: Branch, point: int) -> Generator[
+        Stored | None, None, None]:
+    """Yield each tid of a branch with its oids, and whether it has their data; and None after each
+    entry.  Corrupt files are skipped."""
+    for link in branch.chain:
+        tid, oids = 0, dict[int, bool]()
+        with suppress(Damaged):
+            for entry in directory.entries([link], point, False):
+                yield None
+                if entry[0] == TRANSACTION:
+                    yield tid, oids
+                    tid, oids = entry[1], {}
+                elif entry[0] in (RECORD, BLOB, REMOVED):
+                    oids[entry[1]] = entry[0] != REMOVED and entry[2] is not None
+            yield tid, oids
+
+
+def _next(older: Iterator[Stored | None], point: int) -> Generator[None, None, Stored]:
+    for found in older:
+        if found is not None:
+            return found
+        yield
+    return point + 1, {}
+
+
+def _message(named: Iterable[int], count: int, old: Branch) -> str:
+    oids = ', '.join(map(hex, named)) + ' and %d more' % (count - NAMED) * (count > NAMED)
+    return ('the cluster has lost %s %s, which no transaction has deleted. Run `neoctl check`, and'
+            ' restore what is still missing with --restore --object OID --at %#018x --branch %d'
+            % ('object' if count == 1 else 'objects', oids, old.latest(), old.number))

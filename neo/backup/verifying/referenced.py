@@ -1,0 +1,214 @@
+"""Reading and verifying the blobs that a directory only references, or has recorded as lost."""
+import os
+import sqlite3
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, suppress
+from threading import Lock
+
+from ...client.blobs import record as blob_record
+from ...client.blobs.bucket.names import Reference
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.bucket.tasks import Scope, in_order
+from ...client.blobs.deletion import ownership, pins
+from ...client.exception import BrokenData, MissingObject
+from ...cluster.formatting import count
+from ...cluster.table.blob_settings import location_of, url_of
+from ...migrate.progress import MB, Progress
+from ...protocol.checksum import checksum
+from ...protocol.types import Bucket
+from ..source.downloads import read_object
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.entries import LOST, METADATA, REFERENCED, STORED, Entry
+from ..store.errors import BackupError, Damaged
+from ..store.files import IndexedBlob, Name
+from .losses import NAMED
+
+PIN = '.pin'                    # suffix of an empty file that names a pin of the directory
+AT_ONCE = 4                     # objects that are verified
+MOVED = 'If the bucket has moved, give its location with --blob-store'
+
+
+def pin_names(directory: Directory) -> list[str]:
+    return sorted(name.removesuffix(PIN) for name in os.listdir(directory.path)
+                  if name.endswith(PIN) and pins.NAME.fullmatch(name))
+
+
+def buckets_of(directory: Directory) -> dict[bytes, Bucket]:
+    """Return the last location that the directory has recorded for each bucket, by its id."""
+    return {bucket.id: bucket for branch in directory.branches for file in branch.files
+            if file.facts and file.facts.policies for bucket in file.facts.policies.blobs.buckets}
+
+
+def references(directory: Directory, files: Iterable[Name]) -> Iterator[IndexedBlob]:
+    """Yield the blobs that these files only reference.  Raises Damaged."""
+    return (blob for name in files for blob in directory.blobs(name)
+            if not (blob.included or blob.lost))
+
+
+class ReferencedBlobs:
+    """Finds each bucket at the location that the user has `given`, whatever the id of that, or else
+    among those that `known()` returns, or else where the directory has recorded it.
+
+    With `may_lack`, a restore does without the files that cannot be had.  `lost` has the tid and
+    oid of their blobs."""
+
+    def __init__(self, directory: Directory, given: Iterable[Bucket] = (),
+                 known: Callable[[], Iterable[Bucket]] = tuple) -> None:
+        self._directory, self._known = directory, known
+        self._recorded = buckets_of(directory)
+        self._given = dict(map(self._identified, given))
+        self._clients: dict[bytes, BucketClient] = {}
+        self._lock = Lock()
+        self.may_lack = False
+        self.lost: set[tuple[int, int]] = set()
+        self._absences: dict[Reference, str | None] = {}
+
+    def _identified(self, location: Bucket) -> tuple[bytes, Bucket]:
+        with closing(BucketClient(location)) as client:
+            owner = ownership.read(client)
+        if owner is None or owner.bucket not in self._recorded:
+            raise BackupError('%s is not a blob store of this backup. A copy of a prefix has to'
+                              ' include its object `owner`' % location_of(location))
+        return owner.bucket, location._replace(id=owner.bucket)
+
+    def _client(self, id: bytes) -> BucketClient:
+        with self._lock:
+            if id not in self._clients:
+                bucket = {**self._recorded, **{it.id: it for it in self._known()},
+                          **self._given}.get(id)
+                if bucket is None:
+                    raise BackupError('the backup does not say where bucket %s is' % id.hex())
+                self._clients[id] = BucketClient(bucket)
+                self._clients[id].prepare()
+            return self._clients[id]
+
+    def close(self) -> None:
+        for client in self._clients.values():
+            client.close()
+
+    def read(self, entry: Entry) -> Iterator[bytes]:
+        """Yield the verified bytes of a REFERENCED or LOST entry.  Raises Damaged."""
+        size, digest = entry[6:]
+        if self._directory.contents.is_intact(digest, size):
+            return self._directory.contents.read(digest, size)
+        return self._read(entry[1], blob_record.parse(entry[4]).reference, size)
+
+    def require(self, branch: Branch, point: int) -> None:
+        """Look for the files of the lost blobs before a restore begins.  Raises BackupError."""
+        for file, last in branch.chain:
+            if file.blobs and file.name.after < point:
+                for blob in self._directory.blobs(file.name):
+                    if blob.reference and blob.lost and blob.tid <= min(last, point):
+                        self._lacks(blob.tid, blob.oid, blob.reference, blob.size)
+
+    def available(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        """Yield stored entries.  A blob whose file cannot be had becomes a plain record, as in a
+        migration.  Raises BackupError instead, unless `may_lack`."""
+        tid = 0
+        for entry in entries:
+            if entry[0] == METADATA:
+                tid = entry[1]
+            elif entry[0] == LOST or entry[0] == REFERENCED and self.may_lack:
+                blob = blob_record.parse(entry[4])
+                if self._lacks(tid, entry[1], blob.reference, blob.size):
+                    entry = (STORED, entry[1], blob.encoding, checksum(blob.data), blob.data,
+                             entry[5])
+            yield entry
+
+    def _lacks(self, tid: int, oid: int, reference: Reference, size: int) -> bool:
+        if reference not in self._absences:     # a restore reads twice, and must find the same
+            # The object may have been damaged only on the way.
+            self._absences[reference] = (self._absence(reference, size)
+                                         and self._absence(reference, size))
+        if absence := self._absences[reference]:
+            if not self.may_lack:
+                raise BackupError('the backup lacks the file of blob %#x of transaction %#018x, and'
+                                  ' %s. Repair it; if the file is lost, use --lost-blobs'
+                                  % (oid, tid, absence))
+            self.lost.add((tid, oid))
+        return bool(absence)
+
+    def _absence(self, reference: Reference, size: int) -> str | None:
+        """Return why a content cannot be had.  Raises any other error of the bucket."""
+        if not self._directory.contents.is_intact(reference.digest, size):
+            try:
+                for _ in read_object(self._client(reference.bucket), reference, size):
+                    pass
+            except (MissingObject, BrokenData) as error:
+                return str(error)
+        return None
+
+    def _read(self, oid: int, reference: Reference, size: int) -> Iterator[bytes]:
+        try:
+            yield from read_object(self._client(reference.bucket), reference, size)
+        except (MissingObject, BrokenData) as error:
+            raise Damaged('blob %#x is only referenced, and %s%s' % (
+                oid, error, '. ' + MOVED if isinstance(error, MissingObject) else ''))
+
+    def _all(self, lost: bool = False) -> Iterator[IndexedBlob]:
+        """Yield the referenced or else the `lost` blobs of the files in use.  Damaged files are
+        reported elsewhere."""
+        for branch in self._directory.branches if self._recorded else ():
+            for file in branch.files:
+                with suppress(Damaged):
+                    for blob in self._directory.blobs(file.name) if file.blobs else ():
+                        if not blob.included and blob.lost == lost:
+                            yield blob
+
+    def lines(self) -> Iterator[str]:
+        """Yield what `--list` says about each bucket and about lost blobs.  This contacts none."""
+        totals: dict[bytes, tuple[int, int]] = {}
+        for blob in self._all():
+            assert blob.reference
+            number, size = totals.get(blob.reference.bucket, (0, 0))
+            totals[blob.reference.bucket] = number + 1, size + blob.size
+        for id, (number, size) in totals.items():
+            bucket = self._given.get(id) or self._recorded.get(id)
+            yield 'only referenced: %s, %.1f MB, in %s' % (
+                count(number, 'blob revision'), size / MB,
+                location_of(bucket) if bucket else 'bucket ' + id.hex())
+        lost = sorted({(it.tid, it.oid) for it in self._all(lost=True)
+                       if not self._directory.contents.is_usable(it.digest, it.size)})
+        for tid, oid in lost[:NAMED]:
+            yield 'without its file: blob %#x of transaction %#018x' % (oid, tid)
+        if lost:
+            yield 'lost: %s. A restore needs --lost-blobs, unless the bucket was repaired' % count(
+                len(lost), 'blob revision')
+
+    def check(self, progress: Progress) -> list[str]:
+        """Download each object once, and return the problems."""
+        problems, failed, position = list[str](), 0, 0
+        with closing(sqlite3.connect('')) as objects:       # in a temporary file
+            objects.execute('CREATE TABLE object (bucket, digest, generation, size, oid, tid,'
+                            ' PRIMARY KEY (digest, generation, bucket)) WITHOUT ROWID')
+            objects.executemany('INSERT OR IGNORE INTO object VALUES (?, ?, ?, ?, ?, ?)', (
+                (*it.reference, it.size, it.oid, it.tid) for it in self._all() if it.reference))
+            sizes = dict(objects.execute('SELECT bucket, SUM(size) FROM object GROUP BY bucket'))
+            if not sizes:
+                return []
+            progress.start('checking referenced blobs', 0, sum(sizes.values()), True)
+            for size, problem in in_order(self._verify, objects.execute('SELECT * FROM object'),
+                                          AT_ONCE):
+                position, failed = position + size, failed + bool(problem)
+                progress.update(position, 0)
+                if problem and failed <= NAMED:
+                    problems.append(problem)
+        progress.clear()
+        if failed > NAMED:
+            problems.append('%d referenced blobs are missing or corrupt in all' % failed)
+        for client in map(self._client, sizes):
+            if not any(pins.read(client, name) for name in pin_names(self._directory)):
+                problems.append('the backup has no pin in %s, so its blobs may be deleted there.'
+                                ' The next backup pins it again' % url_of(client.bucket))
+        return problems
+
+    def _verify(self, row: tuple[bytes, bytes, int, int, int, int],
+                scope: Scope) -> tuple[int, str | None]:
+        size, oid, tid = row[3:]
+        try:
+            for _ in self._read(oid, Reference(*row[:3]), size):
+                scope.check()
+        except Damaged as error:
+            return size, 'transaction %#018x: %s' % (tid, error)
+        return size, None

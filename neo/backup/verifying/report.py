@@ -1,0 +1,75 @@
+"""The output of `--list` and `--check`."""
+from collections.abc import Iterator
+
+from ...cluster.formatting import duration
+from ...cluster.ids import tid_text, utc
+from ...cluster.table.facts import Facts
+from ...cluster.table.policies import POLICIES
+from ...migrate.progress import MB
+from ...protocol.types import NO_POLICIES
+from ..store.branches import Branch
+from ..store.directory import Directory
+from .checking import contents_size
+
+
+def lines(directory: Directory, now: float) -> Iterator[str]:
+    """Yield the restorable ranges, by branch."""
+    if directory.any_file is not None:
+        yield 'backup of cluster %s%s' % (
+            directory.any_file.cluster, '' if directory.key is None else ', encrypted')
+    for branch in directory.branches:
+        if not (branch.problem or branch.spans()) and any(it.rewrite for it in branch.names):
+            continue                    # it has expired, and only later branches use its files
+        yield 'branch %d: %s' % (branch.number, ', '.join(_facts(directory, branch, now)))
+        for first, last in branch.spans():
+            yield '  from %s to %s' % (tid_text(first), tid_text(last))
+        if not branch.spans():
+            yield '  nothing can be restored'
+    if len(directory.branches) > 1 and (blobs := contents_size(directory, directory.intact)):
+        yield '%.1f MB in total, with each blob counted once' % (
+            (directory.size([*directory.intact, *directory.damaged]) + blobs) / MB)
+
+
+def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
+    if branch.origin is not None and branch.origin.parent:
+        yield 'continues from branch %d at %#018x' % (branch.origin.parent, branch.origin.fork)
+    else:
+        yield ('full backup' if branch.number == branch.copy
+               else 'based on full backup %d' % branch.copy)
+    if branch.has_placeholders:
+        yield 'COPY WITHOUT BLOBS'
+    yield '%d file%s' % (len(branch.names), 's' * (len(branch.names) != 1))
+    blobs = contents_size(directory, branch.names)
+    yield '%.1f MB' % ((directory.size(branch.names) + blobs) / MB)
+    if blobs:
+        yield 'of which %.1f MB in blobs' % (blobs / MB)
+    if branch.problem:
+        yield 'DAMAGED'
+    elif not branch.complete:
+        yield 'unfinished'
+    if branch.files:
+        last = branch.files[-1].time
+        yield 'last written %s (%s ago)' % (utc(last), duration(max(0, int(now - last))))
+
+
+def suspensions(facts: Facts) -> Iterator[str]:
+    """Yield a line for each policy that is suspended in a restored cluster."""
+    policies = facts.policies or NO_POLICIES
+    for name in policies.suspended:
+        policy = POLICIES[name]
+        yield ('%s is suspended, so that nothing restored is removed. To resume it: neoctl set %s'
+               ' %s' % (name, name, policy.text(policy.of(policies))))
+
+
+def problems(directory: Directory) -> list[str]:
+    return [*[text for _, text in sorted(directory.damaged.items())],
+            *[branch.problem for branch in directory.branches if branch.problem]]
+
+
+def other_remedy(directory: Directory) -> str:
+    current = directory.current
+    harmed = {branch.copy for branch in directory.branches if branch.problem}
+    if current is None or not harmed or current.copy in harmed:
+        return 'make a backup with --full'
+    return 'remove the files of full backup %s once you no longer need it: branch %d is intact' % (
+        ' and '.join(map(str, sorted(harmed))), current.number)

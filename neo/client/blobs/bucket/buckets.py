@@ -1,0 +1,82 @@
+"""The buckets of a storage's cluster, and a client for each."""
+import os
+from collections import Counter
+from typing import NamedTuple
+
+from ....cluster.table.partition_table import PartitionTable
+from ....protocol.types import Bucket
+from ...core.client import Client
+from ...exception import BucketRefused, BucketUnavailable
+from ...session.access import Access
+from .prefix import BucketClient
+
+TIMEOUTS = 2.0, 600.0           # the range to which `wait-timeout` is limited for a store
+COUNTERS = ('uploads', 'bytes_uploaded', 'reused', 'downloads', 'bytes_downloaded', 'retries',
+            'failures')
+
+
+class Target(NamedTuple):
+    """Where a table sends new blobs."""
+    bucket: Bucket
+    generation: int
+
+
+def target_of(table: PartitionTable, size: int | None = None) -> Target | None:
+    """Return where a blob of this size goes (None: a large one), or None for the cluster."""
+    settings = table.policies.blobs
+    if settings.current is None or size is not None and size <= settings.above:
+        return None
+    return next(Target(bucket, settings.generation) for bucket in settings.buckets
+                if bucket.id == settings.current)
+
+
+class Buckets:
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+        self._process = os.getpid()
+        self._clients: dict[Bucket, BucketClient] = {}
+        self._counters = Counter[str]()
+
+    def are_in_use(self) -> bool:
+        return bool(self._access.ready().core.table.policies.blobs.buckets)
+
+    def client(self, id: bytes) -> BucketClient:
+        """Return the client for the bucket with this id, at its current location."""
+        if self._find(id) is None:
+            self._access.run(Client.sync)       # a record can arrive before the table
+        bucket = self._find(id)
+        if bucket is not None:
+            return self.client_of(bucket)
+        if self._access.core.table.follows:
+            raise BucketUnavailable('this standby has not yet received the location of bucket %s'
+                                    % id.hex())
+        raise BucketRefused(
+            'a blob is in the bucket with the id %s, which the cluster does not know: add it with'
+            ' `neoctl set blob-store`' % id.hex())
+
+    def _find(self, id: bytes) -> Bucket | None:
+        buckets = self._access.ready().core.table.policies.blobs.buckets
+        return next((bucket for bucket in buckets if bucket.id == id), None)
+
+    def client_of(self, bucket: Bucket) -> BucketClient:
+        clients = self._own()
+        if bucket not in clients:
+            timeout = min(max(self._access.core.wait_timeout, TIMEOUTS[0]), TIMEOUTS[1])
+            clients.setdefault(bucket, BucketClient(bucket, timeout, self._counters))
+        return clients[bucket]
+
+    def _own(self) -> dict[Bucket, BucketClient]:
+        """Return the clients of this process: a child must not use its parent's connections."""
+        if self._process != os.getpid():
+            self._clients, self._counters = {}, Counter[str]()
+            self._process = os.getpid()
+        return self._clients
+
+    def statistics(self) -> dict[str, int]:
+        self._own()
+        return {name: self._counters[name] for name in COUNTERS}
+
+    def close(self) -> None:
+        for client in list(self._own().values()):
+            client.close()

@@ -1,0 +1,328 @@
+"""Access to one prefix of an S3 bucket (docs/design/client.md, "Transfers to a bucket")."""
+from base64 import b64encode
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing, suppress
+from functools import partial
+from hashlib import sha256
+from itertools import islice
+from typing import IO, Any, NamedTuple
+
+from ....protocol.limits import WAIT_TIMEOUT
+from ....protocol.types import MAX_ID, Bucket
+from ...exception import BrokenData, BucketUnavailable, MissingObject, NEOStorageError
+from .content import BLOCK, Body, Content, Part, SharedFile, ranges
+from .names import CONDEMNED, Reference, keys_of, reference_of
+from .s3 import S3, Refused, content_md5
+from .tasks import Scope, Task, in_order
+
+PARTS_AT_ONCE = 8               # of one object
+PAGE = 1000                     # keys in a listing or a batch deletion: the limit of S3
+ABORT_WAIT = 2.0                # seconds that a failed upload waits for its abort
+REPAIR = 'upload an intact file with that SHA-256 under the same name'
+
+
+class Listed(NamedTuple):
+    key: str
+    size: int
+    modified: float             # Unix time, by the store's clock
+
+
+class Unfinished(NamedTuple):
+    """A multipart upload that was neither completed nor aborted.  Its parts take space."""
+    key: str
+    id: str
+    began: float | None         # Unix time, by the store's clock; some stores do not report it
+
+
+class BucketClient:
+    """All keys are relative to the prefix.  Every method may raise BucketRefused, or
+    BucketUnavailable after retrying for about `timeout` seconds at most.  Threads may share a
+    client; a forked process needs its own."""
+
+    def __init__(self, bucket: Bucket, timeout: float = WAIT_TIMEOUT,
+                 counters: Counter[str] | None = None) -> None:
+        self.bucket = bucket
+        self.counters = Counter[str]() if counters is None else counters
+        self._prefix = bucket.prefix + '/' if bucket.prefix else ''
+        self._s3 = S3(bucket.endpoint, timeout, self.counters)
+        self._corrupt: set[Reference] = set()       # they are not reused
+
+    def close(self) -> None:
+        self._s3.close()
+
+    def prepare(self) -> None:
+        """Load the library and the credentials now, rather than in several tasks at once."""
+        self._s3.retry(self.url(''), lambda s3: None)
+
+    def url(self, key: str) -> str:
+        return 's3://%s/%s%s' % (self.bucket.name, self._prefix, key)
+
+    def _request(self, method: str, key: str, scope: Scope | None = None, **options: Any) -> Any:
+        return self._s3.retry(self.url(key), lambda s3: getattr(s3, method)(
+            **self._address(key), **options), scope)
+
+    def _address(self, key: str) -> dict[str, str]:
+        return {'Bucket': self.bucket.name, 'Key': self._prefix + key}
+
+    # -- small objects and listings ---------------------------------------------------------------
+    def put(self, key: str, data: bytes) -> None:
+        self._request('put_object', key, Body=data, ContentLength=len(data),
+                      ContentMD5=content_md5(data))
+
+    def get(self, key: str) -> bytes:
+        """Return a small object.  Raises MissingObject."""
+        return self._get(key, lambda s3: bytes(s3.get_object(**self._address(key))['Body'].read()))
+
+    def size(self, key: str) -> int | None:
+        """Return the size of an object, or None if there is none."""
+        try:
+            return int(self._get(
+                key, lambda s3: s3.head_object(**self._address(key)))['ContentLength'])
+        except MissingObject:
+            return None
+
+    def _get(self, key: str, attempt: Callable[[Any], Any], scope: Scope | None = None,
+             is_listed: bool = False) -> Any:
+        try:
+            return self._s3.retry(self.url(key), attempt, scope)
+        except Refused as error:
+            # The answers to HEAD, and those of a gateway, have no error code.  And S3 answers 403
+            # for a missing key unless the whole bucket may be listed.
+            if not (error.code == '404' or not is_listed and (
+                    error.status == 403 or error.code.isdigit())):
+                raise
+            # A listing reports a missing bucket, and renews expired credentials.
+            if is_listed or not any(
+                    it.key == key for it in islice(self.list(key, scope=scope, page=1), 1)):
+                raise MissingObject('%s does not exist' % self.url(key)) from error
+        return self._get(key, attempt, scope, True)
+
+    def delete(self, keys: Iterable[str]) -> None:
+        """Delete objects, in no particular order.  They need not exist."""
+        keys = iter(keys)
+        while batch := [*islice(keys, PAGE)]:
+            for key in self._delete_batch(batch) if len(batch) > 1 else batch:
+                with suppress(MissingObject):
+                    self._request('delete_object', key)
+
+    def _delete_batch(self, keys: Sequence[str]) -> Sequence[str]:
+        """Return the keys whose deletion the store has not confirmed."""
+        try:
+            answer = self._s3.retry(self.url(keys[0]), lambda s3: s3.delete_objects(
+                Bucket=self.bucket.name,
+                Delete={'Objects': [{'Key': self._prefix + key} for key in keys]}))
+        except Refused as error:
+            if error.may_be_unsupported:
+                return keys
+            raise
+        deleted = {it.get('Key') for it in answer.get('Deleted', ())}
+        return [key for key in keys if self._prefix + key not in deleted]
+
+    def list(self, start: str = '', after: str = '', scope: Scope | None = None,
+             page: int = PAGE) -> Iterator[Listed]:
+        """Yield the objects whose keys begin with `start` and follow the key `after`, in order."""
+        for found in self._pages('list_objects_v2', start, ['ContinuationToken'], scope,
+                                 {'StartAfter': self._prefix + after} if after else {},
+                                 MaxKeys=page):
+            for it in found.get('Contents', ()):
+                yield Listed(it['Key'][len(self._prefix):], it['Size'],
+                             it['LastModified'].timestamp())
+
+    def unfinished(self, start: str = '') -> Iterator[Unfinished]:
+        """Yield the multipart uploads whose keys begin with `start`, also those in progress."""
+        for page in self._pages('list_multipart_uploads', start, ['KeyMarker', 'UploadIdMarker'],
+                                None, {}):
+            for it in page.get('Uploads', ()):
+                if it['Key'].startswith(self._prefix + start):
+                    yield Unfinished(it['Key'][len(self._prefix):], it['UploadId'],
+                                     it['Initiated'].timestamp() if 'Initiated' in it else None)
+
+    def abort(self, upload: Unfinished) -> None:
+        """Discard a multipart upload.  If it is still in progress, its transaction is retried."""
+        try:
+            self._request('abort_multipart_upload', upload.key, UploadId=upload.id)
+        except Refused as error:
+            if error.code != 'NoSuchUpload':
+                raise
+
+    def _pages(self, method: str, start: str, markers: Sequence[str], scope: Scope | None,
+               position: dict[str, str], **options: int) -> Iterator[Any]:
+        def fetch(s3: Any) -> Any:
+            page = getattr(s3, method)(
+                Bucket=self.bucket.name, Prefix=self._prefix + start, **position, **options)
+            following = {name: page['Next' + name] for name in markers if page.get('Next' + name)}
+            if 'IsTruncated' not in page or page['IsTruncated'] and following in ({}, position):
+                raise BucketUnavailable('its listing is incomplete')
+            return page, following
+        while True:
+            page, position = self._s3.retry(self.url(start), fetch, scope)
+            yield page
+            if not page['IsTruncated']:
+                return
+
+    # -- storing blobs ----------------------------------------------------------------------------
+    def store(self, digest: bytes, size: int, generation: int,
+              upload: Callable[[Reference], None], scope: Scope | None = None) -> Reference:
+        """Return an object with this content; `upload` is called unless one can be reused.
+
+        Only a transaction whose table has this `generation` may commit the result."""
+        listed = {it.key: it.size for it in self.list(keys_of(digest), scope=scope)}
+        marked = {key.partition(CONDEMNED)[0] for key in listed if CONDEMNED in key}
+        own = Reference(self.bucket.id, digest, generation)
+        while own.key in marked:        # by an owner that does not know this generation
+            own = own._replace(generation=(own.generation + 1) % MAX_ID)
+        for key in sorted(listed, key=lambda key: key != own.key):
+            found = reference_of(self.bucket, key)
+            if found is None or key in marked:
+                continue
+            if found in self._corrupt or listed[key] != size:
+                continue
+            # A listing is not atomic: the object and its marker may have been deleted during it.
+            if self.size(key) == size:
+                self.counters['reused'] += 1
+                return found
+        upload(own)
+        return own
+
+    def upload(self, reference: Reference, file: IO[bytes], content: Content,
+               scope: Scope | None = None) -> None:
+        """Write the object, or replace a corrupt one.  `content` is the `measure` of `file`."""
+        if content.digest != reference.digest:
+            raise BrokenData('the file for %s has other content: its SHA-256 is %s'
+                             % (self.url(reference.key), content.digest.hex()))
+        if len(content.parts) == 1:
+            self._send('put_object', reference.key, SharedFile(file), content.parts[0],
+                       Scope(scope))
+        else:
+            self._upload_parts(reference.key, SharedFile(file), content, Scope(scope))
+        self._corrupt.discard(reference)
+        self.counters['uploads'] += 1
+        self.counters['bytes_uploaded'] += content.size
+
+    def _upload_parts(self, key: str, file: SharedFile, content: Content, scope: Scope) -> None:
+        id = self._request('create_multipart_upload', key, scope)['UploadId']
+
+        def send(numbered: tuple[int, Part], scope: Scope) -> dict[str, Any]:
+            number, part = numbered
+            return {'PartNumber': number, 'ETag': self._send(
+                'upload_part', key, file, part, scope, UploadId=id, PartNumber=number)}
+        try:
+            parts = [*in_order(send, enumerate(content.parts, 1), PARTS_AT_ONCE, scope)]
+            self._s3.retry(self.url(key), lambda s3: _acknowledged(s3.complete_multipart_upload(
+                **self._address(key), UploadId=id, MultipartUpload={'Parts': parts})), scope)
+        except BaseException as error:
+            if isinstance(error, Refused) and error.code == 'NoSuchUpload':
+                if self.size(key) == content.size:
+                    return              # it was completed, and the first answer was lost
+                raise BucketUnavailable('the upload of %s was aborted in the store'
+                                        % self.url(key)) from error
+            if not scope.is_inherited:
+                with suppress(NEOStorageError):
+                    Task(partial(self.abort, Unfinished(key, id, None))).done.wait(ABORT_WAIT)
+            raise
+
+    def _send(self, method: str, key: str, file: SharedFile, part: Part, scope: Scope,
+              **options: Any) -> str:
+        """Send a part, and return its ETag.  MD5 is the one checksum that every store verifies."""
+        def attempt(s3: Any) -> str:
+            body = Body(file, part, scope)
+            try:
+                answer = getattr(s3, method)(
+                    **self._address(key), **options, Body=body, ContentLength=len(part.span),
+                    ContentMD5=b64encode(body.md5()).decode())
+            except Exception as error:
+                raise body.error or error from None
+            return _acknowledged(answer)
+        return self._s3.retry(self.url(key), attempt, scope)
+
+    # -- reading blobs ----------------------------------------------------------------------------
+    def read(self, reference: Reference) -> Iterator[bytes]:
+        """Yield the content of a blob.  Raises MissingObject, or BrokenData after the last part."""
+        size = self.size(reference.key)
+        if size is None:
+            raise MissingObject('%s does not exist' % self.url(reference.key))
+
+        def fetch(span: range, scope: Scope) -> Sequence[bytes]:
+            blocks: dict[int, bytes] = {}       # by offset
+            self._fetch(reference, size, lambda data, at: blocks.update({at: data}), span, scope)
+            return [*blocks.values()]
+        digest, step = sha256(), 16 * BLOCK
+        spans = (range(at, min(size, at + step)) for at in range(0, size, step))
+        for blocks in in_order(fetch, spans, 3):
+            for block in blocks:
+                digest.update(block)
+                yield block
+        self._verify(reference, size, digest.digest())
+
+    def download(self, reference: Reference, size: int, file: IO[bytes]) -> None:
+        """Write the verified content to an empty regular file that is also open for reading.
+        Raises MissingObject, BrokenData, or OSError if the file cannot be written."""
+        shared = SharedFile(file)
+        fetch, spans = partial(self._fetch, reference, size, shared.write), ranges(size)
+
+        def attempt() -> bytes:
+            digest = sha256()
+            for span in in_order(fetch, spans, PARTS_AT_ONCE) if len(spans) > 1 else [
+                    fetch(spans[0], Scope())]:
+                for block in shared.blocks(span):
+                    digest.update(block)
+            return digest.digest()
+        digest = attempt()
+        if digest != reference.digest:  # the object may have been damaged only on the way
+            self.counters['retries'] += 1
+            digest = attempt()
+        self._verify(reference, size, digest)
+
+    def _fetch(self, reference: Reference, size: int, write: Callable[[bytes, int], object],
+               span: range, scope: Scope) -> range:
+        """Pass a part to `write(data, offset)`.  A retry continues where the connection broke."""
+        offset = span.start
+
+        def attempt(s3: Any) -> None:
+            nonlocal offset
+            wanted = 'bytes=%d-%d' % (offset, span.stop - 1)
+            is_whole = (offset, span.stop) == (0, size)
+            answer = s3.get_object(**self._address(reference.key),
+                                   **({} if is_whole else {'Range': wanted}))
+            with closing(answer['Body']) as body:
+                got, _, total = answer.get('ContentRange', '').partition('/')
+                if not is_whole and not got:
+                    raise BucketUnavailable('it has ignored the range of a request')
+                if str(answer.get('ContentLength', size) if is_whole else total) not in (
+                        str(size), '*'):
+                    raise self._broken(reference, 'its size is not %d bytes' % size)
+                while data := body.read(BLOCK):
+                    scope.check()
+                    if offset + len(data) > span.stop:
+                        raise BucketUnavailable('it has sent more than was requested')
+                    write(data, offset)
+                    offset += len(data)
+            if offset < span.stop:
+                raise BucketUnavailable('it has sent less than was requested')
+        try:
+            self._get(reference.key, attempt, scope)
+        except Refused as error:
+            if error.code == 'InvalidRange':
+                raise self._broken(reference, 'it is too short') from error
+            raise
+        return span
+
+    def _verify(self, reference: Reference, size: int, digest: bytes) -> None:
+        if digest != reference.digest:
+            raise self._broken(reference, 'its content does not match its name')
+        self.counters['downloads'] += 1
+        self.counters['bytes_downloaded'] += size
+
+    def _broken(self, reference: Reference, reason: str) -> BrokenData:
+        if len(self._corrupt) < PAGE:
+            self._corrupt.add(reference)
+        return BrokenData('%s is corrupt: %s. To repair it, %s'
+                          % (self.url(reference.key), reason, REPAIR))
+
+
+def _acknowledged(answer: dict[str, Any]) -> str:
+    """Return the ETag of an upload.  S3 may send "200 OK" before it knows the outcome."""
+    if 'ETag' not in answer:
+        raise BucketUnavailable('its answer does not acknowledge the upload')
+    return str(answer['ETag'])

@@ -1,0 +1,171 @@
+"""Requests to an S3 store: the connection, retries, and the meaning of errors.
+
+boto3 is imported only here, and only when a bucket is used."""
+import random
+import time
+from base64 import b64encode
+from collections import Counter
+from collections.abc import Callable
+from hashlib import md5
+from typing import Any, TypeVar
+
+from ....protocol.limits import MiB
+from ....runtime.system import clock
+from ...exception import BucketRefused, BucketUnavailable, MissingObject, NEOStorageError
+from .tasks import Scope
+
+Result = TypeVar('Result')
+
+ATTEMPTS = 6
+FIRST_DELAY = .1                # seconds before the first retry; it doubles each time
+CONNECTIONS = 64
+SENT_AT_ONCE = 2 * MiB          # a larger body waits until the store has accepted the headers
+TRANSIENT_STATUS = {408, 409, 429}      # besides 5xx
+TRANSIENT_CODES = {
+    'RequestTimeout', 'SlowDown', 'Throttling', 'ThrottlingException', 'InternalError',
+    'ExpiredToken',                                                     # a new one may be there
+    'BadDigest', 'IncompleteBody', 'XAmzContentSHA256Mismatch',         # damaged on the way
+    'QuotaExceeded', 'XMinioAdminBucketQuotaExceeded'}                  # full: Ceph, MinIO
+OF_CREDENTIALS = {'ExpiredToken', 'InvalidToken', 'InvalidAccessKeyId', 'SignatureDoesNotMatch'}
+ADVICE = {
+    **dict.fromkeys(OF_CREDENTIALS, 'Correct the AWS credentials of this process'),
+    'AccessDenied': 'Allow this operation for the AWS credentials of this process',
+    'NoSuchBucket': 'Check the bucket name and the endpoint, or create the bucket'}
+BAD_BUNDLE = 'No such file', 'Permission denied', '[X509'               # in a TLS error
+NOT_IMPLEMENTED = 501
+
+
+class Refused(BucketRefused):
+    """The store has answered with this HTTP `status` and error `code`."""
+
+    status, code = 0, ''
+
+    @property
+    def may_be_unsupported(self) -> bool:
+        """Whether a simpler request may succeed."""
+        return self.status in (400, 405, NOT_IMPLEMENTED)
+
+
+class S3:
+    """`timeout` is in seconds: it limits each wait for the store, and the time in which a failed
+    request is retried.  `counters` are those of the client statistics."""
+
+    def __init__(self, endpoint: str, timeout: float, counters: Counter[str]) -> None:
+        try:
+            import boto3
+        except ImportError:
+            raise BucketRefused('blobs in a bucket need boto3: install neo-zodb[s3]') from None
+        self._new_session = boto3.Session
+        self._endpoint, self.timeout, self._counters = endpoint, timeout, counters
+        self._clients: dict[None, Any] = {}     # one at most; `setdefault` needs no lock
+
+    def close(self) -> None:
+        client = self._clients.pop(None, None)
+        if client is not None:
+            client.close()
+
+    def _connect(self) -> Any:
+        from botocore.config import Config
+        try:
+            client = self._new_session().client(
+                's3', endpoint_url=self._endpoint or None, config=Config(
+                    connect_timeout=self.timeout, read_timeout=self.timeout, tcp_keepalive=True,
+                    retries={'total_max_attempts': 1}, max_pool_connections=CONNECTIONS,
+                    # Uploads bring their own checksums, and downloads are verified by SHA-256.
+                    request_checksum_calculation='when_required',
+                    response_checksum_validation='when_required',
+                    s3={'payload_signing_enabled': False}))
+        except ValueError as error:
+            raise BucketRefused('the S3 settings are invalid: %s' % error) from error
+        client.meta.events.register('before-call.s3.DeleteObjects', _add_md5)
+        client.meta.events.register('before-sign.s3', _send_at_once)
+        return self._clients.setdefault(None, client)
+
+    def retry(self, url: str, attempt: Callable[[Any], Result],
+              scope: Scope | None = None) -> Result:
+        """Return `attempt(boto3 client)`, which is repeated after transient errors."""
+        scope, deadline, number = scope or Scope(), None, 0
+        while True:
+            scope.check()
+            began, number = clock.now(), number + 1
+            try:
+                return attempt(self._clients.get(None) or self._connect())
+            except Exception as error:
+                if 'Invalid header value' in str(error):        # it quotes the credentials
+                    self.close()
+                    raise BucketRefused('%s: the AWS credentials or the region contain a line'
+                                        ' break: remove it' % url) from None
+                translated = self._translated(url, error)
+                if translated is error and not isinstance(error, BucketUnavailable):
+                    raise
+                if not isinstance(translated, BucketUnavailable):
+                    raise translated from error
+                # A transfer can be long without being stuck: it gets a second attempt.
+                is_long = clock.now() - began > 2 * self.timeout
+                deadline = deadline or (clock.now() if is_long else began) + self.timeout
+                delay = FIRST_DELAY * 2 ** (number - 1) * random.uniform(.5, 1.5)
+                if number == ATTEMPTS or clock.now() + delay > deadline:
+                    self._counters['failures'] += 1
+                    raise BucketUnavailable(
+                        '%s is unavailable (attempts: %d): %s. Check the store and its endpoint,'
+                        ' and try again' % (url, number, _text(error))) from error
+            self._counters['retries'] += 1
+            time.sleep(delay)
+
+    def _translated(self, url: str, error: Exception) -> Exception:
+        from botocore import exceptions, parsers
+        from urllib3.exceptions import HTTPError
+        message = '%s: %s' % (url, _text(error))
+        if isinstance(error, NEOStorageError):
+            return error
+        if isinstance(error, exceptions.ClientError):
+            if error.response.get('Error', {}).get('Code') in OF_CREDENTIALS:
+                self.close()            # the next request reads them again
+            return _of_answer(url, message, error.response)
+        if 'CERTIFICATE_VERIFY_FAILED' in message:
+            return BucketRefused(message + '. Name its certificate authority in AWS_CA_BUNDLE')
+        if isinstance(error, exceptions.SSLError) and any(it in message for it in BAD_BUNDLE):
+            return BucketRefused(message + '. Check the file that AWS_CA_BUNDLE names')
+        if isinstance(error, (
+                exceptions.ConnectionError, exceptions.HTTPClientError, parsers.ResponseParserError,
+                exceptions.IncompleteReadError, exceptions.CredentialRetrievalError, HTTPError)):
+            return BucketUnavailable(message)
+        if isinstance(error, exceptions.NoCredentialsError):
+            self.close()                # the next request searches again
+            return BucketRefused(message + '. Give this process AWS credentials, for example in'
+                                 ' AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
+        return BucketRefused(message) if isinstance(error, exceptions.BotoCoreError) else error
+
+
+def _text(error: Exception) -> str:
+    """Return the message without botocore's own count of retries, which is always 0."""
+    return str(error).replace(' (reached max retries: 0)', '').rstrip('.')
+
+
+def _of_answer(url: str, message: str, answer: dict[str, Any]) -> NEOStorageError:
+    """Return the exception for an error.  botocore reports one in a "200 OK" with status 500."""
+    code = answer.get('Error', {}).get('Code', '')
+    status = answer.get('ResponseMetadata', {}).get('HTTPStatusCode', 0)
+    if code == 'NoSuchKey':
+        return MissingObject('%s does not exist' % url)
+    if code in TRANSIENT_CODES or status in TRANSIENT_STATUS or 500 <= status != NOT_IMPLEMENTED:
+        return BucketUnavailable(message)
+    refused = Refused('%s. %s' % (message, ADVICE[code]) if code in ADVICE else message)
+    refused.status, refused.code = status, code
+    return refused
+
+
+def content_md5(data: bytes) -> str:
+    return b64encode(md5(data, usedforsecurity=False).digest()).decode()
+
+
+def _send_at_once(request: Any, **_: Any) -> None:
+    """Save the round trip of `Expect: 100-continue`.  With an empty body, that header also makes
+    some versions of botocore hang in the next request."""
+    if int(request.headers.get('Content-Length', 0)) <= SENT_AT_ONCE:
+        del request.headers['Expect']
+
+
+def _add_md5(params: dict[str, Any], **_: Any) -> None:
+    """Add the header that boto3 no longer sends, and that older stores require."""
+    params['headers']['Content-MD5'] = content_md5(params['body'])

@@ -1,0 +1,1 @@
+"""Rounds of deletion in a bucket, its owner, and pins."""

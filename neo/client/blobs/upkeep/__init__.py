@@ -1,0 +1,1 @@
+"""`neoctl blobs check` and `neoctl blobs move`."""

@@ -1,0 +1,1 @@
+"""What backups, standbys and neomigrate need of a client."""

@@ -1,0 +1,1 @@
+"""Between the forms of ZODB and those of NEO."""

@@ -1,0 +1,1 @@
+"""Loads, history and iterators."""

@@ -1,0 +1,1 @@
+"""The running core: its connections, invalidations and saved cache."""

@@ -1,0 +1,105 @@
+"""The snapshots of ZODB's open connections, which automatic packs must keep.
+
+ZODB tells a storage nothing about connections, so this module watches its MVCC adapter, like
+snapshots.py.  A connection calls `afterCompletion` of its adapter instance, if there is one, when
+it is closed or its transaction ends, and gets a new `_start` when the next one begins.
+"""
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+from weakref import ref
+
+from ZODB.POSException import POSKeyError
+from ZODB.utils import u64
+
+from ...cluster.ids import tid_text
+from ...cluster.table.partition_table import PartitionTable
+from ...cluster.table.policies import removes_history
+from ..exception import SnapshotExpired
+from .snapshots import find_adapter
+
+
+class OpenConnections:
+    """`table()` returns the client's partition table.  No method takes a lock."""
+
+    def __init__(self, table: Callable[[], PartitionTable | None]) -> None:
+        self._table = table
+        self.adapter: Any = None
+        self._historical: dict[int, ref[Any]] = {}      # the open ones, by id
+
+    def watch(self, db: Any) -> None:
+        """Watch all present and future connections; `db` is what `registerDB` was given."""
+        adapter = None if db is None else find_adapter(db)
+        if adapter is None:
+            return
+        self.adapter = adapter
+        adapter.new_instance = partial(self._new, adapter.new_instance, self._watch_current)
+        adapter.before_instance = partial(self._new, adapter.before_instance,
+                                          self._watch_historical)
+        for instance in list(adapter._instances):
+            self._watch_current(instance)
+
+    def _new(self, make: Callable[..., Any], watch: Callable[[Any], None], *args: Any,
+             **options: Any) -> Any:
+        instance = make(*args, **options)
+        watch(instance)
+        return instance
+
+    def _watch_current(self, instance: Any) -> None:
+        def ended() -> None:
+            instance._neo_ended = instance._start
+        instance.afterCompletion = ended
+        self._guard_blobs(instance, lambda: instance._start)
+
+    def _watch_historical(self, instance: Any) -> None:
+        key, weak, before = id(instance), ref(instance), instance._before
+
+        def began() -> list[bytes]:
+            self._historical[key] = weak
+            return []
+
+        def ended() -> None:
+            # The snapshot outlives its transactions.  Only the caller tells their end from `close`.
+            if sys._getframe(1).f_code.co_name != 'afterCompletion':
+                self._historical.pop(key, None)
+        began()
+        instance.poll_invalidations, instance.afterCompletion = began, ended
+        self._guard_blobs(instance, lambda: before)
+
+    def _guard_blobs(self, instance: Any, start: Callable[[], bytes]) -> None:
+        def guarded(method: Callable[..., Any], *args: Any, **options: Any) -> Any:
+            try:
+                return method(*args, **options)
+            except POSKeyError:
+                self.check(start())
+                raise
+        for name in 'loadBlob', 'openCommittedBlobFile':
+            if hasattr(instance, name):
+                setattr(instance, name, partial(guarded, getattr(instance, name)))
+
+    def _starts(self) -> list[bytes]:
+        """Return what each open connection passes to `loadBefore`."""
+        starts = [start for it in list(getattr(self.adapter, '_instances', ()))
+                  if (start := it._start) is not vars(it).get('_neo_ended')]
+        for key, weak in list(self._historical.items()):
+            if (instance := weak()) is None:
+                self._historical.pop(key, None)
+            else:
+                starts.append(instance._before)
+        return starts
+
+    def tids(self) -> list[int]:
+        return [max(0, u64(start) - 1) for start in self._starts()]
+
+    def check(self, start: bytes) -> None:
+        """After a failed load: raise SnapshotExpired if `start` is a connection's snapshot, and an
+        automatic pack may have removed what it looked for."""
+        table = self._table()
+        if table is None or not removes_history(table.policies):
+            return
+        if u64(start) <= table.packed and any(start is it for it in [*self._starts(), *[
+                it._start for it in list(getattr(self.adapter, '_instances', ()))]]):
+            raise SnapshotExpired(
+                'the history was packed up to %s, after the snapshot that this connection reads:'
+                ' abort the transaction and retry it' % tid_text(table.packed))

@@ -1,0 +1,330 @@
+"""A session's pool of connections to the readers of storages (docs/design/reads.md).
+
+Nothing here takes a lock.  A thread owns a connection from the moment that it pops it from a free
+list, and appends it again only after a complete answer.  The pool refers to connections in use only
+weakly, so one that an interrupt leaves behind closes itself.
+"""
+import errno
+import logging
+from _socket import AF_INET, AF_INET6, AF_UNIX
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from time import monotonic
+from weakref import ref
+
+from ...cluster.nodes.node import Peer
+from ...cluster.nodes.roles import why_not_be
+from ...protocol import limits
+from ...protocol.errors import ProtocolError
+from ...protocol.packets import Error, LeaveTrail, ReadSnapshot
+from ...protocol.types import NodeKind
+from ...protocol.versions import READ
+from ...runtime.security.protection import Protection, protection_at
+from ...runtime.system.forks import here
+from ...runtime.threads.blocking import BlockingConnection, NoAnswer, is_failure
+from ...runtime.threads.threaded import ThreadedNode
+from ..core.client import Client
+
+SWEEP_INTERVAL = 0.2            # seconds, at least, between two passes over all connections
+LEAST_PATIENCE = 0.1            # seconds, however short the client's wait-timeout is
+LONGEST_NAME = 107              # bytes of the name of an abstract Unix socket
+TEMPORARY = errno.EAGAIN, errno.EMFILE, errno.ENFILE    # these do not show that a storage is remote
+
+Answer = ReadSnapshot.Answer | None
+
+
+class Pool:
+    """The read connections that belong to one ordinary connection to a storage."""
+
+    def __init__(self, peer: Peer) -> None:
+        self.peer = peer
+        self.free: list[BlockingConnection] = []        # the last one was used last
+        self._all: set[ref[BlockingConnection]] = set()
+        self.unix_name: str | None = peer.data.readers  # None once that socket has failed
+        # Back-off: while `probe_at` is set, only the background thread connects.
+        self.probe_at: float | None = None
+        self.probe: tuple[BlockingConnection, Iterator[bool]] | None = None
+        self.pause = 0.0                # before the last probe
+        self.usable_since = 0.0
+        self.is_reported = False        # as unusable, in the log
+
+    def add(self, deadline: float) -> BlockingConnection | None:
+        """Return a new connection, not yet connected, or None if there are too many."""
+        connection = BlockingConnection(deadline)
+        self._all.add(ref(connection))  # before counting, since other threads do the same
+        return connection if len(self.connections()) <= limits.READ_CONNECTIONS else None
+
+    def connections(self) -> list[BlockingConnection]:
+        found = []
+        for reference in self._all.copy():
+            connection = reference()
+            if connection is None or connection.is_ended:
+                self._all.discard(reference)
+            else:
+                found.append(connection)
+        return found
+
+    def sweep(self, now: float) -> None:
+        for connection in self.connections():
+            if connection.is_blocked and now > connection.deadline:
+                connection.wake()       # frequent signals keep restarting its own timeout
+            elif now > connection.deadline + limits.READ_IDLE:
+                self.close_if_free(connection)
+
+    def close_if_free(self, connection: BlockingConnection) -> None:
+        with suppress(ValueError):      # a thread has just taken it
+            self.free.remove(connection)
+            connection.close()
+
+    def hang_up(self) -> None:
+        """End all connections.  Threads that use one wake up, and close it."""
+        for connection in self.connections():
+            connection.hang_up()
+        for connection in self.free.copy():
+            self.close_if_free(connection)
+        self.probe = None
+
+
+class ReadConnections:
+    """`peer` is always the core's Peer of a storage.  No method raises for network or protocol
+    errors: the answer None means that the caller has to take the ordinary path."""
+
+    def __init__(self, core: Client, threads: ThreadedNode,
+                 protection: Protection | Callable[[object], Protection],
+                 log: Callable[[int, str], None]) -> None:
+        self._core = core
+        self._threads = threads
+        self._protection = protection
+        self._log = log
+        self._pools: dict[Peer, Pool] = {}
+        self._lines: deque[tuple[int, str]] = deque()   # for the background thread to log
+        self._sweep_at = 0.0
+        self._patience = max(LEAST_PATIENCE, min(limits.READ_PATIENCE, core.wait_timeout / 2))
+
+    # -- for application threads ------------------------------------------------------------
+    def serves(self, peer: Peer) -> bool:
+        """Return whether this storage has readers, and they have not failed recently."""
+        pool = self._pools.get(peer)
+        return peer.data.readers is not None if pool is None else pool.probe_at is None
+
+    def ask(self, peer: Peer, packet: ReadSnapshot,
+            meanwhile: Callable[[], object] | None = None) -> Answer:
+        connection = self._take(peer)
+        if connection is None:
+            return None
+        try:
+            connection.send(packet)
+            if meanwhile is not None:
+                meanwhile()
+            answer = connection.receive(packet)
+        except BaseException as error:
+            self._drop(peer, connection, error)
+            return None
+        return answer if self._give_back(peer, connection) and type(answer) is not Error else None
+
+    def ask_all(self, requests: Sequence[tuple[Peer, ReadSnapshot]]) -> list[Answer]:
+        """Return an answer for each request.  The storages work on them in parallel."""
+        answers: list[Answer] = [None] * len(requests)
+        places: dict[Peer, list[int]] = {}
+        for place, (peer, _) in enumerate(requests):
+            places.setdefault(peer, []).append(place)
+        last_start = monotonic() + self._patience / 2   # so that timeouts do not add up
+        while places:
+            sent = []
+            for peer, left in places.items():
+                connection = self._take(peer) if monotonic() < last_start else None
+                if connection is not None:
+                    try:
+                        for place in left[:limits.READS_IN_FLIGHT]:
+                            connection.send(requests[place][1])
+                        sent.append((peer, connection, left))
+                    except BaseException as error:
+                        self._drop(peer, connection, error)
+            places = {}
+            for peer, connection, left in sent:
+                try:
+                    for place in left[:limits.READS_IN_FLIGHT]:
+                        answer = connection.receive(requests[place][1])
+                        answers[place] = None if type(answer) is Error else answer
+                except BaseException as error:
+                    self._drop(peer, connection, error)
+                    continue
+                if self._give_back(peer, connection) and len(left) > limits.READS_IN_FLIGHT:
+                    places[peer] = left[limits.READS_IN_FLIGHT:]
+        is_open = self._threads.end is None
+        return [answer if is_open and peer.data.peer is peer else None
+                for (peer, _), answer in zip(requests, answers)]
+
+    def tell(self, peer: Peer, packet: LeaveTrail) -> None:
+        """Send a hint if that needs no waiting, not even for a new connection."""
+        connection = self._take(peer, may_open=False)
+        if connection is not None:
+            connection.deadline = monotonic()
+            try:
+                connection.send(packet, is_request=False)
+            except BaseException as error:
+                self._drop(peer, connection, error)
+                return
+            self._give_back(peer, connection)
+
+    # -- taking and returning connections ---------------------------------------------------
+    def _take(self, peer: Peer, may_open: bool = True) -> BlockingConnection | None:
+        if not here[0]:
+            return None                 # the connections belong to the parent process
+        try:
+            connection = self._pools[peer].free.pop()
+        except LookupError:
+            pass
+        else:
+            connection.deadline = monotonic() + self._patience
+            return connection
+        return self._open(peer) if may_open and self.serves(peer) else None
+
+    def _give_back(self, peer: Peer, connection: BlockingConnection) -> bool:
+        """Return whether the answers that have arrived on the connection are valid."""
+        pool = self._pools.get(peer)
+        if pool is None or peer.data.peer is not peer or self._threads.end is not None:
+            connection.close()
+            return False
+        pool.free.append(connection)
+        if connection.is_ended:
+            pool.close_if_free(connection)
+        return True
+
+    def _drop(self, peer: Peer, connection: BlockingConnection, error: BaseException) -> None:
+        """Close the connection after an exception.  Raise that again if it is an interrupt."""
+        was_ended = connection.is_ended
+        connection.close()
+        if not is_failure(error):
+            raise error
+        pool = self._pools.get(peer)
+        if pool is not None and pool.probe_at is None and not was_ended and self._is_current(peer):
+            self._back_off(pool, error)
+
+    def _is_current(self, peer: Peer) -> bool:
+        return bool(here[0]) and peer.data.peer is peer and self._threads.end is None
+
+    # -- opening ----------------------------------------------------------------------------
+    def _open(self, peer: Peer) -> BlockingConnection | None:
+        if not self._is_current(peer):
+            return None
+        pool = self._pools.get(peer) or self._pools.setdefault(peer, Pool(peer))
+        connection = pool.add(monotonic() + self._patience)
+        if connection is None:
+            return None
+        try:
+            in_time = True
+            for writing in self._handshake(pool, connection):
+                if not in_time:
+                    raise NoAnswer
+                in_time = connection.wait(writing)
+        except BaseException as error:
+            self._drop(peer, connection, error)
+            return None
+        return connection
+
+    def _handshake(self, pool: Pool, connection: BlockingConnection) -> Iterator[bool]:
+        """Connect and identify, in the steps of `BlockingConnection.handshake`."""
+        link, hello = pool.peer.data, self._core.identification()
+        expected = link.id, hello.cluster_id, hello.term, link.session
+        if name := pool.unix_name:      # another thread may reset it
+            try:
+                connection.connect(AF_UNIX, b'\0' + name.encode()[:LONGEST_NAME])
+            except OSError as error:
+                if error.errno in TEMPORARY or not is_failure(error):
+                    raise
+                pool.unix_name = None
+        is_local = bool(pool.unix_name)
+        if not is_local:
+            address = self._threads.reached(link.address)
+            connection.connect(AF_INET if len(address) == 2 else AF_INET6, address)
+        session, protection = None, protection_at(self._protection, link.address)
+        if protection is not None and protection.connects:
+            session = protection.session(link.address[0], self._log_later)
+        yield from connection.handshake(b'' if is_local else READ, session, hello)
+        answer = connection.greeting
+        fault = why_not_be(connection.role, NodeKind.STORAGE)
+        if fault or (answer.id, answer.cluster_id, answer.term, answer.session) != expected:
+            raise ProtocolError(fault or 'another node answers at its address')
+
+    # -- failures ---------------------------------------------------------------------------
+    def _back_off(self, pool: Pool, error: BaseException) -> None:
+        """Stop using these readers until a probe succeeds.  Log that once, unless the probe is
+        likely to succeed, as when a reader has just been restarted."""
+        now, is_silent = monotonic(), isinstance(error, NoAnswer)
+        was_usable = pool.probe_at is None
+        if was_usable and is_silent:
+            self._core.links.keeps_waiting(self._core, pool.peer)
+        if was_usable and now - pool.usable_since > limits.READERS_PAUSE_MAX:
+            pool.pause = 0
+        pool.pause = min(max(2 * pool.pause, limits.RECONNECT_DELAY), limits.READERS_PAUSE_MAX)
+        pool.probe_at = now + pool.pause
+        pool.hang_up()
+        if (is_silent or not was_usable) and not pool.is_reported:
+            pool.is_reported = True
+            self._log_later(logging.WARNING, (
+                'cannot use the readers of %s: %s; reading through the ordinary connection' % (
+                    pool.peer, 'no answer' if is_silent else
+                    getattr(error, 'strerror', None) or error)))
+
+    def _log_later(self, level: int, message: str) -> None:
+        self._lines.append((level, message))
+
+    def _probe(self, pool: Pool, now: float) -> None:
+        """Advance the attempt to connect again, without waiting."""
+        probe = pool.probe
+        if probe is None:
+            new = pool.add(now + limits.IDENTIFY_TIMEOUT)
+            if new is None:
+                return
+            probe = pool.probe = new, self._handshake(pool, new)
+        connection, steps = probe
+        try:
+            if next(steps, None) is not None:
+                if now > connection.deadline:
+                    raise NoAnswer
+                return
+        except Exception as error:      # nothing interrupts the background thread
+            connection.close()
+            self._back_off(pool, error)
+            return
+        connection.deadline = pool.usable_since = now
+        pool.probe = pool.probe_at = None
+        if self._give_back(pool.peer, connection) and pool.is_reported:
+            pool.is_reported = False
+            self._log_later(logging.INFO, 'using the readers of %s again' % pool.peer)
+
+    # -- for the background thread ----------------------------------------------------------
+    def sweep(self) -> None:
+        """Close connections that are idle or whose link has ended, probe, and log."""
+        if not (self._pools and here[0]):
+            return
+        now = monotonic()
+        is_due = now >= self._sweep_at
+        if is_due:
+            self._sweep_at = now + SWEEP_INTERVAL
+        for peer, pool in self._pools.copy().items():
+            if peer.data.peer is not peer or self._threads.end is not None:
+                pool.hang_up()
+                self._pools.pop(peer, None)
+            elif pool.probe_at is not None:
+                if now >= pool.probe_at:
+                    self._probe(pool, now)
+            elif is_due:
+                pool.sweep(now)
+        while self._lines:
+            self._log(*self._lines.popleft())
+
+    # -- the end of the session -------------------------------------------------------------
+    def hang_up(self) -> None:
+        pools, self._pools = self._pools, {}
+        for pool in pools.copy().values():
+            pool.hang_up()
+
+    def close(self) -> None:
+        """In a child process: close the inherited descriptors, also those of other threads."""
+        for pool in self._pools.copy().values():
+            for connection in pool.connections():
+                connection.close()
+        self.hang_up()

@@ -1,0 +1,1 @@
+"""Commits, undo and imports."""

@@ -1,0 +1,1 @@
+"""The state of a cluster for neoctl, alerts and metrics."""

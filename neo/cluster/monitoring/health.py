@@ -1,0 +1,258 @@
+"""Health checks for monitoring, and whether a node can safely be stopped for maintenance."""
+from collections.abc import Collection
+
+from ...protocol.limits import FOLLOWER_LAG
+from ...protocol.packets import DescribeCluster
+from ...protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach, Rebuild
+from ..formatting import rows_text
+from ..ids import node_order
+from ..nodes.quorum import agree, half, majority
+from ..table.partition_table import PartitionTable
+from ..table.policies import REBUILD_AFTER, REPLACES
+from .machines import machines
+from .summary import Data, Security, drained, has_room, may_lose, security, summary
+
+RESTORING = 'a restore has not finished: keep the applications stopped'
+UNFINISHED = 'a migration has not finished'
+MIGRATING = UNFINISHED + ': keep the applications stopped'
+MIGRATION_IN_USE = ('a migration did not finish, and applications have committed since, so data may'
+                    ' be missing: this warning ends with the next backup')
+BACKUP_CHECK, MIGRATION = 'backup check', 'migration'       # jobs
+
+OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
+NAMES = 'OK', 'WARNING', 'CRITICAL'
+SERVES = 'cluster'                      # subject of a problem of the whole cluster
+DOWN = '%s is down'
+MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
+
+
+def check(description: DescribeCluster.Answer) -> tuple[int, str]:
+    """Return `(status, why)`: WARNING if something needs attention, CRITICAL if applications cannot
+    commit."""
+    wrong = problems(description)
+    if not wrong:
+        ids = ', '.join(in_maintenance(description))
+        return OK, 'storages running: %d%s' % (summary(description)['storages_running'],
+                                               ids and '; in maintenance: ' + ids)
+    stalled = wrong[0][0] == SERVES or any(
+        node.reach == Reach.BLOCKING for node in description.nodes)
+    return (CRITICAL if stalled else WARNING), '; '.join([text for _, text in wrong])
+
+
+def unreachable(description: DescribeCluster.Answer) -> dict[str, str]:
+    """Return {node id: which peers cannot reach it, and what to do}."""
+    return {node.id: node.condition.partition('; ')[0] for node in description.nodes if node.reach}
+
+
+def in_maintenance(description: DescribeCluster.Answer) -> list[str]:
+    """Return the nodes whose problems are not reported: those in maintenance, unless they have
+    corrupt records, block commits, or are in trouble with the only readable copy of a partition."""
+    if not (description.table and description.table.maintenance):
+        return []
+    table = PartitionTable.unpack(description.table)
+    ids = {it.node for it in table.maintenance}
+    return [node.id for node in description.nodes
+            if node.id in ids and not node.broken and node.reach != Reach.BLOCKING
+            and not (node.condition and (node.id,) in table.readable)]
+
+
+def problems(description: DescribeCluster.Answer, silences: bool = True) -> list[tuple[str, str]]:
+    """Return `(subject, text)` of each problem; the subject is a node id or a keyword.  While the
+    cluster is not serving, nothing else is known for certain.  Unless it `silences` them, this
+    includes the problems of nodes in maintenance."""
+    if not _serves(description):
+        return [(SERVES, _why_not(description))]
+    found = summary(description)
+    wrong = [(node.id, DOWN % node.id) for node in _down(description)]
+    wrong += [(id, '%s: %s' % (id, text)) for id, text in found['trouble'].items()]
+    silenced = in_maintenance(description) if silences else []
+    wrong = [(id, text) for id, text in wrong if id not in silenced]
+    wrong += [('filling', '%s is catching up' % it['id']) for it in found['filling']
+              if it['state'] == 'RUNNING' and it['id'] not in unreachable(description)
+              and it['id'] not in silenced]
+    if found['lacking']:
+        wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
+    if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
+            not _has_reserve_with(description, silenced)):
+        wrong.append(('reserve', 'no storage can be lost'))
+    wrong += [(name, '%s: %s' % (name, it['problem'])) for name, it in found['policies'].items()
+              if it['problem']]
+    if is_restoring(description):
+        wrong.append(('restore', RESTORING))
+    wrong += found['jobs'].items()
+    if _lacks_backup(found):
+        wrong.append(('backup', _backup_problem(description, found)))
+    if _is_behind(found):
+        wrong.append(('following', 'standby of ' + found['following']['text']))
+    if found['site'] and found['site']['problem']:
+        wrong.append(('site', found['site']['problem']))
+    protection, _ = security(description)
+    if protection is Security.NONE:
+        wrong.append(('security', 'anyone who can reach the cluster can read and change all data'))
+    elif protection is Security.CHANGING:
+        wrong.append(('security', 'peers without a certificate can still connect'))
+    return wrong
+
+
+def _has_reserve_with(description: DescribeCluster.Answer, ids: Collection[str]) -> bool:
+    """Return whether a storage could be lost if these nodes were running and up to date."""
+    if not ids:
+        return False
+    table = PartitionTable.unpack(description.table)
+    running = {node.id: node for node in description.nodes if node.state == NodeState.RUNNING}
+    return all(sum(id in ids or id in table.readable[partition] and id in running
+                   and partition not in running[id].broken for id in cells) > 1
+               for partition, cells in enumerate(table.rows))
+
+
+def is_restoring(description: DescribeCluster.Answer) -> bool:
+    return bool(description.table and description.table.restoring)
+
+
+def _lacks_backup(found: Data) -> bool:
+    return bool(found['backup'] and found['backup']['too_old'])
+
+
+def _why_obsolete(description: DescribeCluster.Answer) -> str:
+    return description.backup.obsolete if description.backup else ''
+
+
+def _backup_problem(description: DescribeCluster.Answer, found: Data) -> str:
+    if why := _why_obsolete(description):
+        return 'the present data has no backup, because %s: run neobackup' % why
+    if found['backup']['tid']:
+        return 'the last backup is %s' % found['backup']['text']
+    return 'no backup is known'
+
+
+def _is_behind(found: Data) -> bool:
+    following = found['following']
+    return bool(following and (following['trouble'] or (following['seconds'] or 0) > FOLLOWER_LAG))
+
+
+def _down(description: DescribeCluster.Answer) -> list[NodeInfo]:
+    """Return the masters and storages that are down, except fully drained storages."""
+    free = [it['id'] for it in drained(description) if not it['rows']]
+    return [node for node in description.nodes if node.kind in (MASTER, STORAGE)
+            and node.state == NodeState.DOWN and node.id not in free]
+
+
+def advice(description: DescribeCluster.Answer) -> list[str]:
+    """Return the recommended actions, one sentence each."""
+    if description.primary is None:
+        return ['Start the masters, or find out why they are unreachable.']
+    if not _serves(description):
+        return ['Start the missing nodes. Only if they are permanently lost, run `neoctl start'
+                ' --force`.']
+    found = summary(description)
+    assert description.table is not None
+    expected = {*in_maintenance(description),
+                *[it.old for it in Rebuild(*description.table.rebuild).replacements]}
+    down = [node for node in _down(description) if node.id not in expected]
+    result = _restarts(description, {node.id for node in down}, expected)
+    if any(node.kind == STORAGE for node in down):
+        result.append('If a storage is permanently lost, ' + (
+            'remove it with `neoctl drop`, then add another one.'
+            if found['policies'][REBUILD_AFTER]['seconds'] is None else
+            'start an empty one with the same name on that machine: it takes its place. Or add'
+            ' another one, and remove the lost one with `neoctl drop`.'))
+    cut_off = unreachable(description)
+    result += ['Make %s reachable at its address%s.' % (
+        id, ', or move the primary with `neoctl set primary`' * (id == description.primary))
+        for id in cut_off]
+    if found['storages_pending'] > _replacements(found):
+        result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
+    elif found['lacking']:
+        result.append('%s to create the missing copies.' % (
+            'Run `neoctl tweak`' if has_room(found) else 'Add a storage, and run `neoctl tweak`,'))
+    protection, step = security(description)
+    if protection is Security.CHANGING:
+        result.append('To continue the change to TLS: %s.' % step)
+    if is_restoring(description):
+        result.append('If `neobackup --restore` or `neomigrate` is no longer running, repeat it. To'
+                      ' abandon the restore, run `neoctl truncate 0x0`.')
+    migration = found['jobs'].get(MIGRATION)
+    if migration == MIGRATION_IN_USE:
+        result.append('Keep the source of the migration, and check that the applications have its'
+                      ' latest changes. Then run `neobackup`.')
+    elif migration == MIGRATING:
+        result.append('If `neomigrate` is no longer running, repeat it. To abandon the migration'
+                      ' and delete all data of the cluster, run `neoctl truncate 0x0`.')
+    if BACKUP_CHECK in found['jobs']:
+        result.append('Run `neobackup --check` with the cluster again for each directory that'
+                      ' failed, and follow its advice until it passes.')
+    if _lacks_backup(found):
+        result.append('Make a backup with `neobackup`, once no migration or restore is running.'
+                      if _why_obsolete(description) else
+                      'Make a backup, and find out why the last one failed or did not run.')
+    if _is_behind(found):
+        result.append('Check the upstream cluster and the network link to it. If it is permanently'
+                      ' lost, run `neoctl set cluster STOPPING_BACKUP`.')
+    if not down and found['filling']:
+        result.append('Wait until all partitions are up to date before you stop another node.')
+    return result
+
+
+def _restarts(description: DescribeCluster.Answer, down: Collection[str],
+              expected: Collection[str]) -> list[str]:
+    """Return the advice for the nodes that are `down`, and for admin nodes unless their machine is
+    `expected` to be away: one sentence if a whole machine is down."""
+    result = []
+    for machine in machines(description.nodes):
+        ids = {node.id for node in machine.nodes}
+        if machine.is_down and len(ids) > 1 and ids.intersection(down):
+            result.append('Check the machine %s, and start %s again.' % (machine.name, machine.ids))
+            continue
+        for node in machine.nodes:
+            text = 'Start %s%s again on %s.' % (
+                node.name or node.id, node.name and ' (%s)' % node.id, machine.name)
+            if node.id in down:
+                result.append(text)
+            elif node.kind == NodeKind.ADMIN and node.state == NodeState.DOWN and ids.isdisjoint(
+                    expected):
+                result.append('%s If it was retired, run `neoctl drop %s`.' % (text, node.id))
+    return result
+
+
+def _replacements(found: Data) -> int:
+    """Return how many pending storages will take the place of absent ones without a command."""
+    return len(found['policies'][REBUILD_AFTER]['figures'].get(REPLACES, ()))
+
+
+def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
+    nodes = {info.id: info for info in description.nodes}
+    if id not in nodes and description.primary is None:
+        return _why_not(description)
+    if id not in nodes:
+        return 'there is no node %s' % id
+    if nodes[id].kind not in (MASTER, STORAGE) or nodes[id].state != NodeState.RUNNING:
+        return None
+    if not _serves(description):
+        return _why_not(description)
+    table = PartitionTable.unpack(description.table)
+    running = {other for other, info in nodes.items() if info.state == NodeState.RUNNING}
+    left = running - {id}
+    alone = [partition for partition, cells in enumerate(table.readable)
+             if id in cells and all(partition in nodes[other].broken for other in left & {*cells})]
+    if alone:
+        return '%s has the only readable copy of %s' % (id, rows_text(alone))
+    if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
+        return '%s is the only running master' % id
+    voters = table.voters()
+    # Another primary has to be elected; the same one goes on with half of them.
+    quorum = majority(voters) if id == description.primary else half(voters)
+    if id in voters and not agree(left, quorum):
+        missing = sorted({*voters} - running, key=node_order)
+        return 'without %s, fewer than %d of %d voters would be running%s' % (
+            id, quorum[1], len(voters), ': %s is down' % ', '.join(missing) if missing else '')
+    return None
+
+
+def _serves(description: DescribeCluster.Answer) -> bool:
+    return bool(description.state == ClusterState.RUNNING and not description.reason
+                and may_lose(description))
+
+
+def _why_not(description: DescribeCluster.Answer) -> str:
+    return 'the cluster is %s%s' % (ClusterState(description.state).name,
+                                    description.reason and ': ' + description.reason)

@@ -1,0 +1,63 @@
+"""Heartbeats: a silent peer is pinged, then logged, then disconnected."""
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from ...protocol import limits
+from ...protocol.packets import Ping
+from . import events
+
+if TYPE_CHECKING:
+    from .node import Node, Peer
+
+
+def watch(node: Node) -> None:
+    now = node.now
+    # Peers are not blamed for the time during which this process itself was stalled.
+    late = now - node.watched - limits.WATCH_INTERVAL
+    node.watched = now
+    node.set_timer('peers', now + limits.WATCH_INTERVAL)
+    for peer in list(node.peers.values()):
+        if late > 0:
+            peer.heard = min(now, peer.heard + late)
+        if not peer.identified and _is_mute(node, peer):
+            node.drop(peer, 'it was not accepted' if peer.introduced else
+                      'it did not identify itself')
+        elif peer.identified or peer.introduced or peer.outgoing:
+            _watch_peer(node, peer)
+
+
+def _is_mute(node: Node, peer: Peer) -> bool:
+    """Return whether the handshake has timed out.  Waiting for acceptance, by either side, is fine.
+    """
+    if node.now - peer.since <= min(limits.IDENTIFY_TIMEOUT, node.patience(peer)):
+        return False
+    return peer.heard <= peer.since if peer.outgoing else not node.waits(peer)
+
+
+def _watch_peer(node: Node, peer: Peer) -> None:
+    silence = node.now - peer.heard
+    stalled = silence if peer.identified else node.now - peer.since
+    if peer.outgoing and stalled >= limits.RECHECK_AFTER:
+        node.batch.effects.append(events.Recheck(peer.connection, peer.address))
+    if silence < limits.PING_INTERVAL:
+        return
+    if not peer.pinged:
+        peer.pinged = True
+        node.ask(peer, Ping())
+    if silence > node.patience(peer):
+        node.drop(peer, 'no answer for %.0f s' % silence)
+    elif silence >= limits.SILENCE_TOLD and not peer.silent:
+        peer.silent = True
+        node.log('%s has not answered for %.0f s: it is stopped, unreachable, or waiting for its'
+                 ' disk', peer, silence, level=logging.WARNING)
+        node.silent(peer)
+
+
+def heard(node: Node, peer: Peer) -> None:
+    peer.heard, peer.pinged = node.now, False
+    if peer.silent:
+        peer.silent = False
+        node.log('%s answers again', peer)
+        node.heard_again(peer)

@@ -1,0 +1,1 @@
+"""Looking into stored records without loading them."""

@@ -1,0 +1,47 @@
+"""Adds up records by class for `neoctl top`: on a storage, or in the client for an older one."""
+from collections.abc import Iterable
+
+from ...protocol.types import CHUNKS, Encoding, StoredRecord, Subtotal
+from . import zstd
+from .references import class_name
+
+# Class names, the subtotals that refer to them, and the records that are left to the client.
+Sums = tuple[tuple[str, ...], tuple[Subtotal, ...], tuple[StoredRecord, ...]]
+
+
+def of_objects(records: Iterable[StoredRecord]) -> Sums:
+    """Add up the objects that exist, by class.  The subtotals have the tid 0."""
+    return _add_up([(0, True, it) for it in records if it.data is not None])
+
+
+def of_revisions(records: Iterable[StoredRecord]) -> Sums:
+    """Add up revisions by transaction and class.  A deletion or an undo has no data of its own."""
+    return _add_up([(it.tid, it.data is not None and it.data_tid is None, it) for it in records])
+
+
+def _add_up(records: Iterable[tuple[int, bool, StoredRecord]]) -> Sums:
+    # Only clients know how large a blob is.
+    opaque = (Encoding.BLOB,) if zstd.IS_THERE else (Encoding.BLOB, Encoding.ZSTD)
+    names: dict[str, int] = {}
+    sums: dict[tuple[int, int | None], list[int]] = {}
+    left = []
+    for tid, has_data, record in records:
+        oid, _, encoding, _, data, _ = record
+        if oid >= CHUNKS:               # counted with its blob
+            continue
+        if not has_data or data is None:
+            place, size = None, 0
+        elif encoding in opaque:
+            left.append(record)
+            continue
+        else:
+            place, size = names.setdefault(class_name(encoding, data), len(names)), len(data)
+        found = sums.get((tid, place))
+        if found is None:
+            sums[tid, place] = [oid, 1, size]
+        else:
+            found[1] += 1
+            found[2] += size
+    subtotals = [Subtotal(tid, oid, place, count, size)
+                 for (tid, place), (oid, count, size) in sums.items()]
+    return tuple(names), tuple(subtotals), tuple(left)

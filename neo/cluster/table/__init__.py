@@ -1,0 +1,1 @@
+"""The partition table and every value that it carries."""

@@ -1,0 +1,369 @@
+"""Which storage holds which row (docs/architecture.md, "Ids").
+
+A table is a value: every change makes another one, with the next ptid.
+"""
+from ...protocol.limits import MAX_CUTS
+from ...protocol.types import (NO_PACK, NO_POLICIES, NO_REBUILD, NO_SITE, Cell, CellState, Pack,
+                               Policies, Rebuild, Site, Table, TableKey)
+from ...protocol.versions import NEO_2_1, NEO_2_2
+from ..ids import node_order
+from ..placement import Placement
+from .blob_settings import suspend_deletion
+from .policies import HAS_BUCKET, in_use
+
+READABLE = frozenset([CellState.UP_TO_DATE, CellState.FEEDING])
+WRITABLE = READABLE | {CellState.OUT_OF_DATE}
+STATES = {int(state): state for state in CellState}
+LETTERS = {CellState.UP_TO_DATE: 'U', CellState.OUT_OF_DATE: 'O', CellState.FEEDING: 'F',
+           CellState.CORRUPTED: 'C'}
+
+
+def of_first_version(packed):
+    """The `Table` of one that was kept before packs said up to where nothing refers to what was
+    collected."""
+    *others, pack = packed
+    return Table.of_version(1, (*others, (*pack, 0)))
+
+
+FORGETS = 'this node runs an older release, and the cluster uses newer features (%s): upgrade it'
+MISPLACES = ('this cluster was created with --placement runs, which needs NEO 2.2: upgrade this'
+             ' node or client. Only a cluster created with --placement modulo serves older ones')
+PRUNES = ('packs of this cluster remove transaction metadata, on which clients older than NEO 2.2'
+          ' rely: upgrade this client, or run `neoctl set pack-metadata false` before the next'
+          ' pack')
+PRUNED = ('packs of this cluster have removed transaction metadata, on which clients older than NEO'
+          ' 2.2 rely: upgrade this client. `neoctl set pack-metadata false` no longer helps')
+NEEDS_BUCKETS = ('this cluster keeps blobs in an S3 bucket, which needs NEO 2.2: upgrade this'
+                 ' node, application or tool')
+DISPUTED = 'copies differ, or are being compared with a designated reference copy'
+MAINTAINED = 'a node is in maintenance'
+TRANSIENT = DISPUTED, MAINTAINED
+HAS_RUNS = 'the cluster was created with --placement runs'
+HAS_PRUNED = 'packs have removed transaction metadata'
+HAS_EPOCH = 'the cluster has been through a switchover or a takeover'
+HAS_LIST = 'the masters were changed by a command'
+PERMANENT = HAS_RUNS, HAS_PRUNED, HAS_EPOCH, HAS_BUCKET
+
+
+def newer_features(table):
+    """Return the features that this Table, or PartitionTable, uses and NEO 2.0 lacks.
+
+    Each description maps to the protocol version of the first release that knows the feature.
+    """
+    return {text: since for since, text, is_used in (
+        (NEO_2_1, 'pack-gc is false', not table.collects),
+        (NEO_2_1, 'a storage is drained or being dropped', table.leaving),
+        (NEO_2_1, 'the cluster was truncated', any(cut.term for cut in table.cuts)),
+        (NEO_2_1, 'the cluster is or was a standby', table.upstream),
+        (NEO_2_1, DISPUTED, table.disputes),
+        (NEO_2_2, 'a restore has not finished', table.restoring),
+        (NEO_2_2, HAS_RUNS, table.run > 1),
+        (NEO_2_2, HAS_PRUNED, table.pruned),
+        (NEO_2_2, HAS_EPOCH, table.site != NO_SITE),
+        (NEO_2_2, HAS_LIST, table.listed),
+        (NEO_2_2, MAINTAINED, table.maintenance),
+        *[(NEO_2_2, text, True) for text in in_use(Policies.of(table.policies))],
+    ) if is_used}
+
+
+def would_forget(peer, table):
+    """Is `peer` a node of an older release, which does not know all of what this Table, or
+    PartitionTable, says?  None says nothing.  It may forget disputes and maintenance: they end by
+    themselves, and do not keep an upgrade waiting."""
+    return table is not None and bool(_unknown_to(peer, table))
+
+
+def _unknown_to(peer, table):
+    return [feature for feature, since in newer_features(table).items()
+            if since > peer.version and feature not in TRANSIENT]
+
+
+def would_misplace(peer, table):
+    """Return whether `peer` is too old to find the objects by this table, or Placement."""
+    return table is not None and table.run > 1 and peer.version < NEO_2_2
+
+
+def lacks_buckets(peer, table):
+    """Return whether this Table, or PartitionTable, has a bucket, and `peer` is too old for it."""
+    return (table is not None and peer.version < NEO_2_2
+            and bool(Policies.of(table.policies).blobs.buckets))
+
+
+def too_old_text(peer, table):
+    """Return why a node that `would_forget` a part of this table is refused."""
+    return MISPLACES if table.run > 1 else FORGETS % '; '.join(_unknown_to(peer, table))
+
+
+def why_misreads(client, table):
+    """Return why this client would take a pruned history for a complete one, or None."""
+    if table is None or client.version >= NEO_2_2:
+        return None
+    return PRUNED if table.pruned else PRUNES if Policies.of(table.policies).prunes else None
+
+
+def read_only_text(table):
+    """Return why nothing can be changed in the cluster of this PartitionTable."""
+    if not table.follows:
+        return ('this cluster is read-only: %s. See `neoctl print summary`' % (
+            'a switchover to its other site is in progress' if table.site.offer else
+            'its other site has taken over'))
+    return ('this cluster is a standby of cluster %s, and is read-only. To promote it: neoctl'
+            ' switchover, or neoctl takeover' % table.upstream.cluster)
+
+
+class PartitionTable:
+    """`rows[i]` maps the storages that have a cell of row i to its CellState; `masters` are the
+    ids of those that vote; `cuts` see cuts.py, the others see Table."""
+
+    __slots__ = ('term', 'ptid', 'key', 'replicas', 'rows', 'partitions', 'masters', 'cuts',
+                 'packed', 'last_pack', 'leaving', 'collects', 'disputes', 'drained', 'readable',
+                 'writable', 'upstream', 'follows', 'restoring', 'run', 'placement',
+                 'policies', 'pruned', 'rebuild', 'maintenance', 'site', 'read_only', 'listed',
+                 '_storages', '_readers', '_packed', '_out_of_date', '_corrupted')
+
+    def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
+                 last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=(),
+                 upstream=None, restoring=False, run=1, policies=NO_POLICIES, pruned=0,
+                 rebuild=NO_REBUILD, maintenance=(), site=NO_SITE, listed=()):
+        self.term, self.ptid, self.replicas = term, ptid, replicas
+        self.masters = tuple(sorted(masters, key=node_order))
+        self.cuts, self.listed = tuple(cuts), tuple(listed)
+        self.packed, self.last_pack = packed, last_pack
+        self.leaving, self.collects = tuple(sorted(leaving, key=node_order)), collects
+        self.drained = tuple([id for id in self.leaving if id in drained])
+        self.upstream, self.follows = upstream, upstream is not None and upstream.ended is None
+        self.restoring, self.run, self.site = restoring, run, Site(*site)
+        self.read_only = self.follows or self.site.fenced
+        self.policies, self.pruned = Policies.of(policies), pruned
+        self.key, self.partitions = TableKey(term, ptid), len(rows)
+        self.placement = Placement(self.partitions, run)
+        order = {id: node_order(id) for id in set().union(*rows)}.get
+        self.rows = [{id: row[id] for id in sorted(row, key=order)} for row in rows]
+        self.disputes = tuple([it for it in disputes if it.row < self.partitions])
+        # Tuples of storages per row, made once: every load and store looks here.
+        self.readable = [tuple(s for s, state in row.items() if state in READABLE)
+                         for row in self.rows]
+        self.writable = [tuple(s for s, state in row.items() if state in WRITABLE)
+                         for row in self.rows]
+        # Found when they are asked for first: nothing that happens often walks over all rows.
+        self._storages = self._readers = self._packed = None
+        self._out_of_date = self._corrupted = None
+        self.rebuild, self.maintenance = self._in_effect(*rebuild), tuple(maintenance)
+
+    def _in_effect(self, stand_ins, replacements):
+        """Return the Rebuild without the stand-ins that are gone; none if the policy is off."""
+        if self.policies.rebuild_after is None:
+            return NO_REBUILD
+        return Rebuild(
+            tuple([it for it in stand_ins
+                   if it.row < self.partitions and it.storage in self.rows[it.row]]),
+            tuple(replacements))
+
+    @classmethod
+    def unpack(cls, packed):
+        """From the `Table` of the protocol."""
+        return cls(packed.term, packed.ptid, packed.replicas,
+                   [{cell.storage: STATES[cell.state] for cell in row}
+                    for row in packed.rows], packed.masters, packed.cuts, packed.packed,
+                   packed.last_pack, packed.leaving, packed.collects, packed.disputes,
+                   packed.drained, packed.upstream, packed.restoring, packed.run, packed.policies,
+                   packed.pruned, packed.rebuild, packed.maintenance, packed.site,
+                   packed.listed)
+
+    def pack(self):
+        if self._packed is None:
+            self._packed = Table(self.term, self.ptid, self.replicas, tuple(
+                tuple(Cell(storage, int(state)) for storage, state in row.items())
+                for row in self.rows), self.masters, self.cuts, self.packed, self.last_pack,
+                self.leaving, self.collects, self.disputes, self.drained, self.upstream,
+                self.restoring, self.run, self.policies, self.pruned, self.rebuild,
+                self.maintenance, self.site, self.listed)
+        return self._packed
+
+    def storages(self):
+        """All storages that have a cell, in order."""
+        if self._storages is None:
+            self._storages = tuple(sorted(set().union(*self.rows), key=node_order))
+        return self._storages
+
+    def readers(self):
+        """The storages with a readable cell, in order."""
+        if self._readers is None:
+            self._readers = tuple(sorted(set().union(*self.readable), key=node_order))
+        return self._readers
+
+    def voters(self):
+        """Those, and the masters that vote (docs/architecture.md, "Cluster recovery")."""
+        return self.readers() + self.masters
+
+    @property
+    def out_of_date(self):
+        """{storage: rows of which its cell is out of date, ascending}."""
+        if self._out_of_date is None:
+            self._out_of_date = self._rows_of(CellState.OUT_OF_DATE)
+        return self._out_of_date
+
+    @property
+    def corrupted(self):
+        """The same of those that nobody reads or writes."""
+        if self._corrupted is None:
+            self._corrupted = self._rows_of(CellState.CORRUPTED)
+        return self._corrupted
+
+    def _rows_of(self, wanted):
+        found = {}
+        for number, row in enumerate(self.rows):
+            for storage, state in row.items():
+                if state == wanted:
+                    found.setdefault(storage, []).append(number)
+        return found
+
+    def operational(self, running):
+        """Does each row have a readable cell on a storage in `running`?"""
+        return all(any(storage in running for storage in row) for row in self.readable)
+
+    def rewritten(self, term):
+        """The same cells, as the first table of the primary of `term`."""
+        return self._changed(term=term)
+
+    def placed(self, run, policies=NO_POLICIES):
+        """Return the first table of a new cluster, with this run length and these policies."""
+        return self._changed(ptid=self.ptid, run=run, policies=policies)
+
+    def _changed(self, **changes):
+        return PartitionTable(**dict(
+            term=self.term, ptid=self.ptid + 1, replicas=self.replicas, rows=self.rows,
+            masters=self.masters, cuts=self.cuts, packed=self.packed, last_pack=self.last_pack,
+            leaving=self.leaving, collects=self.collects, disputes=self.disputes,
+            drained=self.drained, upstream=self.upstream, restoring=self.restoring,
+            run=self.run, policies=self.policies, pruned=self.pruned, rebuild=self.rebuild,
+            maintenance=self.maintenance, site=self.site, listed=self.listed) | changes)
+
+    def outdated(self, cells):
+        """The next one of the same primary, with these cells, (row, storage), out of date."""
+        return self._with(cells, CellState.OUT_OF_DATE)
+
+    def condemned(self, cells):
+        """The same, with these corrupted."""
+        return self._with(cells, CellState.CORRUPTED)
+
+    def filled(self, cells, going=()):
+        """The same, with these up to date; those of them feed that are `going`."""
+        return self._with(cells, CellState.UP_TO_DATE, going)
+
+    def _with(self, cells, state, going=()):
+        rows = [dict(row) for row in self.rows]
+        for row, storage in cells:
+            rows[row][storage] = CellState.FEEDING if (row, storage) in going else state
+        return self._changed(rows=rows)
+
+    def next(self, rows=None, replicas=None, leaving=None, drained=None):
+        """The next one of the same primary, with other rows, another number of copies, or other
+        storages that leave, or are drained."""
+        return self._changed(replicas=self.replicas if replicas is None else replicas,
+                             rows=self.rows if rows is None else rows,
+                             leaving=self.leaving if leaving is None else leaving,
+                             drained=self.drained if drained is None else drained)
+
+    def with_masters(self, masters):
+        """The next one of the same primary, in which these masters vote."""
+        return self._changed(masters=masters)
+
+    def relisted(self, listed):
+        """Return this table, which was not sent yet, with another list of masters."""
+        return self._changed(ptid=self.ptid, listed=listed)
+
+    def to_be_packed(self, tid):
+        """The next one of the same primary, in which nothing up to `tid` may be undone."""
+        return self._changed(packed=max(tid, self.packed))
+
+    def with_pack(self, last, collected):
+        """The next one of the same primary, by which storages pack; see types.Pack."""
+        return self._changed(last_pack=Pack(self.packed, last,
+                                            max(collected, self.last_pack.collected)))
+
+    def with_adopted_pack(self, packed, collected):
+        """Return the next table, in which the history counts as packed although nothing goes."""
+        return self._changed(packed=packed, last_pack=Pack(0, packed, collected))
+
+    def with_collection(self, collects):
+        """The next one of the same primary, by which packs collect garbage, or do not."""
+        return self._changed(collects=collects)
+
+    def with_policies(self, policies):
+        """Return the next table, with these Policies."""
+        return self._changed(policies=policies)
+
+    def suspending_deletion(self, reason):
+        """Return this very table, with deletion in buckets suspended."""
+        return PartitionTable.unpack(
+            self.pack()._replace(policies=suspend_deletion(self.policies, reason)))
+
+    def with_pruned(self, tid):
+        """Return the next table, in which emptied transactions up to `tid` may lack metadata."""
+        return self._changed(pruned=max(tid, self.pruned))
+
+    def with_rebuild(self, rebuild, rows=None):
+        """Return the next table, with this Rebuild, and with other rows if they are given."""
+        return self._changed(rebuild=rebuild, rows=rows or self.rows)
+
+    def with_maintenance(self, maintenance):
+        """Return the next table, with these Maintenance entries."""
+        return self._changed(maintenance=maintenance)
+
+    def with_upstream(self, upstream):
+        """The next one of the same primary, with this Upstream."""
+        return self._changed(upstream=upstream, restoring=False)
+
+    def with_site(self, site):
+        """Return the next table, with this Site."""
+        return self._changed(site=site)
+
+    def with_restore(self, restoring, policies):
+        """Return the next table, in which a restore has begun, or has finished."""
+        return self._changed(restoring=restoring, policies=policies)
+
+    @property
+    def whole(self):
+        """The last transaction that is shown, if later ones are not; else None."""
+        return self.upstream.whole if self.follows else None
+
+    def with_disputes(self, disputes):
+        """The next one of the same primary, with these Disputes, one for a row at most."""
+        return self._changed(disputes=disputes)
+
+    def cut(self, cut):
+        """The next one of the same primary, of another history.  That abandons a restore."""
+        return self._changed(cuts=(*self.cuts, cut)[-MAX_CUTS:], restoring=False)
+
+    def forced(self, term, rows, masters, cut, disputes):
+        """The first one of the primary of `term`, with nobody who is away; `disputes` are new."""
+        rest = [it for it in self.disputes if it.row not in {new.row for new in disputes}]
+        return self._changed(term=term, rows=rows, masters=masters,
+                             cuts=(*self.cuts, cut)[-MAX_CUTS:], disputes=(*rest, *disputes))
+
+    def without(self, storages):
+        """The next one of the same primary, with all that these have to be read out of date."""
+        return self.outdated(self.cells_of(storages))
+
+    def cells_of(self, storages):
+        """The readable cells, (row, storage), that these have."""
+        return [(row, storage) for row, readable in enumerate(self.readable)
+                for storage in readable if storage in storages]
+
+    def rows_of(self, storage):
+        """The rows of which it has a cell."""
+        return [number for number, row in enumerate(self.rows) if storage in row]
+
+    def letters(self, storage):
+        """One letter per row: U, O, F, C, or a dot where `storage` has no cell."""
+        return ''.join(LETTERS[row[storage]] if storage in row else '.' for row in self.rows)
+
+    def __eq__(self, other):
+        return isinstance(other, PartitionTable) and self.pack() == other.pack()
+
+    __hash__ = None
+
+    def __repr__(self):
+        return 'PartitionTable(%d.%d, %s)' % (self.term, self.ptid, ' '.join(
+            '%s=%s' % (s, self.letters(s)) for s in self.storages()))

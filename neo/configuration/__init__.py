@@ -1,0 +1,1 @@
+"""Options, and their sources: the command line, files and the environment."""

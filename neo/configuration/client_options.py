@@ -1,0 +1,194 @@
+"""How neoctl, neobackup and neomigrate find their cluster and their credentials.
+
+The command line overrides the file of -f, which overrides the environment.  Without -f, CTL_FILE
+comes last.  The environment and CTL_FILE are used only if they describe the cluster that is meant.
+"""
+import os
+import sys
+from argparse import ArgumentParser, Namespace
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from ..cluster.addresses import parse_list, readable
+from ..cluster.formatting import printable
+from ..cluster.quotes_and_comments import plain, understood
+from ..runtime.security.protection import ProtectionError, protection
+from . import option_sources as sources
+from .conf_syntax import DEFAULT, OtherHosts, UsageError
+from .option_sources import CREDENTIALS, TLS, Layer, Setting, Settings
+from .option_values import admin_addresses, cluster_name, path
+from .options import ADMIN, BIND, KEYS, MASTER, tls_options
+
+CTL_FILE = '/etc/neo/neoctl.conf'
+ENVIRONMENT = 'the environment'
+LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
+Converters = dict[str, Callable[[str], Any]]        # by key
+
+
+def admins(text: str) -> list[tuple[str, int]]:
+    return [(LOOPBACK.get(host, host), port) for host, port in admin_addresses(text or BIND[ADMIN])]
+
+
+# The keys that say where a cluster is.
+ADDRESSES: Converters = {'masters': parse_list, 'admin': admins}
+
+
+def connection_settings(given: Namespace, where: str, own: Layer, *more: str) -> Settings:
+    """Return the settings of `cluster`, the credentials and `where`, which is a key of ADDRESSES,
+    and of `more` keys.  `own` is what the command line sets."""
+    settings = Settings(sources.host_of(given.hostname), own)
+    keys = ['cluster', where, *CREDENTIALS, *['advertise'] * (where == 'admin'), *more]
+
+    def read(file: str) -> Layer:
+        try:
+            _, found = sources.file(file, given.section, 'admin', settings, KEYS, KEYS)
+        except OtherHosts:              # this machine runs no admin node
+            _, found = sources.file(file, None, DEFAULT, settings, KEYS, KEYS)
+            if given.section is not None or where not in {*found, *settings}:
+                raise
+        found.setdefault('admin', found.get('bind') or Setting(BIND[ADMIN], 'default', ''))
+        _use_own_certificates(file, found)
+        return {key: found[key] for key in keys if key in found}
+
+    if given.file is not None:
+        settings.add_compatible(read(given.file))
+    _add_if_meant(settings, sources.environment(keys, settings.host.text), where, ENVIRONMENT)
+    file = os.environ.get('NEO_CTL_FILE') or CTL_FILE
+    if given.file is None and file != os.devnull and (os.path.lexists(file) or file != CTL_FILE):
+        try:
+            found = read(file)
+        except UsageError as error:
+            if where not in settings or given.section is not None:
+                raise
+            settings.unused.append(str(error))
+        else:
+            found.setdefault(where, Setting(BIND[MASTER], 'default', ''))
+            _add_if_meant(settings, found, where, file)
+    elif given.file is None and given.section is not None and where == 'masters':
+        raise UsageError('--section needs a configuration file: specify it with -f')
+    return settings
+
+
+def _use_own_certificates(file: str, found: Layer) -> None:
+    """The `neoctl.conf` of `neoctl init` has absolute paths into `ca/`.  Use the `ca/` beside it,
+    so that its directory can be moved or copied."""
+    directory, name = os.path.split(os.path.realpath(file))
+    if name != 'neoctl.conf' or not os.path.exists(os.path.join(directory, 'cluster.json')):
+        return
+    for key in found.keys() & TLS:
+        written = found[key].text
+        parent, base = os.path.split(written)
+        beside = os.path.join(directory, 'ca', base)
+        is_in_ca = os.path.isabs(written) and os.path.basename(parent) == 'ca'
+        if is_in_ca and (os.path.exists(beside) or not os.path.exists(written)):
+            found[key] = found[key]._replace(text=beside)
+
+
+def _add_if_meant(settings: Settings, layer: Layer, where: str, name: str) -> None:
+    for key in 'cluster', where:
+        if key in settings and key in layer and not _agree(key, settings[key], layer[key]):
+            settings.unused.append('%s: %s differs from %s' % (
+                name, layer[key].source, settings[key].source))
+            settings.foreign.add(name)
+            return
+    settings.add_compatible(layer)
+
+
+def _agree(key: str, one: Setting, other: Setting) -> bool:
+    if key == 'cluster':
+        return plain(one.text) == plain(other.text)
+    try:
+        return not {*understood(ADDRESSES[key], one.text)}.isdisjoint(
+            understood(ADDRESSES[key], other.text))
+    except ValueError:
+        return False
+
+
+def print_hints(command: str, keys: Iterable[str]) -> None:
+    for hint in sources.misspelled([*keys], KEYS):
+        print('%s: %s' % (command, hint), file=sys.stderr)
+
+
+def check_config(command: str, settings: Settings, files: dict[str, Any],
+                 defaults: dict[str, str]) -> int:
+    """Load the credentials and print the settings, without connecting.  Return the exit status."""
+    try:
+        settings.value('masters', parse_list)
+        protection(**files)
+    except (UsageError, *ProtectionError) as error:
+        print('%s: %s' % (command, printable(settings.explained(str(error)))), file=sys.stderr)
+        return 2
+    print('%s: the configuration is valid' % command)
+    print(*settings.report({**defaults, **dict.fromkeys(CREDENTIALS, 'none')}.items()), sep='\n')
+    return 0
+
+
+# -- neobackup and neomigrate -------------------------------------------------------------------
+def add_client_options(parser: ArgumentParser, holder: str, *section_flags: str) -> None:
+    """Add the options that `complete_client` reads, except the masters and the cluster name."""
+    parser.add_argument('-f', '--file', metavar='FILE', help='configuration file to read the'
+                        ' cluster name, masters and TLS files from; the command line overrides it'
+                        ' (default: %s)' % CTL_FILE)
+    parser.add_argument(*section_flags, '--section', metavar='NAME',
+                        help='section of that file (default: admin, as for neoctl)')
+    sources.add_hostname(parser.add_argument)
+    for option in tls_options(holder):
+        option.add_to(parser, None)
+    parser.add_argument('--check-config', action='store_true', help=sources.CHECK_CONFIG)
+
+
+def complete_client(given: Namespace, writes: bool) -> Settings:
+    """Set the connection options that the command line omits.  A command that `writes` to the
+    cluster has to name it."""
+    own = sources.command_line(given, ['cluster', 'masters', *CREDENTIALS])
+    settings = connection_settings(given, 'masters', own)
+    if given.file is not None:
+        if 'cluster' not in settings:
+            raise UsageError('%s: neither [%s] nor [DEFAULT] sets `cluster`: check the file, or'
+                             ' specify -c' % (given.file, given.section or 'admin'))
+        settings.add({'masters': Setting(BIND[MASTER], 'default', '')})
+    if writes and not given.check_config:
+        _check_named(given, own, settings)
+    converters: Converters = {'cluster': cluster_name, **dict.fromkeys(CREDENTIALS, path),
+                              'masters': lambda text: ' '.join(map(readable, parse_list(text)))}
+    for key in settings.keys() - own.keys():
+        setattr(given, key.replace('-', '_'), settings.value(key, converters[key]))
+    return settings
+
+
+def _check_named(given: Namespace, own: Layer, settings: Settings) -> None:
+    if 'cluster' not in settings or 'masters' not in settings:
+        return
+    cluster, masters = settings['cluster'], settings['masters']
+    if given.file is None and not own.keys() & {'cluster', 'masters'}:
+        raise UsageError('this command writes to a cluster, so name it: -c %s for that of %s'
+                         % (cluster.text, cluster.source.partition(': [')[0]))
+    # To NEO 2.1, such a file meant the default address.
+    if given.file is not None and masters.is_variable and not cluster.is_variable and (
+            masters.text != BIND[MASTER]):
+        raise UsageError('%s does not set `masters`, so this command could write to %s or to'
+                         ' NEO_MASTERS: choose with -m' % (given.file, BIND[MASTER]))
+
+
+def compression(text: str) -> str:
+    from ..client.config import compress        # neoctl starts faster without the client
+    compress(text)
+    return text
+
+
+def complete_from_environment(given: Namespace, settings: Settings, converters: Converters) -> None:
+    """Set a command's own options from their variables, unless the command line has them."""
+    for key in converters:
+        value = getattr(given, key.replace('-', '_'))
+        if value is not None and value is not False:
+            settings[key] = Setting('yes' if value is True else str(value),
+                                    '--' + key)
+    settings.add(sources.environment(converters, settings.host.text))
+    for key, convert in converters.items():
+        if key in settings and settings[key].is_variable:
+            setattr(given, key.replace('-', '_'), settings.value(key, convert))
+
+
+def credentials(given: Namespace) -> dict[str, Any]:
+    """Return the keyword arguments of `protection`."""
+    return {name: getattr(given, name) for name in ('ca', 'cert', 'key', 'secret_file')}

@@ -1,0 +1,1 @@
+"""Where blobs go, and when they are deleted."""

@@ -1,0 +1,58 @@
+"""The command that sets where new blobs go (docs/blobs-in-s3.md)."""
+from typing import TYPE_CHECKING
+
+from ....cluster.nodes.node import Peer, Refused, handles, refused
+from ....cluster.table.blob_settings import bucket_of, location_of, store_text, why_invalid
+from ....cluster.table.partition_table import read_only_text
+from ....protocol.limits import MAX_BUCKETS
+from ....protocol.packets import SetBlobStore
+from ....protocol.types import MAX_ID, BlobSettings, ErrorCode, NodeKind
+from ...announcements import ordered
+from ..settings.policies import check_releases
+
+if TYPE_CHECKING:
+    from ...node import Master
+
+
+def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, str]:
+    """Return the new settings, and the answer for the operator.  Raises Refused."""
+    bucket, buckets, moved = packet.bucket, before.buckets, ''
+    if bucket is not None:
+        known = bucket_of(before, bucket.id)
+        if known is None:
+            buckets = (*buckets, bucket)
+        elif known != bucket:
+            buckets = tuple([bucket if it is known else it for it in buckets])
+            moved = '. Blobs that were in %s are now read from the new location' % (
+                location_of(known))
+    above = before.above if bucket is None or packet.above is None else packet.above
+    settings = before._replace(current=bucket and bucket.id, buckets=buckets, above=above)
+    if bucket is not None and packet.adopts:
+        settings = settings._replace(suspended='a change of blob-store to existing objects')
+        moved += '. Deletion is suspended until `neoctl blobs resume`'
+    if len(buckets) > MAX_BUCKETS:
+        raise refused('the blobs are already in %d prefixes, which is the limit: empty one with'
+                      ' `neoctl blobs move` and a pack, and wait for its deletion', MAX_BUCKETS)
+    if why := why_invalid(settings):
+        raise refused('%s', why)
+    return settings, store_text(settings) + moved
+
+
+@handles(SetBlobStore, sender=NodeKind.ADMIN)
+def set_blob_store(master: 'Master', peer: Peer, packet: SetBlobStore, request_id: int) -> None:
+    master.status.check_runs()
+    table = master.tables.newest
+    if table.read_only:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+    settings, text = _changed(table.policies.blobs, packet)
+    if packet.bucket is not None and packet.adopts:
+        # All clusters begin with the same generation, and the prefix may have its markers.
+        settings = settings._replace(generation=master.rnd.randint(1, MAX_ID))
+    policies = table.policies._replace(blobs=settings)
+    check_releases(master.members, table.policies, policies)
+    if packet.dry_run or policies == table.policies == master.tables.in_force.policies:
+        master.answer(peer, request_id, SetBlobStore.Answer(text))
+        return
+    ordered(master, peer, '%s', text)
+    master.serving.commands.write(peer, request_id, table.with_policies(policies),
+                                  SetBlobStore.Answer(text))

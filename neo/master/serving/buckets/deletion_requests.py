@@ -1,0 +1,90 @@
+"""What operators, workers and standbys request about deletion in buckets."""
+from typing import TYPE_CHECKING
+
+from ....cluster.formatting import printable
+from ....cluster.nodes.node import Peer, Refused, handles, refused
+from ....cluster.nodes.roles import may_send_commands
+from ....cluster.table.blob_settings import pin_of
+from ....cluster.table.partition_table import read_only_text
+from ....cluster.table.policies import LONGEST, period_text, period_words
+from ....protocol.limits import MAX_NAME, MAX_STANDBYS
+from ....protocol.packets import CommitRound, PinStandby, SetDeletion
+from ....protocol.types import BlobSettings, ClusterState, ErrorCode, NodeKind
+from ...announcements import ordered
+from ..settings.policies import check_releases
+
+if TYPE_CHECKING:
+    from ...node import Master
+
+
+def _changed(settings: BlobSettings, packet: SetDeletion) -> tuple[BlobSettings, str]:
+    """Return the new settings, and the answer for the operator.  Raises Refused."""
+    texts = []
+    if packet.grace is not None:
+        if not 0 < packet.grace <= LONGEST:
+            raise refused('blob-grace is a duration from 1s to %s', period_text(LONGEST))
+        texts.append('blob-grace is ' + period_words(packet.grace) + (
+            '; it was ' + period_words(settings.grace)) * (packet.grace != settings.grace))
+        settings = settings._replace(grace=packet.grace)
+    if packet.suspends is not None:
+        if not settings.buckets:
+            raise refused('this cluster has no blobs in a bucket')
+        texts.append('nothing is deleted from buckets until `neoctl blobs resume`'
+                     if packet.suspends else 'deletion is not suspended' if not settings.suspended
+                     else 'deletion resumes; it was suspended since ' + settings.suspended)
+        settings = settings._replace(
+            suspended=(settings.suspended or '`neoctl blobs suspend`') if packet.suspends else '')
+    for it in settings.standbys:
+        if pin_of(it.cluster_id) == packet.unpin:
+            texts.append('standby %s is no longer pinned' % it.cluster)
+            settings = settings._replace(
+                standbys=tuple([other for other in settings.standbys if other is not it]))
+    return settings, '; '.join(texts)
+
+
+@handles(SetDeletion, sender=NodeKind.ADMIN)
+def set_deletion(master: 'Master', peer: Peer, packet: SetDeletion, request_id: int) -> None:
+    master.status.check_runs()
+    table = master.tables.newest
+    if table.read_only:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+    settings, text = _changed(table.policies.blobs, packet)
+    policies = table.policies._replace(blobs=settings)
+    if policies == table.policies == master.tables.in_force.policies:
+        master.answer(peer, request_id, SetDeletion.Answer(text))
+        return
+    check_releases(master.members, table.policies, policies)
+    ordered(master, peer, '%s', text)
+    master.serving.commands.write(peer, request_id, table.with_policies(policies),
+                                  SetDeletion.Answer(text))
+
+
+@handles(CommitRound, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def commit_round(master: 'Master', peer: Peer, packet: CommitRound, request_id: int) -> None:
+    if not may_send_commands(peer.role):
+        raise refused('deleting from a bucket requires the certificate of an admin node')
+    master.serving.commands.write(peer, request_id, master.serving.deletion.commit(packet),
+                                  CommitRound.Answer())
+
+
+@handles(PinStandby, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def pin_standby(master: 'Master', peer: Peer, packet: PinStandby, request_id: int) -> None:
+    table, id = master.tables.newest, packet.standby.cluster_id
+    settings = table.policies.blobs
+    if not settings.buckets or any([it.cluster_id == id for it in
+                                    master.tables.in_force.policies.blobs.standbys]):
+        master.serving.deletion.confirmed(id, packet.confirmed)
+        master.answer(peer, request_id, PinStandby.Answer())
+        return
+    if table.follows:
+        raise refused('its blobs are in a bucket, and it is a standby itself, which cannot keep'
+                      ' them from being deleted: follow cluster %s instead', table.upstream.cluster)
+    if master.tables.pending or master.truncations:
+        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+    if len(settings.standbys) == MAX_STANDBYS:
+        raise refused('%d standbys are pinned, which is the limit: see `neoctl blobs unpin`',
+                      MAX_STANDBYS)
+    standby = packet.standby._replace(cluster=printable(packet.standby.cluster)[:MAX_NAME])
+    ordered(master, peer, 'standby %s has the pin %s', standby.cluster, pin_of(id))
+    master.serving.commands.write(peer, request_id, table.with_policies(table.policies._replace(
+        blobs=settings._replace(standbys=(*settings.standbys, standby)))), PinStandby.Answer())

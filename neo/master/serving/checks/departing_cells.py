@@ -1,0 +1,81 @@
+"""Cells to be removed, and whether the remaining copies were verified (docs/design/copies.md).
+
+    take       a tweak or a drop removes a cell that was complete: it may have the last intact copy
+               of a record whose corruption elsewhere is still undetected
+    read       corruption is known once a new copy has replicated the whole partition, or once the
+               copies were compared, if none is made or `rebuild-after` removes the cell
+    go         the next table is without it, unless it is needed (last_copies.py), or all that were
+               read go as well
+
+An out-of-date cell may be removed before it has caught up.  If it catches up before the others are
+verified, it becomes FEEDING like the readable ones.
+"""
+from collections.abc import Iterable
+from typing import Any
+
+from ....cluster.table.partition_table import READABLE, PartitionTable
+from ....protocol.types import CellState
+from ...tables import Cell, Tables
+
+
+def taken(wanted: PartitionTable, table: PartitionTable) -> set[Cell]:
+    """Return the unreadable cells that `table` has and `wanted` does not."""
+    return {(row, id) for row, cells in enumerate(table.rows) for id, state in cells.items()
+            if state not in READABLE and id not in wanted.rows[row]}
+
+
+class Departures:
+    """Lasts one term: the next primary verifies the copies again, and keeps out-of-date cells."""
+
+    def __init__(self, tables: Tables) -> None:
+        self._tables = tables
+        self._taken: set[Cell] = set()      # unreadable, and no longer wanted
+        # {partition that is losing a cell: the storages whose copies were verified}
+        self._read: dict[int, set[str]] = {}
+        self._replaced: set[str] = set()    # storages that lose all their cells at once, later
+        self.by_policy: set[int] = set()    # partitions with their cells, or with stand-ins
+        self.table_changed()
+
+    def tweaked(self, taken: set[Cell]) -> None:
+        """Mark exactly these cells for removal."""
+        self._taken = taken
+
+    def kept(self, taken: set[Cell]) -> None:
+        """Mark these cells for removal too: the storages that they were to replace are staying."""
+        self._taken |= taken
+
+    def table_changed(self) -> None:
+        table = self._tables.in_force
+        self._replaced = {it.old for it in table.rebuild.replacements}
+        self.by_policy = {it.row for it in table.rebuild.stand_ins}.union(
+            *map(table.rows_of, self._replaced))
+        self._taken = {(row, id) for row, id in self._taken
+                       if table.rows[row].get(id, CellState.UP_TO_DATE) not in READABLE}
+        self._read = {row: ids for row, ids in self._read.items() if self.is_left(table, row)}
+
+    def out_of_date(self, table: PartitionTable) -> set[Cell]:
+        """Return the cells that are to be removed before they have caught up."""
+        return self._taken | {(row, id) for id in table.leaving
+                              for row in table.out_of_date.get(id, ())}
+
+    def is_left(self, table: PartitionTable, row: int) -> bool:
+        """Return whether a cell of this partition is to be removed."""
+        return any(state == CellState.FEEDING or id in table.leaving or (row, id) in self._taken
+                   or id in self._replaced for id, state in table.rows[row].items())
+
+    def filled(self, cells: Iterable[Cell]) -> None:
+        """Count new cells as verified: each has all that others have, or lists what is corrupt."""
+        for row, id in cells:
+            if self._tables.past.is_copied(row, id) and row not in self.by_policy:
+                self.compared(row, [id])
+
+    def compared(self, row: int, ids: Iterable[str]) -> None:
+        if self.is_left(self._tables.newest, row):
+            self._read.setdefault(row, set()).update(ids)
+
+    def differ(self, row: int) -> None:
+        """Keep all copies until the partition is verified again: some are being replaced."""
+        self._read.pop(row, None)
+
+    def were_read(self, row: int, cells: dict[str, Any]) -> bool:
+        return any(cells.get(id) in READABLE for id in self._read.get(row, ()))

@@ -1,0 +1,1 @@
+"""Ids, and the end of a transaction."""

@@ -1,0 +1,268 @@
+"""What a running primary does for clients: it allocates ids, and finishes transactions."""
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from ....cluster.ids import highest_oid, tid_text, without_chunks
+from ....cluster.nodes.node import Node, Peer, Refused, handles
+from ....cluster.nodes.roles import may_send_commands
+from ....cluster.placement import Placement
+from ....cluster.table.sites import is_paused
+from ....cluster.table.timelines import binding
+from ....protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
+from ....protocol.packets import (ClientIsSilent, Error, Finish, Lock, MayBeAhead, Sync, TakeOids,
+                                  TakeTtids, Unlock)
+from ....protocol.types import CHUNKS, MAX_TID, MOST_AHEAD, ClusterState, ErrorCode, NodeKind
+from ... import outdating
+from ...invalidations import Invalidations
+from ...members import Members
+from ...status import SERVING
+from ...storages import Storages
+from ...tables import Cell, Tables
+from .outcomes import Outcomes
+from .tids import Clock, Finishing, Transactions
+
+if TYPE_CHECKING:
+    from ...node import Master
+
+CLIENT = NodeKind.CLIENT
+RUNNING = ClusterState.RUNNING
+
+
+# -- ids ------------------------------------------------------------------------------------
+def check_count(count: int, most: int, what: str) -> None:
+    if not 0 < count <= most:
+        raise Refused(ErrorCode.REFUSED, 'cannot handle %d %s in one request' % (count, what))
+
+
+@handles(TakeTtids, sender=CLIENT, phase=RUNNING)
+def take_ttids(master: 'Master', peer: Peer, packet: TakeTtids, request_id: int) -> None:
+    check_count(packet.count, MAX_TTIDS_AHEAD, 'ttids')
+    if master.hand_over.begun:
+        raise Refused(ErrorCode.NOT_READY, 'another master takes over')
+    transactions = master.serving.transactions
+    if not transactions.are_left(packet.count):
+        raise Refused(ErrorCode.REFUSED, 'this primary has no ttids left: restart it')
+    placement = master.tables.in_force.placement
+    first, width = transactions.take_ttids(
+        packet.count, placement.partitions if placement.run > 1 else 1)
+    peer.data.take(first, packet.count, width)
+    master.answer(peer, request_id, TakeTtids.Answer(first, packet.count, width))
+
+
+@handles(TakeOids, sender=CLIENT, phase=RUNNING)
+def take_oids(master: 'Master', peer: Peer, packet: TakeOids, request_id: int) -> None:
+    check_count(packet.count, MAX_OIDS_AHEAD, 'oids')
+    master.serving.oids.ask(peer, request_id, packet.count)
+
+
+@handles(Sync, sender=CLIENT, phase=SERVING)
+def sync(master: 'Master', peer: Peer, packet: Sync, request_id: int) -> None:
+    serving = master.serving
+
+    def confirmed() -> None:
+        if peer.connection in master.peers:
+            master.answer(peer, request_id, Sync.Answer(serving.standby.last_shown))
+    serving.confirmation.ask(confirmed)
+
+
+# -- the end of a transaction -----------------------------------------------------------------
+@handles(Finish, sender=CLIENT, phase=SERVING)
+def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> None:
+    serving, tables = master.serving, master.tables
+    transactions, ttid = serving.transactions, packet.ttid
+    slot = peer.data.slot(ttid)
+    if slot not in peer.data.ttids:
+        raise Refused(ErrorCode.RETRY, 'transaction %#x was not begun by this client on this'
+                      ' primary, or has ended' % ttid)
+    if ttid in transactions.parked:
+        raise Refused(ErrorCode.REFUSED, 'transaction %#x is already being finished' % ttid)
+    if packet.imposed:
+        check_count(len(packet.imposed), MAX_IMPORTED, 'transactions')
+    if tables.pending or serving.sites.holds_commits:
+        # The required votes are known only once the cells of lost storages are out of date.
+        transactions.park(peer, packet, request_id)
+        return
+    may_be_ahead = peer.data.may_be_ahead
+    highest = check_oids(packet, highest_oid(serving.oids.next, may_be_ahead))
+    if packet.imposed:
+        check_imposed(master, tables, transactions, serving.clock, packet, may_be_ahead)
+        serving.holds.imported()
+    table = tables.in_force
+    if table.read_only and not is_paused(table):
+        serving.standby.check_writer(peer)
+        highest = max(highest, highest_chunk(packet))
+    tables.check_routing(packet.table, peer.data.taken)
+    written, touched = rows(packet, table.placement)
+    storages, missing = votes(master.members, master.storages, tables, packet, touched)
+    if missing:
+        outdating.do_without(master, master.members, tables, packet, missing)
+        transactions.park(peer, packet, request_id)
+        return
+    previous = transactions.last
+    try:
+        transaction = transactions.finish(
+            ttid, packet.oids, packet.imposed, storages, peer, request_id,
+            serving.clock.time(), table.placement)
+    except OverflowError as error:
+        raise Refused(ErrorCode.REFUSED, str(error))
+    del peer.data.ttids[slot]
+    serving.oids.seen(highest)
+    first, last = transaction.changes[0][0], transaction.tid
+    if packet.imposed:
+        master.backups.importing(previous, first, last)     # the Lock makes its note durable
+    if serving.collecting.watches:
+        serving.collecting.committing(peer, packet, last)
+    if table.out_of_date:
+        voted = {storage.id for storage in storages}
+        serving.replication.missed(written, voted, packet.table, first, last)
+    lock = Lock(ttid, first, last, tuple(sorted(written)))
+    transaction.asked, transaction.rows = master.now, lock.rows
+    transaction.missed_by = partial(serving.replication.missed_by, written, first, last)
+    for storage in storages:
+        master.ask(storage, lock, transaction)
+
+
+def check_oids(packet: Finish, most: int) -> int:
+    """Return the highest oid written, chunks excluded.  Raises Refused if one is above `most`."""
+    highest = 0
+    if not packet.imposed and (last := max(packet.oids, default=0)) <= most < CHUNKS:
+        return last                     # as nearly always: no import, and no chunks
+    for oids in (packet.oids, *[imported.oids for imported in packet.imposed]):
+        for written in oids, without_chunks(oids):
+            last = max(written, default=0)
+            if last % CHUNKS > most:
+                raise Refused(ErrorCode.REFUSED, 'object %#x is above the highest oid that can'
+                              ' currently be stored, %#x' % (last, most))
+        highest = max(highest, last)
+    return highest
+
+
+def highest_chunk(packet: Finish) -> int:
+    """Return the highest chunk number: a standby imports those of another primary."""
+    return max([max(imported.oids, default=0) % CHUNKS for imported in packet.imposed], default=0)
+
+
+def check_imposed(node: Node, tables: Tables, transactions: Transactions, clock: Clock,
+                  packet: Finish, may_be_ahead: bool) -> None:
+    if packet.oids:
+        raise Refused(ErrorCode.REFUSED, 'the import contains oids that belong to no tid')
+    last = transactions.last
+    used = max([cut.last for cut in binding(tables.in_force.cuts)], default=0)
+    if last < packet.imposed[0].tid <= used:
+        raise Refused(ErrorCode.REFUSED, 'tid %#018x belonged to a removed transaction, and'
+                      ' cannot be reused yet. To allow that: neoctl truncate %#x' % (
+                          packet.imposed[0].tid, transactions.last_told))
+    for imported in packet.imposed:
+        if imported.tid <= last:
+            raise Refused(ErrorCode.REFUSED, 'tid %#018x is not above %#018x'
+                          % (imported.tid, last))
+        last = imported.tid
+    if last > MAX_TID:
+        raise Refused(ErrorCode.REFUSED, 'tid %#018x is above the highest possible tid, %#018x'
+                      % (last, MAX_TID))
+    ahead = clock.ahead(last)
+    if ahead > MOST_AHEAD and not may_be_ahead:
+        raise Refused(ErrorCode.REFUSED, 'transaction %s is more than a year ahead of the clocks'
+                      ' of the cluster, and all new ones would be too. To import it anyway:'
+                      ' neomigrate --future, with an operator certificate if the cluster uses'
+                      ' certificates' % tid_text(last))
+    # Not for each batch: only when they are much further ahead than what was there.
+    if ahead > CLOCK_TOLERANCE and ahead > 2 * clock.ahead(transactions.last):
+        node.log('importing transactions that are %.0f s ahead of the clock, up to %s: new tids'
+                 ' continue from there', ahead, tid_text(last), level=logging.WARNING)
+
+
+@handles(MayBeAhead, sender=CLIENT)
+def import_may_be_ahead(master: 'Master', peer: Peer, packet: MayBeAhead, request_id: int) -> None:
+    peer.data.may_be_ahead = may_send_commands(peer.role)
+
+
+def votes(members: Members, storages: Storages, tables: Tables, packet: Finish,
+          touched: set[int]) -> tuple[list[Peer], dict[Cell, str]]:
+    """Return the storages that voted in their current session, and {cell: reason} for the readable
+    cells of `touched` partitions that did not (docs/architecture.md, "Life of a transaction").  A
+    vote covers the cells that the storage has in the table that the client routed with."""
+    voted, away = {}, set()
+    known, table = members.storages, tables.in_force
+    for ballot in packet.voted:
+        id = ballot.storage
+        if id in voted or id in away:
+            raise Refused(ErrorCode.REFUSED, '%s has voted twice' % id)
+        peer = known.get(id)
+        if peer is None or peer.data.session != ballot.session or (
+                not storages.belongs(id)):
+            away.add(id)                # or it was dropped
+        else:
+            voted[id] = peer
+    readable, given, key = table.readable, tables.past.was_given, packet.table
+    now = key == table.key              # as nearly always
+    missing = {(row, id): 'has disconnected since it voted' if id in away else 'has not voted'
+               for row in touched for id in readable[row]
+               if id not in voted or not (now or given(row, id, key))}
+    return list(voted.values()), missing
+
+
+def rows(packet: Finish, placement: Placement) -> tuple[set[int], set[int]]:
+    """Return the partitions written (objects and metadata), and these plus the ones checked."""
+    written = set(placement.of_oids(packet.oids))
+    if not packet.imposed:
+        written.add(placement.of_tid(packet.ttid))
+    for imported in packet.imposed:
+        written.add(placement.of_tid(imported.tid))
+        written.update(placement.of_oids(imported.oids))
+    if not packet.checked:
+        return written, written
+    return written, written.union(placement.of_oids(packet.checked))
+
+
+class Commits:
+    """Concludes the transactions of one term once all their storages have answered."""
+
+    def __init__(self, node: Node, invalidations: Invalidations, tables: Tables,
+                 outcomes: Outcomes, begin_again: Callable[[str], None]) -> None:
+        self._node, self._invalidations, self._tables = node, invalidations, tables
+        self._outcomes, self._begin_again = outcomes, begin_again
+
+    def conclude(self, transaction: Finishing) -> None:
+        """Acknowledge a transaction, queue its invalidations, and let its storages show it."""
+        node, client = self._node, transaction.client
+        if transaction.refusal is not None:
+            self._fail(transaction, *transaction.refusal)
+            return
+        if client.connection in node.peers:
+            node.answer(client, transaction.request_id, Finish.Answer(
+                transaction.ttid, transaction.tid, transaction.slowest,
+                int(transaction.took * 1e6), transaction.spent))
+        table = self._tables.in_force
+        if not table.follows or table.whole is None:
+            self._invalidations.add(client, transaction.changes)
+        unlock = Unlock(transaction.ttid)
+        for storage in transaction.storages:
+            node.send(storage, unlock)
+        self._outcomes.known(transaction.ttid, transaction.tid)
+
+    def _fail(self, transaction: Finishing, storage: Peer, error: Error) -> None:
+        """Fail a transaction for which a storage has not voted as the client claims."""
+        client = transaction.client
+        if transaction.storages:
+            # Others have locked it, and are of a version in which only a recovery ends that.
+            self._begin_again('client %s claims a vote that %s never gave: %s' % (
+                client.id, storage, error.message))
+            return
+        if client.connection in self._node.peers:
+            self._node.refuse(client, transaction.request_id, ErrorCode.RETRY, error.message)
+        self._outcomes.known(transaction.ttid, None)
+
+
+# -- clients that keep others waiting -----------------------------------------------------------
+@handles(ClientIsSilent, sender=NodeKind.STORAGE)
+def client_is_silent(master: 'Master', peer: Peer, packet: ClientIsSilent, request_id: int) -> None:
+    client = master.members.clients.get(packet.client)
+    if client is None:
+        return                          # it has gone meanwhile
+    if master.serving.reachability.separates(client, peer):
+        master.drop(client, 'it holds locks on %s, and the two cannot reach each other' % peer.id)
+    else:
+        master.drop(client, 'it blocks other transactions, and does not answer')

@@ -1,0 +1,123 @@
+"""Oids: given in blocks, each below a mark that is durable on the storages."""
+from collections.abc import Callable, Collection
+
+from ....cluster.nodes.node import Node, Peer, Refused
+from ....protocol.packets import ReserveOids, TakeOids
+from ....protocol.types import MAX_OID, ErrorCode
+from ...round import Obedience, Round
+from ...tables import Tables
+
+MAX_WAITING = 100               # requests of one client
+
+
+class Oids:
+    """`filled()` returns the storages that are catching up: they may be needed by the time the oids
+    are given out."""
+
+    def __init__(self, node: Node, tables: Tables, filled: Callable[[], Collection[Peer]],
+                 next_oid: int, reserved: int) -> None:
+        self._node, self._tables, self._filled = node, tables, filled
+        self._reserved = reserved           # how many at a time
+        self.next = max(next_oid, 1)        # 0 is the root object
+        self.mark = 0                       # durable everywhere: nothing below is given again
+        self.asked = 0                      # the mark that is being made durable
+        self.waiting: list[tuple[Peer, int, int]] = []      # with request ids and counts, in order
+
+    # -- plain state --------------------------------------------------------------------------
+    def needs(self, count: int) -> int | None:
+        """Return the mark to make durable before `count` oids can be given, or None.  A new mark is
+        requested when half of the last is used up, so that clients do not wait for it."""
+        wanted = min(MAX_OID, self.next + count + self._reserved // 2)
+        if wanted <= max(self.mark, self.asked) or not self.are_left(count):
+            return None
+        self.asked = min(MAX_OID, self.next + count + self._reserved)
+        return self.asked
+
+    def are_left(self, count: int) -> bool:
+        # The mark above them is an oid too.
+        return self.next + count <= MAX_OID
+
+    def take(self, count: int) -> int | None:
+        """Return the first of `count` consecutive oids, or None until a mark is durable."""
+        if self.next + count > self.mark:
+            return None
+        first = self.next
+        self.next += count
+        return first
+
+    @property
+    def reserved_up_to(self) -> int:
+        """Return the oid from which none is given before another mark is durable."""
+        return max(self.mark, self.asked, self.next)
+
+    # -- in a running cluster -----------------------------------------------------------------
+    def seen(self, oid: int) -> None:
+        """Never give out this imported oid.  Storages must learn of it too: they refuse oids far
+        above all others."""
+        if oid >= self.next:
+            self.next = oid + 1
+            self.reserve()
+
+    def ask(self, peer: Peer, request_id: int, count: int) -> None:
+        """Answer a client's request as soon as the oids can be given."""
+        if not self.are_left(count):
+            raise Refused(ErrorCode.REFUSED, 'no oids are left above %#x' % self.next)
+        if [waiting for waiting, _, _ in self.waiting].count(peer) >= MAX_WAITING:
+            raise Refused(ErrorCode.NOT_READY, 'too many requests for oids')
+        self.waiting.append((peer, request_id, count))
+        self.reserve(count)
+        self._give()
+
+    def reserve(self, count: int = 0) -> None:
+        """Make a mark above the next `count` oids durable on all storages."""
+        mark = self.needs(count)
+        if mark is not None:
+            self._write(mark)
+
+    def skip(self, next_oid: int, then: Callable[[], None]) -> None:
+        """Give out no oid below `next_oid`, and call `then` when that is durable."""
+        self.next = max(self.next, next_oid)
+        if next_oid <= self.mark:
+            then()
+        else:
+            self.flush(then)
+
+    def flush(self, then: Callable[[], None]) -> None:
+        """Write the mark, and call `then` when it is durable, with all that was sent before."""
+        self.asked = max(self.asked, min(MAX_OID, self.next + self._reserved))
+        self._write(self.asked, then)
+
+    def _write(self, mark: int, then: Callable[[], None] = lambda: None) -> None:
+        def written(answers: object) -> None:
+            self.mark = max(self.mark, mark)
+            self._give()
+            then()
+        needed = dict.fromkeys([*self._tables.present(), *self._filled()], ReserveOids(mark))
+        Round(self._node, self._tables, needed, written)
+        for peer in self._tables.holders():
+            if peer not in needed:
+                self.send_mark(peer)
+
+    def send_mark(self, peer: Peer) -> None:
+        """Send the mark to a storage that may get partitions soon, so that it can validate oids."""
+        self._node.ask(peer, ReserveOids(max(self.mark, self.asked)), Obedience())
+
+    def _give(self) -> None:
+        node = self._node
+        while self.waiting:
+            peer, request_id, count = self.waiting[0]
+            if peer.connection not in node.peers:
+                pass                            # it has left
+            elif not self.are_left(count):
+                node.refuse(peer, request_id, ErrorCode.REFUSED,
+                            'no oids are left above %#x' % self.next)
+            else:
+                # A block ends with a run, so that the next client gets runs of its own.
+                beyond = (self.next + count) % self._tables.in_force.run
+                count -= beyond if beyond < count else 0
+                first = self.take(count)
+                if first is None:
+                    self.reserve(count)
+                    return
+                node.answer(peer, request_id, TakeOids.Answer(first, count))
+            self.waiting.pop(0)

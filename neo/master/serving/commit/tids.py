@@ -1,0 +1,237 @@
+"""Transactions that are being finished, and the allocation of tids and ttids."""
+import logging
+from collections import Counter, deque
+from collections.abc import Callable, Collection
+from typing import Any
+
+from ....cluster.ids import first_ttid, tid_after, time_of
+from ....cluster.nodes.context import Context
+from ....cluster.nodes.node import Node, Peer, Refused
+from ....cluster.placement import Placement
+from ....protocol import limits
+from ....protocol.limits import CLOCK_TOLERANCE, MAX_TTIDS_AHEAD
+from ....protocol.packets import DropLocked, Error, Finish, Lock
+from ....protocol.types import ErrorCode, Spent
+from ...tables import Tables
+
+# Why a storage does not lock what its client has not stored there as it says.
+NEVER_VOTED = ErrorCode.UNKNOWN_TTID, ErrorCode.REFUSED
+Changes = list[tuple[int, Collection[int]]]     # tids, with the oids that have changed
+
+
+class Finishing(Context):
+    """A transaction that has its tid and waits for its storages to lock it; the context of its
+    locks."""
+
+    __slots__ = ('_transactions', 'ttid', 'tid', 'changes', 'client', 'request_id', 'storages',
+                 'waiting', 'refusal', 'asked', 'missed_by', 'slowest', 'took', 'spent', 'rows')
+
+    def __init__(self, transactions: 'Transactions', ttid: int, changes: Changes, client: Peer,
+                 request_id: int, storages: list[Peer]) -> None:
+        self._transactions, self.ttid = transactions, ttid
+        self.changes = changes              # the invalidations for other clients
+        self.tid = changes[-1][0]           # for an import, its last tid
+        self.client, self.request_id = client, request_id
+        self.rows: tuple[int, ...] = ()     # the partitions that it writes to
+        self.storages = storages            # that voted
+        self.waiting = set(storages)        # those that have not answered
+        self.refusal: tuple[Peer, Error] | None = None      # of one that has not voted so
+        self.asked = 0.0                    # when Lock was sent
+        # Called with a storage that is catching up, and has not voted.
+        self.missed_by: Callable[[Peer], None] = lambda peer: None
+        # The id of the one that took longest to lock it, its seconds, and where they went.
+        self.slowest: str | None = None
+        self.took = 0.0
+        self.spent: Spent | None = None
+
+    def answered(self, node: Node, peer: Peer, answer: Any) -> None:
+        if type(answer) is Lock.Answer:
+            self.slowest, self.took, self.spent = peer.id, node.now - self.asked, answer.spent
+            peer.data.locks.add(self.took)
+        self.waiting.discard(peer)
+        if self.waiting or self._transactions.by_ttid.get(self.ttid) is not self:
+            return
+        if self.refusal is not None and self.storages and all(
+                [storage.knows(DropLocked) for storage in self.storages]):
+            # Before any later tid is acknowledged: a recovery keeps what is below that.
+            storages, self.storages = self.storages, []
+            self.waiting = set(storages)
+            for storage in storages:
+                node.ask(storage, DropLocked(self.ttid), Dropping(self))
+        else:
+            self._transactions.on_end(self._transactions.ended(self))
+
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
+        """Handle a vote that the client claimed falsely, which is not the storage's fault."""
+        if peer.id not in self._transactions.tables.readers():
+            if error.error in NEVER_VOTED:
+                self.missed_by(peer)
+                self.storages.remove(peer)
+                self.answered(node, peer, None)
+                return
+            node.part(peer, 'it refuses to lock a transaction that it voted for:'
+                      ' %s' % error.message)
+            self.lost(node, peer)
+            return
+        self.refusal = peer, error
+        self.storages.remove(peer)
+        self.answered(node, peer, None)
+
+    def lost(self, node: Node, peer: Peer) -> None:
+        # Nothing is acknowledged until a table that marks it out of date is committed.
+        self._transactions.tables.when_in_force(lambda: self.answered(node, peer, None))
+
+
+class Dropping(Context):
+
+    __slots__ = 'transaction',
+
+    def __init__(self, transaction: Finishing) -> None:
+        self.transaction = transaction
+
+    def answered(self, node: Node, peer: Peer, answer: Any) -> None:
+        self.transaction.answered(node, peer, answer)
+
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
+        node.part(peer, 'it cannot drop a transaction: %s' % error.message)
+        self.lost(node, peer)
+
+    def lost(self, node: Node, peer: Peer) -> None:
+        self.transaction.lost(node, peer)       # it is out of date then
+
+
+class Transactions:
+    """The transactions of one term.  No tid is acknowledged before every lower one is locked
+    everywhere: `on_end(ended)` is called with those that may be acknowledged, in tid order."""
+
+    def __init__(self, tables: Tables, last_told: int, last_given: int,
+                 on_end: Callable[[list[Finishing]], None]) -> None:
+        self.tables, self.on_end = tables, on_end
+        self.first_ttid = self.next_ttid = first_ttid(tables.in_force.term)
+        self.last_given = last_given    # highest tid chosen for a transaction
+        self.last_told = last_told      # highest acknowledged tid
+        self.finishing: deque[Finishing] = deque()      # in tid order
+        self.by_ttid: dict[int, Finishing] = {}         # the same
+        # Those that wait for a table, by ttid, with request ids
+        self.parked: dict[int, tuple[Peer, Finish, int]] = {}
+        self._objects: Counter[Peer] = Counter()        # their objects, by client
+
+    @property
+    def last_in_finish(self) -> int:
+        """Return the highest tid that was chosen and not acknowledged, or 0."""
+        return self.finishing[-1].tid if self.finishing else 0
+
+    def are_over(self, tid: int) -> bool:
+        """Return whether all transactions up to this tid were acknowledged or dropped."""
+        return not self.finishing or self.finishing[0].tid > tid
+
+    @property
+    def last(self) -> int:
+        """Return the highest tid of the current timeline, including those being finished.  After a
+        truncation `last_given` is higher: only a removed transaction may come back with its tid."""
+        return max(self.last_told, self.last_in_finish)
+
+    @property
+    def are_under_way(self) -> bool:
+        return bool(self.finishing or self.parked)
+
+    def are_left(self, count: int) -> bool:
+        return self.next_ttid + count <= self.first_ttid + (1 << limits.TTID_BITS)
+
+    def take_ttids(self, count: int, width: int) -> tuple[int, int]:
+        """Allocate `count` slots of `width` ttids; return the first ttid, and the actual width.  In
+        the second half of the term's ttids the width is 1, so that they do not run out early."""
+        if self.next_ttid - self.first_ttid + (MAX_TTIDS_AHEAD + 1) * width > (
+                1 << limits.TTID_BITS - 1):
+            width = 1
+        first = -(-self.next_ttid // width) * width
+        self.next_ttid = first + count * width
+        return first, width
+
+    def park(self, peer: Peer, packet: Finish, request_id: int) -> None:
+        """Defer a *finish*.  Raises Refused if the client has implausibly many objects waiting."""
+        objects = len(packet.oids) + len(packet.checked) + sum(
+            [len(imported.oids) for imported in packet.imposed])
+        if self._objects[peer] + objects > limits.MAX_VALUES:
+            raise Refused(ErrorCode.NOT_READY, 'this client already has transactions with %d'
+                          ' objects waiting' % self._objects[peer])
+        self._objects[peer] += objects
+        self.parked[packet.ttid] = peer, packet, request_id
+
+    def are_parked(self, peer: Peer) -> bool:
+        return peer in self._objects
+
+    def take_parked(self) -> list[tuple[Peer, Finish, int]]:
+        """Remove and return the parked transactions, unless a table is pending."""
+        if self.tables.pending:
+            return []
+        parked = list(self.parked.values())
+        self.parked.clear()
+        self._objects.clear()
+        return parked
+
+    def finish(self, ttid: int, oids: Collection[int], imposed: Collection[Any],
+               storages: list[Peer], client: Peer, request_id: int, clock: float,
+               placement: Placement) -> Finishing:
+        """Choose the tid of `ttid`; it is in the same partition.  `imposed` is [(tid, oids)],
+        increasing and above `last`, or empty.  Raises OverflowError when tids are exhausted."""
+        changes: Changes = list(imposed) or [
+            (tid_after(self.last_given, clock, ttid, placement), oids)]
+        assert changes[0][0] > self.last and self.last_given >= self.last_told
+        transaction = Finishing(self, ttid, changes, client, request_id, storages)
+        self.last_given = max(transaction.tid, self.last_given)
+        self.finishing.append(transaction)
+        self.by_ttid[ttid] = transaction
+        return transaction
+
+    def ended(self, transaction: Finishing) -> list[Finishing]:
+        """Return what may be acknowledged now that all storages of `transaction` have answered.  A
+        transaction with a `refusal` is not committed."""
+        told = []
+        if self.by_ttid.get(transaction.ttid) is transaction:
+            while self.finishing and not self.finishing[0].waiting:
+                transaction = self.finishing.popleft()
+                del self.by_ttid[transaction.ttid]
+                told.append(transaction)
+                if transaction.refusal is None:
+                    self.last_told = transaction.tid
+        return told
+
+    def give_up(self) -> None:
+        """Abandon the unfinished transactions; the next term resolves them."""
+        self.by_ttid.clear()
+
+
+class Clock:
+    """`offsets` are the seconds by which each storage's clock is ahead of this master's.  Tids
+    never run ahead of what the storages consider plausible."""
+
+    def __init__(self, node: Node, offsets: Collection[float], last_tid: int) -> None:
+        self._node = node
+        self._ahead = max(offsets)              # the largest offset
+        votes = sorted([0.0, *offsets])
+        self._behind = min(0.0, votes[(len(votes) - 1) // 2])
+        self.is_behind = votes[len(votes) // 2] > CLOCK_TOLERANCE       # … half of the nodes
+        self._offset = 0.0                      # what is added to the clock of this master
+        if self._ahead < -CLOCK_TOLERANCE:
+            self._offset = self._ahead
+            node.log('the clock of this master is %.0f s ahead of those of all storages: it is not'
+                     ' used for tids', -self._ahead, level=logging.WARNING)
+        elif min(offsets) > CLOCK_TOLERANCE:
+            node.log('the clock of this master is %.0f s behind those of all storages',
+                     min(offsets), level=logging.WARNING)
+        ahead = time_of(last_tid) - self.time() if last_tid else 0.0
+        if ahead > CLOCK_TOLERANCE:
+            node.log('the last transaction is %.0f s ahead of the clock: new tids continue from'
+                     ' there', ahead, level=logging.WARNING)
+
+    def time(self) -> float:
+        return self._node.now + self._offset
+
+    def cautious_time(self) -> float:
+        """Return a time that this master and most nodes have reached, for removing history."""
+        return max(0.0, self._node.now + self._behind)
+
+    def ahead(self, tid: int) -> float:
+        """Return how many seconds `tid` is ahead of every clock."""
+        return time_of(tid) - self._node.now - max(self._ahead, 0.0)

@@ -1,0 +1,1 @@
+"""Packs, pruning, truncation, and what holds them back."""

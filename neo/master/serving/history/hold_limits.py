@@ -1,0 +1,140 @@
+"""The limits of the holds on automatic packs, and the warnings before one is passed."""
+import logging
+
+from ....cluster.formatting import duration
+from ....cluster.ids import time_of, utc
+from ....cluster.nodes.node import Node
+from ....protocol.limits import HoldLimits
+from ...members import Members
+from ...notes import Notes
+from ...tables import Tables
+from ..commit.tids import Clock
+from .holds import Hold, Holds
+from .remembered_copies import Progress
+
+NOTICE = 3600.0                 # seconds between a warning and its limit, at least
+SLOW_CLOCK = 'slow clock'       # note: the last tid before, and when a right clock took over
+
+
+class LimitedHolds:
+    """Adds the cluster's own holds to those of `holds`.  In all methods, `kept` is the value of
+    keep-history."""
+
+    def __init__(self, node: Node, members: Members, tables: Tables, clock: Clock, holds: Holds,
+                 notes: Notes, limits: HoldLimits, last_told: int) -> None:
+        self._node, self._members, self._tables, self._clock = node, members, tables, clock
+        self._holds, self._notes, self._limits = holds, notes, limits
+        self._first_tid = last_told     # of the term
+        self._snapshots: list[Hold] = []
+        self._stopped_at = 0.0          # since when there have been such snapshots
+        self._warned: dict[str, float] = {}             # by holder: since when
+        self._behind: dict[str, Progress] = {}          # storages with out-of-date copies
+        self._is_new = True
+
+    # -- the cluster's own holds ----------------------------------------------------------------
+    def table_changed(self, settled: int) -> None:
+        """All readable copies had the transactions up to `settled` before this table."""
+        new = Progress(0 if self._is_new else settled, self._holds.now())
+        self._behind = {id: self._behind.get(id, new) for id in self._tables.in_force.out_of_date}
+        self._is_new = False
+
+    def _of_storages(self, kept: int) -> list[Hold]:
+        """A forced start with an out-of-date copy is impossible once a pack has passed its end.  So
+        an absent storage holds the history until its copies have been replaced."""
+        table, limit, holds = self._tables.in_force, self._limits.storage, []
+        for id, (tid, since) in self._behind.items():
+            if id in self._members.storages:
+                self._behind[id] = Progress(tid, self._holds.now())
+            elif any(len(table.readable[row]) <= table.replicas
+                     for row in table.out_of_date.get(id, ())):
+                holds.append(Hold('the absent storage ' + id, tid, since + kept + limit, limit))
+        return holds
+
+    def _of_clock(self, kept: int) -> list[Hold]:
+        """The tids from a primary whose clock was behind look older than they are."""
+        tid, ended = (*self._notes.get(SLOW_CLOCK), 0, 0)[:2]
+        now, holder = self._holds.now(), 'the tids from a master whose clock was behind'
+        is_noted = bool(self._notes.get(SLOW_CLOCK)) and (not ended or now < ended + kept)
+        if self._clock.is_behind:
+            tid = tid if is_noted else self._first_tid
+            self._notes.put(SLOW_CLOCK, tid, 0)
+            return [Hold(holder, tid)] if kept else []
+        if is_noted and not ended:
+            self._notes.put(SLOW_CLOCK, tid, ended := int(now))
+        return [Hold(holder, tid, ended + kept)] if is_noted else []
+
+    # -- limits ---------------------------------------------------------------------------------
+    def _limited(self, kept: int) -> list[Hold]:
+        """Return the holds of copies.  None expires without a warning, even after a downtime."""
+        now, packed = self._holds.now(), self._tables.in_force.packed
+        holds = [it if it.tid < packed else it._replace(until=max(
+            it.until, self._warned.get(it.holder, now) + min(NOTICE, it.limit / 4)))
+            for it in [*self._holds.copies(kept), *self._of_storages(kept)]]
+        return [it for it in holds if it.until > now]
+
+    def without_snapshots(self, kept: int) -> list[Hold]:
+        return [*self._limited(kept), *self._of_clock(kept), *self._holds.of_clients()]
+
+    def stopped_by(self, snapshots: list[Hold]) -> None:
+        """Record the clients' holds if they have prevented the last attempt to pack, else []."""
+        if not self._snapshots:
+            self._stopped_at = self._holds.now()
+        self._snapshots = snapshots
+
+    def _expiring(self, holds: list[Hold]) -> list[Hold]:
+        now = self._holds.now()
+        return [it for it in holds if it.limit and it.until - now <= it.limit / 4]
+
+    def warn(self, kept: int) -> None:
+        """Log each hold that has used up three quarters of its limit, once."""
+        self._of_clock(kept)
+        now = self._holds.now()
+        for hold in self._expiring([*self._limited(kept), *self._snapshots]):
+            if hold.holder not in self._warned:
+                self._warned[hold.holder] = now
+                self._node.log('%s', _warning(hold), level=logging.WARNING)
+        if self._warned:
+            self._warned = {it.holder: self._warned[it.holder] for it in self._expiring([
+                *self._holds.copies(kept), *self._of_storages(kept), *self._snapshots])
+                if it.holder in self._warned}
+
+    def problem(self, kept: int) -> str:
+        if kept and self._clock.is_behind:
+            return ("the primary's clock is behind those of the storages, so newer revisions are"
+                    ' not removed: correct the clock, and restart that master')
+        endless = 1.5 * self._limits.snapshot   # each client applies the limit by itself
+        if self._snapshots and self._holds.now() - self._stopped_at > endless:
+            return ('clients have prevented every pack for more than %s: end the one that `neoctl'
+                    ' print summary` names, or run `neoctl pack`' % duration(endless))
+        expiring = self._expiring([*self._limited(kept), *self._snapshots])
+        return _warning(min(expiring, key=lambda it: it.holder)) if expiring else ''
+
+    # -- in words -------------------------------------------------------------------------------
+    def describe(self, hold: Hold) -> str:
+        text = 'packs are held back by ' + hold.holder
+        if hold.tid:
+            text += ' at ' + utc(time_of(hold.tid))
+        if hold.until < float('inf'):
+            text += ', for %s more at most' % duration(max(1, hold.until - self._holds.now()))
+        return text
+
+    def effects(self, kept: int, wanted: int) -> list[str]:
+        """Describe how packs up to `wanted` would affect each backup and standby."""
+        lines = []
+        for hold in self._holds.copies(kept):
+            has = '%s has %s' % (hold.holder, 'everything up to ' + utc(time_of(hold.tid))
+                                 if hold.tid else 'nothing yet')
+            if hold.until <= self._holds.now():
+                lines.append('%s, and is beyond its limit of %s: it will miss the revisions that'
+                             ' are removed' % (has, duration(hold.limit)))
+            else:
+                lines.append('%s, and %s packs back until %s at the latest' % (
+                    has, 'holds' if hold.tid < wanted else 'can hold', utc(hold.until)))
+        return lines
+
+
+def _warning(hold: Hold) -> str:
+    return ('%s is close to the limit of %s for which it can hold back packs; then revisions that'
+            ' it needs are removed. Bring it up to date or end it, or raise keep-history. For a'
+            ' retired backup or standby, run `neoctl release`'
+            % (hold.holder, duration(hold.limit)))

@@ -1,0 +1,301 @@
+"""How the primary coordinates a pack (docs/design/history.md).
+
+    request    the table says up to where nothing may be undone any more
+    wait       for all clients to know that, for their earlier transactions, and for replication
+    pack       the next table says what is removed, and storages do that by themselves
+    end        all connected storages have reported completion
+
+The table holds all the state, so the next primary resumes where this one stopped.
+"""
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ....cluster.ids import node_order, tid_text
+from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.table.collecting import WORKER
+from ....cluster.table.facts import packed_so_far
+from ....cluster.table.partition_table import PartitionTable, read_only_text
+from ....cluster.table.timelines import binding, is_removed
+from ....protocol import limits
+from ....protocol.packets import OrderPack, PackAdvanced, PackProgress, SetPackGc
+from ....protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind, Pack, TableKey
+from ....protocol.types import Packing as Progress
+from ....protocol.versions import NEO_2_1, NEO_2_2
+from ...announcements import ordered
+from ...members import Members
+from ...past_cells import BEFORE_ALL
+from ...tables import Tables
+from ..commit.blocking_clients import BlockingClients
+from ..commit.tids import Transactions
+
+if TYPE_CHECKING:
+    from ...node import Master
+    from .pruning import Pruning
+
+DONE = 1000                     # thousandths
+COLLECTS = 'packs remove unreferenced objects'
+KEEPS = 'packs remove old revisions only, and keep unreferenced objects'
+CLAIM = 10.0                    # seconds in which a waiting command is repeated
+PACK = 'pack'                   # timer
+
+
+class Packing:
+    """Runs the packs of one term.  `is_replicating()` returns whether replication advances."""
+
+    def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
+                 blocking: BlockingClients, is_replicating: Callable[[], bool],
+                 pruning: Callable[[], 'Pruning']) -> None:
+        self._node, self._members, self._tables = node, members, tables
+        self._transactions, self._blocking = transactions, blocking
+        self._is_replicating, self._pruning = is_replicating, pruning
+        table = tables.in_force
+        # Whether a table with a pack is to follow.  A standby also runs one that it has adopted.
+        self._due = table.packed > (
+            table.last_pack.tid if table.follows else packed_so_far(table.last_pack))
+        self._packed = table.packed     # according to the committed table
+        self._since = table.key         # the first table of this term with that value
+        self._upto: int | None = None   # the last tid given when all clients knew of the pack
+        self._collected = 0             # up to where nothing refers to what was collected
+        self._prunes = False            # an order waits for `pruned` to be raised
+        self._undos: dict[Peer, TableKey] = {}      # by client: see TableTaken
+        self._progress: dict[Peer, PackProgress] = {}
+        self._first: dict[Peer, tuple[float, int]] = {}     # the first report: when, and `done`
+        self._orders: dict[tuple[Peer, int], None] = {}     # waiting clients, with request ids
+        # The previous primary may have started one.
+        self._is_automatic = table.policies.keep_history is not None
+        self._logged: Pack | None = None        # the last pack whose end was logged
+        self._claimed_until = 0.0       # no automatic pack starts before then
+
+    # -- the command ----------------------------------------------------------------------------
+    def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
+        table = self._tables.newest
+        if peer.version < NEO_2_2 and self._is_automatic and 0 < packet.tid <= table.packed:
+            # It has replaced the requested time by that of the automatic pack.
+            raise refused('keep-history has already packed up to %s, so this client of an older'
+                          ' release could remove objects that it was asked to spare: upgrade it, or'
+                          ' use neoctl pack', tid_text(table.packed))
+        if packet.tid > table.packed:
+            self.wait_for_automatic()
+            if not self.is_over():
+                raise Refused(ErrorCode.REFUSED, 'a pack up to %s is running: neoctl print pack'
+                              % tid_text(table.packed))
+            self._due, self._is_automatic = True, False
+            ordered(self._node, peer, 'a pack up to %s begins', tid_text(packet.tid))
+            self._tables.write(table.to_be_packed(packet.tid))
+        if peer.data.name != WORKER:
+            self._claimed_until = self._node.now + CLAIM    # its next step may follow
+        elif self.is_over():
+            self._is_automatic = True   # commands wait for it, instead of being refused
+        self._collected = max(self._collected, packet.collected)
+        self._orders[peer, request_id] = None
+        self._prunes |= packet.tid > 0  # an order up to 0 only waits
+        self.advance()
+
+    def start_automatic(self, tid: int) -> None:
+        """Start a pack without garbage collection, when `is_over`."""
+        self._due = self._is_automatic = True
+        self._tables.write(self._tables.newest.to_be_packed(tid))
+        self.advance()
+
+    def yields(self) -> bool:
+        """Let a command go before the next automatic pack.  Return whether one is still running."""
+        self._claimed_until = self._node.now + CLAIM
+        return self._is_automatic and not self.is_over()
+
+    def wait_for_automatic(self) -> None:
+        """Like `yields`, but raise Refused while the command has to wait."""
+        if self.yields():
+            raise Refused(ErrorCode.NOT_READY, 'an automatic pack is running. The next one waits'
+                          ' for this command: repeat it in a few seconds')
+
+    def is_claimed(self) -> bool:
+        return bool(self._orders) or self._node.now < self._claimed_until
+
+    def schedule(self, table: PartitionTable, pack: Pack) -> PartitionTable:
+        """Return the table that starts the upstream cluster's pack, when `is_over`."""
+        self._due = True
+        self._collected = max(self._collected, pack.collected)
+        return table.to_be_packed(pack.tid)
+
+    def adopt(self, table: PartitionTable, packed: int, collected: int) -> PartitionTable:
+        """Return the table in which a copy has the pack of its source, when `is_over`.  Only a
+        cluster that has run a pack of its own, or is being upgraded, removes anything for that."""
+        packed, collected = max(packed, table.packed), max(collected, table.last_pack.collected)
+        # An older storage would remove collected objects that its replicas keep.
+        if table.last_pack.tid or collected and any(
+                peer.version < NEO_2_2 for peer in self._members.storages.values()):
+            return self.schedule(table, Pack(packed, 0, collected))
+        return table.with_adopted_pack(packed, collected)
+
+    def table_changed(self) -> None:
+        table = self._tables.in_force
+        if table.packed > self._packed:
+            self._packed, self._since = table.packed, table.key
+        self.advance()
+
+    def advance(self) -> None:
+        """Advance the pack after clients took a table, commits ended, or storages progressed."""
+        if self._collected > self._tables.newest.last_pack.collected and self.is_over():
+            self._due = True            # once more, for what was collected since
+        if self._prunes and self.is_over():
+            self._prunes, self._due = False, self._pruning().is_behind(self._tables.newest)
+        if not self._due:
+            self._answer()
+        elif self._tables.pending or not self._is_known():
+            self._blocking.watch()      # it is called again then
+        elif self._is_replicating():
+            self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
+        else:
+            self._due, self._upto = False, None
+            self._prunes = False
+            self._tables.write(self._pruning().raised(self._tables.newest.with_pack(
+                self._transactions.last_told, self._collected)))
+
+    def _is_known(self) -> bool:
+        """Return whether no client that is unaware of the pack can still undo anything."""
+        clients = self._members.clients.values()
+        self._undos = {peer: key for peer, key in self._undos.items() if peer in clients}
+        if any(self.taken_by(peer) < self._since for peer in clients):
+            return False
+        if self._upto is None:
+            self._upto = self._transactions.last_in_finish
+        return self._transactions.are_over(self._upto)
+
+    def taken(self, peer: Peer, key: TableKey) -> None:
+        """Record that no undo of this client is routed with a table older than `key`."""
+        self._undos[peer] = max(self._undos.get(peer, BEFORE_ALL), key)
+
+    def taken_by(self, peer: Peer) -> TableKey:
+        return max(self._undos.get(peer, BEFORE_ALL), peer.data.taken)
+
+    def waits_for(self) -> TableKey:
+        """Return the table key below which a client's undos hold up the pack."""
+        return self._since if self._due else BEFORE_ALL
+
+    # -- its end --------------------------------------------------------------------------------
+    def is_over(self) -> bool:
+        table = self._tables.in_force
+        if self._due or self._tables.newest.last_pack != table.last_pack:
+            return False
+        return self._tables.newest.pruned == table.pruned and self.has_run()
+
+    def has_run(self) -> bool:
+        """Return whether all connected storages have finished the committed pack."""
+        return all(it.done == DONE for it in self.progress())
+
+    def progress(self) -> tuple[Progress, ...]:
+        """Return the progress of each connected storage, if there has been a pack."""
+        table = self._tables.in_force
+        if table.last_pack == NO_PACK:
+            return ()
+        readers, nothing = table.readers(), PackProgress(table.last_pack, 0, 0)
+        found = {peer: self._progress.get(peer, nothing)
+                 for id, peer in self._members.storages.items() if id in readers}
+        return tuple([Progress(peer.id, it.done, it.removed, self._left(peer, it.done))
+                      if it.pack == table.last_pack else Progress(peer.id, 0, 0)
+                      for peer, it in found.items()])
+
+    def _left(self, peer: Peer, done: int) -> int | None:
+        """Estimate the remaining seconds from the progress since this primary's first report."""
+        since, then = self._first.get(peer, (0.0, done))
+        if not then < done < DONE:
+            return None
+        return int((self._node.now - since) * (DONE - done) / (done - then))
+
+    def _answer(self) -> None:
+        if self._orders and self._pruning().is_over():
+            orders, self._orders = self._orders, {}
+            removed = _removed(self.progress())
+            node = self._node
+            pack = self._tables.in_force.last_pack
+            if pack != self._logged:    # an order that finds nothing to do starts no pack
+                self._logged = pack
+                node.log('the pack up to %s has finished: %d revisions were removed',
+                         tid_text(packed_so_far(pack)), removed)
+            for peer, request_id in orders:
+                if peer.connection in node.peers:
+                    node.answer(peer, request_id, OrderPack.Answer(removed))
+
+    def left(self, peer: Peer) -> None:
+        self._progress.pop(peer, None)
+        self._first.pop(peer, None)
+        self.advance()
+
+    def advanced(self, peer: Peer, packet: PackProgress) -> None:
+        before = self._progress.get(peer)
+        if packet.pack != self._tables.in_force.last_pack:
+            return                      # a report on an earlier pack
+        if before is None or before.pack != packet.pack:
+            self._first[peer] = self._node.now, packet.done
+        if before is None or before.pack != packet.pack or before.done < DONE:
+            self._progress[peer] = packet       # partitions replicated later arrive packed
+        progress = self.progress()
+        if progress:
+            told = PackAdvanced(sum(it.done for it in progress) // len(progress),
+                                _removed(progress))
+            for client in {client: None for client, _ in self._orders}:
+                self._node.send(client, told)
+        self.advance()
+
+
+def _removed(progress: tuple[Progress, ...]) -> int:
+    return min(MAX_ID, sum(it.removed for it in progress))      # whatever storages say
+
+
+@handles(OrderPack, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def order_pack(master: 'Master', peer: Peer, packet: OrderPack, request_id: int) -> None:
+    last_told = master.serving.transactions.last_told
+    if master.tables.newest.read_only:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
+    if packet.tid and master.tables.newest.restoring:
+        raise refused('a restore has not finished, and could not resume after a pack. Repeat it,'
+                      ' with more disk space if it needs that, or abandon it with neoctl truncate')
+    if peer.version < NEO_2_1 and not master.tables.newest.collects:
+        # It orders this before it deletes what it has found.
+        raise refused('packs keep garbage here (neoctl set pack-gc false), and this client is of an'
+                      ' older release, which collects it: upgrade it, or use neoctl pack')
+    if packet.tid > last_told:
+        raise Refused(ErrorCode.REFUSED, 'cannot pack up to %s: the last transaction is %s' % (
+            tid_text(packet.tid), tid_text(last_told)))
+    # Reimported transactions have the tids of removed ones.  Since NEO 2.1, clients discard what
+    # they found before a truncation; for an older client, the timeline is unknown.
+    cuts = binding(master.tables.cuts) if peer.version >= NEO_2_1 else master.tables.cuts
+    if packet.collected > last_told or is_removed(cuts, packet.collected):
+        raise refused('the cluster was reverted to an earlier state after the pack began')
+    if master.truncations:
+        raise Refused(ErrorCode.NOT_READY, 'the cluster is being truncated')
+    master.serving.collecting.pack_ordered(peer, packet)
+    master.serving.packing.order(peer, request_id, packet)
+
+
+@handles(SetPackGc, sender=(NodeKind.ADMIN, NodeKind.CLIENT))
+def set_pack_gc(master: 'Master', peer: Peer, packet: SetPackGc, request_id: int) -> None:
+    master.status.check_runs()
+    table, collects = master.tables.newest, packet.collects
+    if collects and peer.kind == NodeKind.CLIENT:
+        raise refused('only an operator can enable garbage collection: neoctl set pack-gc true')
+    answer = SetPackGc.Answer(COLLECTS if collects else KEEPS)
+    if collects == table.collects:
+        master.answer(peer, request_id, answer)
+        return
+    there = {**master.members.joined, **master.members.reached()}
+    former = sorted([] if collects else [
+        id for id, other in there.items() if other.version < NEO_2_1], key=node_order)
+    if former:
+        raise refused('%s %s of an older release, which would continue to collect garbage: upgrade'
+                      ' all nodes and clients first', ', '.join(former),
+                      'is' if len(former) == 1 else 'are')
+    ordered(master, peer, '%s', answer.message)
+    # Once this is answered, no client requests garbage collection.
+    master.serving.commands.write(peer, request_id, table.with_collection(collects), answer,
+                                told=None if collects else master.members.clients)
+
+
+@handles(PackProgress, sender=NodeKind.STORAGE)
+def pack_advanced(master: 'Master', peer: Peer, packet: PackProgress, request_id: int) -> None:
+    if master.serving is not None:      # otherwise the cluster does not serve any more
+        master.serving.packing.advanced(peer, packet)
+        master.serving.turns.pack_advanced()
+        master.serving.pruning.advance()
+        if master.serving.packing.is_over():
+            master.serving.checking.resume()

@@ -1,0 +1,141 @@
+"""Truncation of the cluster to a tid (docs/design/history.md).
+
+    find       which transaction is the last one that stays?
+    command    a table that starts a new timeline; once it is committed, no node can bypass it
+    recover    in another term: in-doubt transactions are resolved as usual
+    remove     each storage of a previous timeline removes what is above, durably, before it serves
+               (starting/verification.py)
+"""
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from ....cluster.ids import tid_text
+from ....cluster.nodes.context import Gathering
+from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.table.partition_table import PartitionTable, read_only_text
+from ....cluster.table.timelines import PACKED, binding
+from ....protocol.packets import FindLast, FindTransactions, Truncate
+from ....protocol.types import NO_PACK, Cut, ErrorCode, NodeKind, Span
+from ...announcements import ordered
+from ...members import Members
+from ...tables import Tables
+from ..commit.tids import Transactions
+from .packing import Packing
+
+if TYPE_CHECKING:
+    from ...node import Master
+
+
+class Order(NamedTuple):
+    """A truncation command, which outlives its term."""
+    peer: Peer
+    request_id: int
+    cut: Cut
+    answer: Any = None          # if it is not that of a Truncate
+
+
+class Truncation:
+    """The truncations of one term; `orders` are the unanswered ones, from earlier terms too."""
+
+    def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
+                 packing: Packing, orders: list[Order]) -> None:
+        self._node, self._members, self._tables = node, members, tables
+        self._transactions, self._packing, self._orders = transactions, packing, orders
+
+    def check(self, tid: int) -> None:
+        last_told, table = self._transactions.last_told, self._tables.newest
+        if table.follows or table.site.offer is not None:
+            raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+        if tid > last_told == 0:
+            raise refused('there is nothing to remove: the cluster has no transactions')
+        if tid > last_told:
+            raise refused('%s is above the last transaction, %s', tid_text(tid),
+                          tid_text(last_told))
+        if 0 < tid < table.packed:
+            raise refused(PACKED, tid_text(tid), tid_text(table.packed))
+        self._packing.wait_for_automatic()
+        if not self._packing.is_over():
+            raise refused('a pack is running: wait until it has finished (`neoctl print pack`)')
+
+    def order(self, peer: Peer, request_id: int, tid: int, answers: Collection[Any]) -> None:
+        """Truncate to the last transaction up to `tid` in the storages' `answers`.  Raises
+        Refused."""
+        self.check(tid)
+        last = tid
+        if tid:
+            last = max([tid if type(answer) is FindTransactions.Answer and answer.found
+                        else answer.tid if type(answer) is FindLast.Answer else 0
+                        for answer in answers], default=0)
+        if last < tid and not last:
+            raise refused('%s is before the first transaction: nothing would be left. To remove'
+                          ' everything: neoctl truncate 0x0', tid_text(tid))
+        node, transactions, table = self._node, self._transactions, self._tables.newest
+        is_marked = table.restoring or table.policies.placeholders and not last
+        if last == transactions.last and not is_marked and all(
+                cut.last <= last for cut in binding(table.cuts)):
+            node.answer(peer, request_id, Truncate.Answer('there is nothing to remove: %s' % (
+                'nothing was committed after ' + tid_text(last) if last
+                else 'the cluster has no transactions')))
+            return
+        ordered(node, peer, 'removing all transactions%s', (
+            ' after %s' % tid_text(last) if last else ''))
+        cut = self.cut(table.suspending_deletion('a truncation'), last, node.rnd.randbytes(16))
+        self._orders.append(Order(peer, request_id, cut))
+
+    def cut(self, table: PartitionTable, last: int, history: bytes) -> Cut:
+        """Write a successor of `table` that branches to timeline `history` after tid `last`."""
+        # NEO 2.0 would mistake reimported transactions for removed ones.  The branch point then has
+        # nothing that such nodes or their format would lose, because branch points are compared.
+        term = table.term if all(it.knows(FindLast) for it in self._members.obedient()) else 0
+        # No tid is given any more until that is committed, and then this term ends.
+        cut = Cut(self._tables.history_of(table), history, last,
+                  self._transactions.last_given, (), term, table.last_pack.tid if term else 0)
+        following = table.cut(cut)
+        if not last:                    # where nothing is left, nothing was packed
+            following = PartitionTable.unpack(
+                following.pack()._replace(packed=0, last_pack=NO_PACK, pruned=0,
+                                          policies=table.policies._replace(placeholders=False)))
+        self._tables.write(following)
+        return cut
+
+    def answer_later(self, order: Order) -> None:
+        self._orders.append(order)
+
+    def answer(self) -> None:
+        """Answer the commands after recovery: only those whose table was committed took effect."""
+        node = self._node
+        for peer, request_id, cut, answer in self._orders:
+            if peer.connection not in node.peers:
+                continue
+            if cut in self._tables.in_force.cuts:
+                node.answer(peer, request_id, answer or Truncate.Answer(
+                    'all transactions after %s were removed: the last transaction is %s' % (
+                        tid_text(cut.tid), tid_text(self._transactions.last_told)) if cut.tid
+                    else 'all transactions were removed'))
+            else:
+                node.refuse(peer, request_id, ErrorCode.NOT_READY, 'nothing was removed: another'
+                            ' master took over before the truncation was committed. Repeat the'
+                            ' command')
+        self._orders.clear()
+
+
+@handles(Truncate, sender=NodeKind.ADMIN)
+def truncate(master: 'Master', peer: Peer, packet: Truncate, request_id: int) -> None:
+    master.status.check_runs()
+    master.serving.truncation.check(packet.tid)
+
+    def found(master: Node, answers: dict[Peer, Any]) -> None:
+        # The answers may be from another term, but are still true.
+        master.handle_late(order, [(peer, answers.values(), request_id)])
+
+    def order(master: 'Master', peer: Peer, answers: Collection[Any], request_id: int) -> None:
+        master.status.check_runs()
+        master.serving.truncation.order(peer, request_id, packet.tid, answers)
+    Gathering(master, {storage: last_before(storage, packet.tid)
+                       for storage in master.tables.present() if packet.tid}, found)
+
+
+def last_before(storage: Peer, tid: int) -> FindLast | FindTransactions:
+    """Return the request for the last transaction up to `tid`.  A storage of NEO 2.0 is asked only
+    whether there is any."""
+    return FindLast(tid) if storage.knows(FindLast) else FindTransactions((Span(0, 1, tid),))

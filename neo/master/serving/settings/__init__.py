@@ -1,0 +1,1 @@
+"""Changes of the table that an operator or a restore asks for."""

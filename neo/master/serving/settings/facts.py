@@ -1,0 +1,162 @@
+"""How a primary reports and adopts the facts of a timeline (docs/design/history.md)."""
+
+from typing import TYPE_CHECKING
+
+from ....cluster.ids import highest_oid, node_order, tid_text
+from ....cluster.nodes.node import Peer, Refused, handles, refused
+from ....cluster.nodes.roles import may_send_commands
+from ....cluster.table.blob_settings import suspend_deletion
+from ....cluster.table.partition_table import read_only_text
+from ....cluster.table.policies import are_valid, for_restore, settings_text
+from ....protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, NextOid, NoteRestore
+from ....protocol.types import ClusterState, ErrorCode, NodeKind
+from ....protocol.versions import NEO_2_2
+from ...announcements import ordered
+from ...members import Members
+from ...tables import Tables
+from .policies import check_releases
+
+if TYPE_CHECKING:
+    from ...node import Master
+
+CHECKPOINT = 'restore'          # a note
+
+
+@handles(NextOid, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def next_oid(master: 'Master', peer: Peer, packet: NextOid, request_id: int) -> None:
+    master.answer(peer, request_id, NextOid.Answer(master.serving.oids.next))
+
+
+@handles(IsPacking, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def is_packing(master: 'Master', peer: Peer, packet: IsPacking, request_id: int) -> None:
+    master.answer(peer, request_id, IsPacking.Answer(not master.serving.packing.is_over()))
+
+
+@handles(AdoptPolicies, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def adopt_policies(master: 'Master', peer: Peer, packet: AdoptPolicies, request_id: int) -> None:
+    table, policies = master.tables.newest, packet.policies
+    if not may_send_commands(peer.role):
+        raise refused('changing policies requires an operator certificate')
+    if not are_valid(policies):
+        raise refused('these policies are not valid')
+    if master.tables.pending or master.truncations:
+        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+    if table.read_only:
+        master.serving.standby.check_writer(peer)
+        if table.policies.placeholders > policies.placeholders and (
+                master.serving.transactions.last_told):
+            raise refused('this cluster is a copy without blobs, unlike its upstream')
+    else:
+        policies = for_restore(policies)._replace(
+            blobs=table.policies.blobs, placeholders=table.policies.placeholders)
+    if policies == table.policies:
+        master.answer(peer, request_id, AdoptPolicies.Answer())
+        return
+    check_releases(master.members, table.policies, policies)
+    ordered(master, peer, 'adopting the policies of %s: %s', 'cluster ' + table.upstream.cluster
+            if table.follows else 'a backup', settings_text(policies))
+    master.serving.commands.write(peer, request_id, table.with_policies(policies),
+                                  AdoptPolicies.Answer())
+
+
+@handles(AdoptFacts, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: int) -> None:
+    if packet.restoring is not None:
+        _mark_restore(master, peer, packet.restoring, request_id)
+        return
+    if packet.pruned:
+        _adopt_pruning(master, peer, packet.pruned, request_id)
+        return
+    serving, table = master.serving, master.tables.newest
+    packs = packet.packed > table.packed or bool(
+        packet.packed and packet.collected > table.last_pack.collected)
+    if table.read_only:
+        serving.standby.check_writer(peer)
+        if packs:                       # a standby takes its packs with SetUpstream
+            raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+    most = highest_oid(serving.oids.next, peer.data.may_be_ahead)
+    if packet.next_oid > most:
+        raise refused('oids up to %#x cannot be skipped: the limit is %#x. Use an operator'
+                      ' certificate', packet.next_oid, most)
+    if max(packet.packed, packet.collected) > serving.transactions.last_told:
+        raise refused('the pack to adopt is above the last transaction, %s',
+                      tid_text(serving.transactions.last_told))
+    if packs:
+        serving.packing.wait_for_automatic()
+    if packet.packed and (master.tables.pending or master.truncations) or (
+            packs and not serving.packing.is_over()):
+        raise Refused(ErrorCode.NOT_READY, 'a pack or another change is in progress')
+
+    def answer() -> None:
+        if peer.connection in master.peers:
+            master.answer(peer, request_id, AdoptFacts.Answer())
+    if packs:
+        ordered(master, peer, 'the copied history was packed up to %s', tid_text(packet.packed))
+        serving.oids.skip(packet.next_oid, lambda: None)    # storages get that before the table
+        serving.commands.write(peer, request_id, serving.packing.adopt(
+            table, packet.packed, packet.collected), AdoptFacts.Answer())
+    elif packet.next_oid:
+        serving.oids.skip(packet.next_oid, answer)
+    else:
+        serving.oids.flush(answer)
+
+
+@handles(NoteRestore, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def note_restore(master: 'Master', peer: Peer, packet: NoteRestore, request_id: int) -> None:
+    restoring = master.tables.newest.restoring
+    if restoring and packet.numbers:
+        master.notes.put(CHECKPOINT, *packet.numbers)
+    master.answer(peer, request_id, NoteRestore.Answer(
+        master.notes.get(CHECKPOINT) if restoring else ()))
+
+
+def check_may_lack_metadata(members: Members) -> None:
+    """Raise Refused if a connected node or client would misread a pruned history."""
+    older = sorted([id for id, peer in {**members.joined, **members.reached()}.items()
+                    if peer.kind != NodeKind.ADMIN and peer.version < NEO_2_2], key=node_order)
+    if older:
+        raise refused('a history from which packs have removed transaction metadata needs NEO 2.2:'
+                      ' upgrade %s', ', '.join(older))
+
+
+def _check_writable(tables: Tables, is_truncating: bool) -> None:
+    if tables.newest.read_only:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(tables.newest))
+    if tables.pending or is_truncating:
+        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+
+
+def _adopt_pruning(master: 'Master', peer: Peer, pruned: int, request_id: int) -> None:
+    table = master.tables.newest
+    _check_writable(master.tables, bool(master.truncations))
+    if pruned <= table.pruned:
+        master.answer(peer, request_id, AdoptFacts.Answer())
+        return
+    if not table.policies.prunes:
+        raise refused('pack-metadata is false here')
+    if pruned > table.packed:
+        raise refused('the history is not packed up to %s', tid_text(pruned))
+    check_may_lack_metadata(master.members)
+    ordered(master, peer, 'the copied history lacks emptied transactions up to %s',
+            tid_text(pruned))
+    master.serving.commands.write(peer, request_id, table.with_pruned(pruned), AdoptFacts.Answer())
+
+
+def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int) -> None:
+    table = master.tables.newest
+    _check_writable(master.tables, bool(master.truncations))
+    policies = (suspend_deletion(for_restore(table.policies), 'a restore') if restoring
+                else table.policies)
+    # An older master or storage would be locked out by the mark.
+    if (restoring, policies) == (table.restoring, table.policies) or restoring and any(
+            other.version < NEO_2_2 and other.kind in (NodeKind.MASTER, NodeKind.STORAGE)
+            for other in [*master.members.joined.values(), *master.members.reached().values()]):
+        master.answer(peer, request_id, AdoptFacts.Answer())
+        return
+    if not table.restoring:
+        master.notes.put(CHECKPOINT)
+    if not restoring:
+        master.imports.end_migration()
+    ordered(master, peer, 'a restore begins' if restoring else 'the restore has finished')
+    master.serving.commands.write(peer, request_id, table.with_restore(restoring, policies),
+                                  AdoptFacts.Answer())

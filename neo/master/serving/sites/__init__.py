@@ -1,0 +1,1 @@
+"""Standby, takeover and switchover."""

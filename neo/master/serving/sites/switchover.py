@@ -1,0 +1,317 @@
+"""A switchover: a two-phase commit between two sites, which the writing site decides
+(docs/design/standby.md).  Each primary changes only its own table, from the other's reports.
+
+    prepare    the writing site waits until its standby is nearly up to date
+    pause      a table with an offer: clients finish the commits that they have begun
+    grant      the next table names the last transaction.  From now on, there is no way back
+    promote    the standby sees the grant, and begins the next epoch
+    follow     the old site sees that epoch (sites.py), and becomes the standby
+"""
+import logging
+from typing import TYPE_CHECKING
+
+from ....cluster.ids import node_order
+from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.nodes.roles import may_send_commands
+from ....cluster.table.facts import Facts
+from ....cluster.table.sites import (IMPORTING, SiteRole, is_granted, is_paused, role_of,
+                                     without_fence)
+from ....protocol.limits import SWITCH_LAG, SWITCH_PAUSE, SWITCH_PREPARE
+from ....protocol.packets import DescribeSite, RelaySite, Switchover
+from ....protocol.types import (Attempt, ClusterState, ErrorCode, NodeKind, Offer, Pack, SiteReport,
+                                SiteStatus, as_reason)
+from ...announcements import ordered
+from ...members import Members
+from ...tables import Tables
+from ..commit.tids import Transactions
+from ..history.holds import Holds
+from ..history.packing import Packing
+from .standby import Standby
+from .takeover import Sites
+
+if TYPE_CHECKING:
+    from ...node import Master
+
+SWITCH = 'switchover'           # timer
+UNHEARD = ('no admin node of cluster %s reaches the other site: a switchover needs both sites'
+           ' running NEO 2.2, each with the `upstream-*` options for the other')
+
+
+def _not_yet(text: str, *arguments: str) -> Refused:
+    """Return a refusal that the next report of the other site may make untrue."""
+    return Refused(ErrorCode.NOT_READY, text % arguments)
+
+
+class Switching:
+    """The switchovers of one term, on either site."""
+
+    def __init__(self, node: Node, name: str, members: Members, tables: Tables,
+                 transactions: Transactions, packing: Packing, holds: Holds, standby: Standby,
+                 sites: Sites) -> None:
+        self._node, self._name, self._members, self._tables = node, name, members, tables
+        self._transactions, self._packing, self._holds = transactions, packing, holds
+        self._standby, self._sites = standby, sites
+        # The last one: on a standby, what its operator has requested.
+        self._attempt: Attempt | None = None
+        if is_paused(tables.in_force):  # not resumed: clients that have voted may not be back yet
+            self._attempt = Attempt(tables.in_force.site.offer.id, True,
+                                    'the primary master of cluster %s has changed' % name)
+        self._is_requested = False      # by the standby, which must keep requesting it
+        self._paused = tables.in_force.key      # the first table with the offer
+        self._is_over = False
+
+    def give_up(self) -> None:
+        self._is_over = True
+
+    @property
+    def _running(self) -> Attempt | None:
+        return self._attempt if self._attempt and not self._attempt.failed else None
+
+    # -- reports --------------------------------------------------------------------------------
+    def report(self) -> SiteReport:
+        """Describe this site, from the committed table only."""
+        table, other, last = self._tables.in_force, self._sites.other, self._standby.last_shown
+        facts, offer = Facts.of_table(table).up_to(last), other and other.site.offer
+        return SiteReport(
+            self._name, self._sites.cluster_id, self._tables.history or b'', table.site,
+            table.upstream, last, Pack(facts.packed, 0, facts.collected), table.collects,
+            table.policies, self._standby.lag(), other.cluster_id if other else None,
+            offer.id if offer else None, self._attempt, as_reason(self._obstacle()))
+
+    def status(self) -> SiteStatus | None:
+        status = SiteStatus(as_reason(self._sites.problem()), self._attempt, self._sites.other)
+        return status if any(status) else None
+
+    def is_urgent(self) -> bool:
+        """Return whether reports should be fetched as often as possible."""
+        other = self._sites.other
+        return bool(self._running or other and other.attempt and not other.attempt.failed)
+
+    def _obstacle(self) -> str:
+        """Return why this cluster cannot take part in a switchover, or ''."""
+        full = sorted([id for id, peer in self._members.storages.items()
+                       if peer.data.full or peer.data.disk and peer.data.disk.full], key=node_order)
+        if older := self._sites.older(*NodeKind):
+            return '%s must be upgraded to NEO 2.2' % older
+        if self._tables.in_force.follows:
+            return 'the disk of %s is full' % ', '.join(full) if full else ''
+        if self._tables.newest.restoring or self._holds.has_importers():
+            return IMPORTING
+        return 'STARTING_BACKUP is in progress' if self._standby.is_starting else ''
+
+    def _pair(self) -> tuple[SiteReport, SiteReport]:
+        """Return the reports of the writing site and of its standby.  Raises Refused unless they
+        can swap roles."""
+        here, there = self.report(), self._sites.other
+        if there is None:
+            raise _not_yet(UNHEARD, self._name)
+        old, new = (there, here) if self._tables.in_force.follows else (here, there)
+        upstream = new.upstream
+        if upstream is None or upstream.ended is not None or upstream.cluster_id != old.cluster_id:
+            raise _not_yet('cluster %s is not a standby of cluster %s: run `neoctl set cluster'
+                           ' STARTING_BACKUP` on the site that should be the standby', new.cluster,
+                           old.cluster)
+        if old.upstream is not None and old.upstream.ended is None:
+            raise _not_yet('cluster %s is a standby itself: run this on its upstream', old.cluster)
+        if there.watches is None:
+            raise _not_yet(UNHEARD, there.cluster)
+        if there.watches != here.cluster_id:
+            raise refused('the `upstream-*` options of cluster %s do not name this cluster',
+                          there.cluster)
+        if new.site.epoch > old.site.epoch:
+            raise refused('cluster %s has lost its site epoch: run `neoctl takeover` there first',
+                          old.cluster)
+        for site in old, new:
+            if site.obstacle:
+                raise refused('in cluster %s, %s', site.cluster, as_reason(site.obstacle))
+        if new.lag is not None and new.lag.trouble:
+            raise refused('cluster %s cannot replicate: %s', new.cluster,
+                          as_reason(new.lag.trouble))
+        return old, new
+
+    # -- the operator ---------------------------------------------------------------------------
+    def order(self, peer: Peer, request_id: int, packet: Switchover) -> None:
+        """Begin a switchover, or join the one in progress.  Raises Refused."""
+        node, table = self._node, self._tables.newest
+        if packet.epoch not in (None, table.site.epoch):
+            raise refused('the sites have changed roles meanwhile: see `neoctl print summary`')
+        if table.site.fenced and not (self._running and table.site.offer):
+            raise refused('%s', self._sites.problem() or 'this cluster is being fenced')
+        if not self._running:
+            self._standby.check_no_change()
+        old, new = self._pair()
+        if old.site.fenced and old.site.offer is None:
+            raise _not_yet('cluster %s is fenced: see `neoctl print summary` there', old.cluster)
+        text = 'cluster %s %s the active site in epoch %d, and cluster %s its standby' % (
+            new.cluster, 'would become' if packet.dry_run else 'becomes', old.site.epoch + 1,
+            old.cluster)
+        if packet.dry_run and (waits := self._waits_for(old, new)):
+            text += '. It would first wait for ' + waits
+        if not packet.dry_run and not self._running:
+            ordered(node, peer, 'switchover: %s', text)
+            self._begin(node.rnd.randbytes(16), is_requested=False)
+        node.answer(peer, request_id, Switchover.Answer(text, old.site.epoch, table.follows))
+        self.advance()
+
+    def _begin(self, id: bytes, is_requested: bool) -> None:
+        self._attempt, self._is_requested = Attempt(id, False, 'starting'), is_requested
+        # A standby outwaits its upstream, to learn the reason of a failure.
+        self._wait(SWITCH_PREPARE + 4 * SWITCH_PAUSE * self._tables.newest.follows)
+
+    def _wait(self, seconds: float) -> None:
+        self._node.set_timer(SWITCH, self._node.now + seconds,
+                             lambda node: self.advance(expired=True))
+
+    def _progress(self, text: str, failed: bool = False) -> None:
+        assert self._attempt is not None
+        self._attempt = Attempt(self._attempt.id, failed, as_reason(text))
+
+    def _fail(self, reason: str) -> None:
+        self._node.log('the switchover was given up: %s', reason, level=logging.WARNING)
+        self._progress(reason, failed=True)
+
+    # -- the steps ------------------------------------------------------------------------------
+    def advance(self, expired: bool = False) -> None:
+        """Take the next step, after a report, a table or a timeout."""
+        if self._is_over or self._node.phase != ClusterState.RUNNING:
+            return
+        table = self._tables.newest
+        if table.follows:
+            self._advance_standby(expired)
+            return
+        if table.site.fenced and not is_paused(table):
+            self._attempt = None        # the table says the rest
+            return
+        self._accept_request()
+        if self._running:
+            try:
+                self._advance_upstream(expired)
+            except Refused as refusal:
+                self._fail(str(refusal))
+        table = self._tables.newest
+        if is_paused(table) and not self._running:      # also that of an earlier term
+            self._node.log('writes resume: the offer to the standby is withdrawn')
+            self._tables.write(table.with_site(without_fence(table.site)))
+
+    def _request(self) -> bytes | None:
+        """Return the id of the switchover that the standby's operator waits for."""
+        other = self._sites.other
+        if other is None or other.attempt is None or other.attempt.failed or (
+                other.upstream is None or other.upstream.ended is not None):
+            return None
+        return other.attempt.id if other.upstream.cluster_id == self._sites.cluster_id else None
+
+    def _accept_request(self) -> None:
+        id = self._request()
+        if id is not None and not self._running and self._tables.newest.site.offer is None and (
+                self._attempt is None or self._attempt.id != id):
+            self._node.log('the standby requests a switchover')
+            self._begin(id, is_requested=True)
+
+    def _advance_upstream(self, expired: bool) -> None:
+        assert self._attempt is not None
+        tables, id = self._tables, self._attempt.id
+        old, new = self._pair()
+        if self._is_requested and self._request() != id:
+            raise refused('cluster %s no longer requests it', new.cluster)
+        table = tables.newest
+        offer = table.site.offer
+        self._packing.yields()
+        waits = self._waits_for(old, new) if offer is None else self._pause_waits_for(old, new)
+        if not waits and (tables.pending or tables.history_of(table) != tables.history):
+            waits = 'a change of the partition table'
+        if waits and expired:
+            raise refused('it has waited %d s for %s', SWITCH_PREPARE if offer is None
+                          else SWITCH_PAUSE, waits)
+        if waits:
+            self._progress('writes are paused, ' * (offer is not None) + 'waiting for ' + waits)
+        elif offer is None:
+            self._node.log('switchover: pausing writes')
+            self._progress('pausing writes')
+            self._wait(SWITCH_PAUSE)
+            table = table.with_site(table.site._replace(
+                fenced=True, offer=Offer(id, new.cluster_id, old.history, None)))
+            self._paused = table.key
+            tables.write(table)
+        else:
+            self._node.log('switchover: handing over to cluster %s', new.cluster)
+            tables.write(table.with_site(table.site._replace(
+                offer=offer._replace(last=old.last_tid))))
+
+    def _waits_for(self, old: SiteReport, new: SiteReport) -> str:
+        """Return what has to happen before writes pause, or ''."""
+        assert new.upstream is not None
+        lag = new.lag
+        if lag is None or lag.transactions is None or lag.milliseconds is None or (
+                lag.milliseconds > 1000 * SWITCH_LAG or new.upstream.whole is not None
+                or new.upstream.history != old.history):
+            return 'cluster %s to catch up' % new.cluster
+        if not self._tables.in_force.follows and not self._packing.is_over():
+            return 'the pack of cluster %s' % old.cluster
+        if new.pack.tid < old.pack.tid or new.pack.collected < old.pack.collected:
+            return 'cluster %s to begin the last pack' % new.cluster
+        if new.policies != old.policies or new.collects > old.collects:
+            return 'cluster %s to adopt the settings' % new.cluster
+        return ''
+
+    def _pause_waits_for(self, old: SiteReport, new: SiteReport) -> str:
+        """Return what has to happen before the grant, or ''."""
+        assert self._attempt is not None
+        busy = sorted([id for id, peer in self._members.clients.items()
+                       if peer.data.taken < self._paused], key=node_order)
+        if busy or self._transactions.are_under_way:
+            return 'the running commits' + (
+                ' of ' + self._members.describe(busy[0]) if busy else '')
+        offer = self._tables.newest.site.offer
+        if (new.cluster_id, new.saw_offer) != (offer.to, offer.id):
+            return 'cluster %s to answer' % new.cluster
+        if new.last_tid != old.last_tid:
+            return 'cluster %s to copy the last transactions' % new.cluster
+        return self._waits_for(old, new)
+
+    def _advance_standby(self, expired: bool) -> None:
+        table, other = self._tables.newest, self._sites.other
+        theirs = other and other.attempt
+        if self._running and theirs and theirs.id == self._running.id:
+            self._attempt = theirs._replace(text=as_reason(theirs.text))
+        if self._running and expired:
+            self._fail('cluster %s has not completed it in time' % table.upstream.cluster)
+        if other is not None and self._is_granted(other):
+            self._node.log('switchover: cluster %s has handed over, and this cluster is the active'
+                           ' site in epoch %d', other.cluster, other.site.epoch + 1)
+            self._standby.promote(other.site.epoch + 1, None)
+
+    def _is_granted(self, other: SiteReport) -> bool:
+        """Return whether this standby may take over.  The report may be of any age, and a forced
+        start may have given the other site a new timeline since the grant."""
+        table, offer = self._tables.in_force, other.site.offer
+        return bool(
+            offer is not None
+            and is_granted(other.site, self._sites.cluster_id, self._standby.last_shown)
+            and not self._tables.pending and role_of(table) is SiteRole.STANDBY
+            and (table.upstream.cluster_id, table.whole) == (other.cluster_id, None)
+            and table.upstream.history in (offer.history, other.history)
+            and table.site.epoch == other.site.epoch and not self._sites.older_servers())
+
+
+@handles(Switchover, sender=NodeKind.ADMIN)
+def switchover(master: 'Master', peer: Peer, packet: Switchover, request_id: int) -> None:
+    master.status.check_runs()
+    master.serving.switching.order(peer, request_id, packet)
+
+
+@handles(DescribeSite, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def describe_site(master: 'Master', peer: Peer, packet: DescribeSite, request_id: int) -> None:
+    master.answer(peer, request_id, DescribeSite.Answer(master.serving.switching.report()))
+
+
+@handles(RelaySite, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def relay_site(master: 'Master', peer: Peer, packet: RelaySite, request_id: int) -> None:
+    if not may_send_commands(peer.role):
+        raise refused('reporting on the other site requires an admin node certificate')
+    serving = master.serving
+    serving.sites.learn(packet.report, packet.not_following)
+    serving.switching.advance()
+    if peer.connection in master.peers:
+        master.answer(peer, request_id, RelaySite.Answer(
+            serving.sites.should_follow(), serving.switching.is_urgent()))

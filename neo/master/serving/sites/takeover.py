@@ -1,0 +1,224 @@
+"""What a primary knows about the other site, and what follows from it: the site epoch, takeovers
+and fencing (docs/design/standby.md).  The admin nodes fetch the other site's reports."""
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ....cluster.ids import node_order, time_of
+from ....cluster.nodes.node import Node, Peer, handles, refused
+from ....cluster.nodes.roles import PASSIVE_WATCHER
+from ....cluster.table.partition_table import PartitionTable
+from ....cluster.table.sites import (SiteRole, are_related, claim_in, is_paused, outranks, role_of,
+                                     supersedes, without_fence)
+from ....cluster.table.timelines import since
+from ....protocol.limits import MAX_EPOCH_STEP, RESTART_CHECK, RESTART_IDLE, SITE_FRESH
+from ....protocol.packets import ReportTakeover, Takeover
+from ....protocol.types import Claim, ClusterState, NodeKind, Site, SiteReport, as_reason
+from ....protocol.versions import NEO_2_2
+from ...announcements import ordered
+from ...members import Members
+from ...tables import Tables
+from ..commit.tids import Transactions
+from ..history.holds import Holds
+from ..settings.pending_commands import PendingCommands
+from .standby import Standby
+
+if TYPE_CHECKING:
+    from ...node import Master
+
+CHECK = 'other site'            # timer
+
+
+class Sites:
+    """The knowledge of one term.  `release()` finishes the commits that `holds_commits` parked."""
+
+    def __init__(self, node: Node, cluster_id: bytes, members: Members, tables: Tables,
+                 transactions: Transactions, standby: Standby, commands: PendingCommands,
+                 holds: Holds, release: Callable[[], None]) -> None:
+        self._node, self.cluster_id, self._members, self._tables = node, cluster_id, members, tables
+        self._standby, self._commands, self._release = standby, commands, release
+        self._holds = holds
+        self._other: SiteReport | None = None
+        self._heard = 0.0
+        self._not_following = ''        # why a fenced cluster does not follow by itself
+        self._unfenced = ''             # why it cannot record that the other site has taken over
+        # After an outage, the standby may have taken over.  Nobody decides that within seconds.
+        active = max(time_of(transactions.last_told), tables.in_force.site.time)
+        self.holds_commits = (holds.awaits_standby() and not tables.in_force.read_only
+                              and node.now - active > RESTART_IDLE)
+        if self.holds_commits:
+            node.set_timer(CHECK, node.now + RESTART_CHECK, lambda node: self.allow_commits())
+
+    def allow_commits(self) -> None:
+        if self.holds_commits:
+            self.holds_commits = False
+            self._release()
+
+    def give_up(self) -> None:
+        self.holds_commits = False
+
+    # -- the other site -------------------------------------------------------------------------
+    @property
+    def other(self) -> SiteReport | None:
+        """Return the other site's last report, unless it is too old."""
+        return self._other if self._node.now - self._heard <= SITE_FRESH else None
+
+    def learn(self, report: SiteReport, not_following: str) -> None:
+        table, known = self._tables.newest, self.other
+        if known is not None and self._is_related(known) and not self._is_related(report):
+            return                      # admin nodes may watch different clusters
+        self._other, self._heard = report, self._node.now
+        self._not_following = as_reason(not_following)
+        if not table.follows:
+            self.consider(claim_in(report))
+        elif (report.cluster_id == table.upstream.cluster_id and not self.older_servers()
+              and self._is_plausible(report.site) and outranks(report.site, table.site)):
+            self._tables.write(table.with_site(without_fence(report.site)))
+        self.allow_commits()
+
+    def last_site_of(self, cluster_id: bytes) -> Site | None:
+        """Return the epoch that this cluster has last reported, however long ago, unless its
+        adoption would lock out an older node."""
+        other = self._other
+        if (other is None or other.cluster_id != cluster_id or self.older_servers()
+                or not self._is_plausible(other.site)):
+            return None
+        return without_fence(other.site)
+
+    def _is_related(self, report: SiteReport) -> bool:
+        return are_related(self._tables.newest, self.cluster_id, report.cluster_id,
+                           report.upstream and report.upstream.cluster_id)
+
+    def _is_plausible(self, site: Site) -> bool:
+        return bool(site.epoch <= self._tables.newest.site.epoch + MAX_EPOCH_STEP)
+
+    def consider(self, claim: Claim | None) -> None:
+        """Fence this cluster if that claim supersedes it."""
+        table = self._tables.newest
+        if claim is None or not self._is_plausible(claim.site) or not supersedes(
+                claim, table, self.cluster_id):
+            return
+        if older := self.older_servers():
+            text = ('cluster %s has taken over, but this cluster cannot be fenced until %s run NEO'
+                    ' 2.2: stop its applications, then run STARTING_BACKUP'
+                    % (claim.cluster, older))
+            if text != self._unfenced:
+                self._node.log('%s', text, level=logging.ERROR)
+            self._unfenced = text
+            return
+        self._unfenced = ''
+        self._node.log('cluster %s has taken over, in epoch %d: this cluster is read-only',
+                       claim.cluster, claim.site.epoch,
+                       level=logging.INFO if table.site.fenced else logging.WARNING)
+        self._tables.write(table.with_site(without_fence(claim.site)._replace(fenced=True)))
+
+    def should_follow(self) -> bool:
+        """Return whether this fenced cluster may become a standby without a command."""
+        other, site = self.other, self._tables.in_force.site
+        return bool(self._standby.is_superseded() and other is not None and claim_in(other)
+                    and self._is_related(other) and other.site.epoch >= site.epoch)
+
+    def older_servers(self) -> str:
+        """Name the masters and storages that a site epoch would lock out."""
+        return self.older(NodeKind.MASTER, NodeKind.STORAGE)
+
+    def older(self, *kinds: int) -> str:
+        there = {**self._members.joined, **self._members.reached()}
+        return ', '.join(sorted([id for id, peer in there.items()
+                                 if peer.kind in kinds and peer.version < NEO_2_2], key=node_order))
+
+    def problem(self) -> str:
+        """Return why the cluster is fenced and what ends that, or ''."""
+        table = self._tables.in_force
+        site = table.site
+        if not site.fenced:
+            return '' if table.follows else self._unfenced
+        if is_paused(table):
+            return 'writes are paused for a switchover'
+        other = self.other
+        if other is not None and self._is_related(other) and role_of(other) in (
+                SiteRole.TRIAL, SiteRole.FENCED):
+            return ('this cluster is fenced, and cluster %s is not active either: run `neoctl'
+                    ' takeover` on the site that should accept writes' % other.cluster)
+        if site.offer is not None:
+            return ('this cluster has handed over to its standby, and is read-only. The switchover'
+                    ' completes once both sites reach each other. If one of them is lost, run'
+                    ' `neoctl takeover` on the other')
+        text = 'the other site has taken over in epoch %d, and this cluster is read-only' % (
+            site.epoch)
+        if self.should_follow():
+            return text + (': ' + self._not_following if self._not_following else
+                           ': it is becoming a standby')
+        return text + ('. It becomes a standby once an admin node reaches that site. If that site'
+                       ' is lost: neoctl takeover')
+
+    # -- takeover -------------------------------------------------------------------------------
+    def take_over(self, peer: Peer, request_id: int, dry_run: bool) -> None:
+        """Raises Refused."""
+        node, table, other = self._node, self._tables.newest, self.other
+        self._check_takeover(table)
+        if other is not None and not self._is_related(other):
+            other = None
+        role, offer = role_of(table), table.site.offer
+        if role is SiteRole.ACTIVE and (text := self._why_needless(table, other)):
+            node.answer(peer, request_id, Takeover.Answer(text, False))
+            return
+        # The standby that was offered the next epoch may have begun it.
+        epoch = 1 + max(table.site.epoch + (offer is not None),
+                        other.site.epoch if other and self._is_plausible(other.site) else 0)
+        text = 'the cluster %s the active site, in epoch %d' % (
+            'would become' if dry_run else 'is now', epoch)
+        if role is SiteRole.STANDBY:
+            text += ': ' + self._standby.replicated_text()
+        elif role is SiteRole.FENCED:
+            text += '. It lacks what the other site has committed since it was fenced'
+        if other is not None and claim_in(other):
+            text += '. Cluster %s %s' % (other.cluster, 'is still running%s' % (
+                ': `neoctl switchover` would lose nothing' * table.follows) if dry_run
+                else 'turns read-only as soon as it learns of this')
+        elif other is None or role_of(other) is role is SiteRole.STANDBY:
+            text += '. The other site may accept writes until it learns of this'
+        answer = Takeover.Answer(text, True)
+        if dry_run:
+            node.answer(peer, request_id, answer)
+            return
+        ordered(node, peer, '%s', text)
+        if role is SiteRole.STANDBY:
+            self._standby.promote(epoch, (peer, request_id, answer))
+        else:
+            promotion = table.upstream.ended if table.upstream else self._tables.history
+            table = table.suspending_deletion('a takeover')
+            self._commands.write(peer, request_id, table.with_site(
+                Site(epoch, promotion, False, int(node.now), None)), answer)
+
+    def _why_needless(self, table: PartitionTable, other: SiteReport | None) -> str:
+        """Return why this active site has nobody to take over from, or ''."""
+        if other is not None:
+            return '' if claim_in(other) or outranks(other.site, table.site) else (
+                'this cluster is already the active site, in epoch %d' % table.site.epoch)
+        return '' if table.upstream or table.site.epoch or self._holds.has_standbys() else (
+            'nothing was changed: this cluster accepts writes, and knows of no other site')
+
+    def _check_takeover(self, table: PartitionTable) -> None:
+        self._standby.check_no_change()
+        if older := self.older_servers():
+            raise refused('a takeover needs NEO 2.2: upgrade %s, or promote the standby without'
+                          ' fencing: neoctl set cluster STOPPING_BACKUP', older)
+        if table.restoring:
+            raise refused('a restore has not finished')
+        if role_of(table) is SiteRole.TRIAL and any(
+                not cut.tid for cut in since(table.cuts, table.upstream.ended)):
+            raise refused('this cluster was emptied after it was a standby of cluster %s: it is no'
+                          ' longer a copy that could take over', table.upstream.cluster)
+
+
+@handles(Takeover, sender=NodeKind.ADMIN)
+def takeover(master: 'Master', peer: Peer, packet: Takeover, request_id: int) -> None:
+    master.status.check_runs()
+    master.serving.sites.take_over(peer, request_id, packet.dry_run)
+
+
+@handles(ReportTakeover, sender=NodeKind.CLIENT)
+def report_takeover(master: 'Master', peer: Peer, packet: ReportTakeover, request_id: int) -> None:
+    if master.phase == ClusterState.RUNNING and peer.role != PASSIVE_WATCHER:
+        master.serving.sites.consider(packet.claim)

@@ -1,0 +1,283 @@
+"""Copying one state without its history: --no-history (docs/design/backups.md, "One state")."""
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from itertools import chain
+from typing import Any
+
+from ZODB.utils import u64
+
+from ..client.copying.facts import ClusterFacts
+from ..cluster.ids import tid_text
+from ..cluster.table.facts import Facts
+from .cluster import NEOSide
+from .comparison import difference
+from .histories import History
+from .latest import Latest
+from .marks import has_placeholders, marked, point_of
+from .migration import Differ, Interrupted, Migration, reading
+from .progress import Progress
+from .sides import PACKED, Past, Side, extension_of
+
+RESTARTS = 5                    # after errors that a pack of the source has caused
+START_AGAIN = 'Use a new file, or a cluster that is new or was emptied by `neoctl truncate 0x0`'
+
+
+def first_transaction(destination: Any) -> tuple[int, bytes]:
+    """Return the tid and the extension of the first transaction, or 0 and nothing."""
+    with closing(destination._iterate(0)) as transactions:
+        return next(((u64(it.tid), extension_of(it)) for it in transactions), (0, b''))
+
+
+def check_has_history(source: Any, destination: Any,
+                      first_from: Callable[[int], Past | None]) -> None:
+    """Raise Differ if a copy with history would continue one without.  `first_from(tid)` returns
+    the first transaction of the source from this tid on: the source may be such a copy itself."""
+    tid, extension = first_transaction(destination)
+    if destination.facts().placeholders and not source.facts().placeholders:
+        options = '--no-history --no-blobs'
+    elif point_of(extension) and (ours := first_from(tid)) is not None and (
+            ours.tid == tid and ours.extension != extension):
+        options = '--no-history' + ' --no-blobs' * has_placeholders(extension)
+    else:
+        return
+    raise Differ('%s holds a copy made with %s, which can only be continued in the same way. %s'
+                 % (destination.name, options, START_AGAIN))
+
+
+class StateSide(Side):
+    """The latest revisions of a history, as packed transactions.  `update(position)` is called for
+    each transaction that is read."""
+
+    size: Any
+
+    def __init__(self, history: History, latest: Latest, update: Callable[[int], None]) -> None:
+        super().__init__(history.name)
+        self.history, self.latest, self._update = history, latest, update
+        self.placeholders = not history.with_blobs
+        self.point = self._after = 0    # the range that is indexed
+        self.highest = -1               # oid in that range
+        self.packed = 0                 # the tid up to which the history is known to be packed
+        self._last = Past(0, PACKED, b'', b'', b'', [])
+        self._unseen = 0                # indexed revisions that `revisions` has not found yet
+
+    def facts(self) -> Facts:
+        facts, point = self.history.facts(), self.point
+        return facts._replace(packed=point, collected=point, pruned=point,
+                              placeholders=self.placeholders or facts.placeholders)
+
+    def index(self, after: int, tid: int = 0) -> bool:
+        """Index the transactions above `after`, and return whether `tid` is one of them."""
+        self.latest.clear()
+        self.point = self._after = after
+        self.size, is_there = 0, False
+        for past, oids in self.history.changes(after):
+            self.latest.add(past.tid, oids)
+            self.point, self._last = past.tid, past
+            self.placeholders |= has_placeholders(past.extension)
+            is_there |= past.tid == tid
+            if past.status == PACKED:
+                self.packed = past.tid
+            self.size += 1
+            self._update(self.size)
+        self._last = self._last._replace(status=PACKED, revisions=[], blobs={})
+        self._unseen, self.highest = self.latest.complete()
+        facts = self.history.facts()
+        self.placeholders |= facts.placeholders
+        self.packed = max(self.packed, facts.packed)
+        self.position = 0
+        return is_there
+
+    def revisions(self, after: int, last: int) -> Iterator[Past]:
+        """Yield the transactions of this range that have a part of the state."""
+        for past in self.history.read(after, last, self._wanted):
+            self._unseen -= len(past.revisions)
+            revisions = [(oid, data, None) for oid, data, _ in past.revisions if data is not None]
+            if revisions:
+                yield past._replace(status=PACKED, revisions=revisions)
+
+    def _wanted(self, tid: int) -> set[int]:
+        self.position += 1
+        self._update(self.position)
+        return self.latest.oids_of(tid)
+
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        """Yield what a destination lacks that ends just before `start`.  The last transaction is
+        always among them, and deletes the outdated objects."""
+        if start > self.point or not self.point:
+            return
+        point = 0 if start else self.point
+        for past in self._with_deletions(self.revisions(max(0, start - 1), self.point)):
+            # A pack keeps the metadata of a placeholder for as long as the placeholder.
+            yield past._replace(extension=marked(
+                past.extension, point, self.placeholders and bool(point or past.blobs)))
+            point = 0
+
+    def _with_deletions(self, transactions: Iterator[Past]) -> Iterator[Past]:
+        last = self._last
+        for past in transactions:
+            self.latest.renew(oid for oid, _, _ in past.revisions)
+            if past.tid < self.point:
+                yield past
+            else:
+                last = past
+        yield last._replace(revisions=[
+            *last.revisions, *[(oid, None, None) for oid in self.latest.take_outdated()]])
+
+    def is_overtaken(self) -> bool:
+        return self.history.is_overtaken(self._after, self.point, bool(self._unseen))
+
+
+class StateCopy(Migration):
+    """Copies the last state of `history`.  `spool` is a temporary directory."""
+
+    source: StateSide
+
+    def __init__(self, history: History, spool: str, destination: Any, progress: Progress,
+                 stop: Callable[[], bool], to_check: bool = True) -> None:
+        super().__init__(StateSide(history, Latest(spool), self._show), destination, progress,
+                         stop, to_check=to_check)
+
+    def _show(self, position: int) -> None:
+        self.progress.update(position, position)
+        if self.stop():
+            raise Interrupted
+
+    def restore(self, verify: bool = False) -> None:
+        """Compare what the destination has, copy the rest, and read it back; or else `verify` it
+        against the source.  Raises Interrupted."""
+        with self.source.latest:
+            self._repeat(self._copy_state)
+            if self.to_check:
+                self.check()
+            if self.destination.last_tid() != self.last:
+                raise Differ('another client has committed to %s during the copy'
+                             % self.destination.name)
+            self.finish()
+            if verify:
+                self._repeat(self._resume)
+                self.checked = True
+        self._mark(False)
+
+    def _repeat(self, step: Callable[[], None]) -> None:
+        for restarts in range(RESTARTS + 1):
+            try:
+                return step()
+            except (Differ, Interrupted):
+                raise
+            except Exception:
+                if restarts == RESTARTS or not self.source.history.was_packed():
+                    raise
+
+    def description(self) -> str:
+        """Say what the finished copy holds."""
+        return 'the state at %s, without history%s' % (
+            tid_text(self.last), ', and with empty placeholders as blobs'
+            * self.source.placeholders)
+
+    def _copy_state(self) -> None:
+        source = self.source
+        self._resume()
+        if not source.point:
+            return
+        self.carry_facts()
+        self._mark(True)
+        self.copy_from(self.last and self.last + 1)
+        # Whatever a pack removes, the later transactions complete the copy.
+        while source.is_overtaken():
+            self._index(self.last)
+            source.latest.outdate_all()
+            if source.history.facts().pruned > self.last:       # the index may lack deletions
+                self._resume()
+            self.copy_from(self.last + 1)
+
+    def _mark(self, restoring: bool) -> None:
+        """Have monitoring warn of the copy while it has only a part of the state."""
+        if isinstance(self.destination, NEOSide) and self.source.point:
+            self.destination._retry(ClusterFacts.mark_restore, restoring)
+
+    def _index(self, after: int) -> bool:
+        self.progress.start('reading', 0, None, False)
+        with reading(self.source):
+            has_last = self.source.index(after, self.last)
+        self.progress.clear()
+        return has_last
+
+    def _resume(self) -> None:
+        """Index the source, and raise Differ unless the destination can be continued."""
+        source, destination, written = self.source, self.destination, self.last
+        self.begin()
+        source.latest.take_outdated()
+        _, extension = first_transaction(destination)
+        if self.last and not point_of(extension):
+            raise self._refusal('is not empty, and was not begun with --no-history')
+        has_last = self._index(0)
+        is_marked = has_placeholders(extension) or destination.facts().placeholders
+        if is_marked != source.placeholders and (is_marked or self.last):
+            raise self._refusal('was begun %s --no-blobs' % ('with' if is_marked else 'without'))
+        highest = -1
+        if self.last:
+            if not has_last and self.last > source.packed:
+                raise self._foreign(self.last)
+            # No application can have committed below the state at which the first run was aiming.
+            if not has_last and point_of(extension) <= self.last != written:
+                raise self._refusal('ends with transaction %#018x, which %s no longer has or never'
+                                    ' had' % (self.last, source.name))
+            self._start('comparing')
+            highest = self._compare_state()
+            self._end(self.compared)
+        if source.highest > highest:    # a deletion keeps its oid from being reused
+            source.latest.outdate([source.highest])
+
+    def _compare_state(self) -> int:
+        """Compare the destination with the part of the state up to its last transaction, and
+        return its highest oid."""
+        latest, highest, previous = self.source.latest, -1, 0
+        state = chain(self._state_up_to(self.last), [None])
+        ours = next(state)
+        for theirs in self.destination.transactions(0):
+            if theirs.status != PACKED:
+                raise self._foreign(theirs.tid)
+            if ours is not None and ours.tid < theirs.tid:
+                break
+            oids = set()
+            if ours is not None and ours.tid == theirs.tid:
+                oids = self._compare_revisions(ours, theirs)
+                ours = next(state)
+            # What is indexed up to here, and was not found, is deleted in the source.
+            latest.forget(latest.oids_of(theirs.tid) - oids, previous, theirs.tid)
+            latest.renew(oid for oid, _, _ in theirs.revisions)
+            for oid, data, _ in theirs.revisions:
+                highest = max(highest, oid)
+                if oid in oids:
+                    continue
+                if (latest.tid_of(oid) or theirs.tid) < theirs.tid:
+                    raise self._foreign(theirs.tid)
+                if data is not None:
+                    latest.outdate([oid])
+            previous = theirs.tid
+            self.compared += 1
+        if ours is not None:
+            raise self._refusal('holds another state: it lacks transaction %#018x' % ours.tid)
+        return highest
+
+    def _state_up_to(self, last: int) -> Iterator[Past]:
+        with reading(self.source):
+            yield from map(self.destination.fit, self.source.revisions(0, last))
+
+    def _compare_revisions(self, ours: Past, theirs: Past) -> set[int]:
+        """Raise Differ unless the destination has these revisions, and return their oids."""
+        oids = {oid for oid, _, _ in ours.revisions}
+        how = difference(ours, theirs._replace(
+            revisions=[it for it in theirs.revisions if it[0] in oids],
+            blobs={oid: blob for oid, blob in theirs.blobs.items() if oid in oids},
+            extension=ours.extension))
+        if how:
+            raise self._refusal('holds another state: in transaction %#018x, %s' % (ours.tid, how))
+        return oids
+
+    def _foreign(self, tid: int) -> Differ:
+        return self._refusal('has transaction %#018x, which does not lead to this state of %s' % (
+            tid, self.source.name))
+
+    def _refusal(self, why: str) -> Differ:
+        return Differ('%s %s. %s' % (self.destination.name, why, START_AGAIN))

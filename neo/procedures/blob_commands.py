@@ -1,0 +1,166 @@
+"""The commands of neoctl that use a bucket: `print blobs`, `blobs move` and `blobs check`."""
+import time
+from argparse import Namespace
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from typing import Any
+
+from ZODB.POSException import ReadOnlyError, StorageError
+
+from ..client.blobs.bucket.prefix import BucketClient
+from ..client.blobs.deletion import ownership, pins
+from ..client.blobs.upkeep.checking import BucketCheck
+from ..client.blobs.upkeep.moving import Move, Tally
+from ..client.core.primary_requests import Question
+from ..client.Storage import Storage
+from ..cluster.formatting import duration, size_text
+from ..cluster.ids import utc
+from ..cluster.monitoring import summary
+from ..cluster.monitoring.summary import Data, Nothing
+from ..cluster.table.blob_settings import bucket_of, pin_of, store_text, url_of
+from ..cluster.table.partition_table import read_only_text
+from ..cluster.table.sites import IMPORTING
+from ..ctl import blobs
+from ..migrate.progress import MB, Line
+from ..protocol.packets import DescribeCluster, DescribeSite
+from ..protocol.types import BlobSettings, Bucket, Policies
+from ..runtime.ask import NoAnswer
+from .top import progress_line
+from .truncation import masters
+
+Result = tuple[Data, list[str], int]    # for --json, for people, and the exit status
+
+
+def settings_of(description: DescribeCluster.Answer) -> BlobSettings:
+    """Raises Nothing."""
+    if description.primary is None or description.table is None:
+        raise Nothing(description.reason or 'the cluster has not been created yet')
+    return Policies.of(description.table.policies).blobs
+
+
+@contextmanager
+def connected(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any],
+              read_only: bool = True) -> Iterator[tuple[Any, Line]]:
+    """Yield a Storage, whose blob directory is temporary, and a line for progress."""
+    with progress_line() as line, closing(Storage(
+            masters(description), description.cluster, read_only=read_only,
+            wait_timeout=options.wait_timeout, **tls)) as storage:
+        yield storage, line
+
+
+def counter(line: Line) -> Callable[[str, int], None]:
+    def show(what: str, number: int) -> None:
+        if line.is_due():
+            line.show('%d %s' % (number, what))
+    return show
+
+
+@contextmanager
+def translated() -> Iterator[None]:
+    try:
+        yield
+    except StorageError as error:
+        raise NoAnswer(error) from error
+
+
+# -- print blobs ----------------------------------------------------------------------------------
+def describe(options: Namespace, description: DescribeCluster.Answer,
+             tls: dict[str, Any]) -> Result:
+    settings = settings_of(description)
+    deletion = summary.policies(description).get('blob-grace')
+    buckets = [_bucket(it, settings, description.cluster_id, options.timeout)
+               for it in settings.buckets]
+    found = {'blob_store': summary.blob_store(description), 'buckets': buckets,
+             'deletion': deletion and {**deletion, 'suspended': settings.suspended or None}}
+    return found, blobs.lines(found), int(any(it['problem'] for it in buckets))
+
+
+def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
+            timeout: float) -> Data:
+    found: Data = {
+        'id': bucket.id.hex(), 'url': url_of(bucket), 'endpoint': bucket.endpoint or None,
+        'current': bucket.id == settings.current, 'owner': None, 'pins': [], 'problem': None}
+    try:
+        with closing(BucketClient(bucket, timeout)) as client:
+            owner = ownership.read(client)
+            if owner is None or owner.bucket != bucket.id:
+                return {**found, 'problem': 'its object `owner` is missing, or is that of another'
+                        ' prefix: run `neoctl blobs check`, and repeat `set blob-store`'}
+            found['owner'] = {'cluster': owner.cluster, 'cluster_id': owner.cluster_id.hex(),
+                              'is_this_cluster': owner.cluster_id == cluster_id}
+            last = [it.id for it in pins.rounds(client)[-1:]]
+            found['pins'] = [{'name': it.name, 'holder': it.holder, 'time': utc(it.modified),
+                              'confirmed': it.round in last if last else None}
+                             for it in pins.listed(client) if it.name != pin_of(owner.cluster_id)]
+    except StorageError as error:
+        found['problem'] = 'its owner and pins cannot be read: %s' % error
+    return found
+
+
+# -- blobs check ----------------------------------------------------------------------------------
+def check(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any]) -> Result:
+    contents = getattr(options, 'contents', False)
+    with translated(), connected(options, description, tls) as (storage, line):
+        done = BucketCheck(storage, settings_of(description).buckets, counter(line), contents).run()
+    unchecked = [{'url': url_of(it), 'reason': why} for it, why in done.unchecked.items()] + [
+        {'url': 'the bucket with the id ' + id.hex(), 'reason': 'the cluster does not know its'
+         ' location: add it with `neoctl set blob-store`'} for id in sorted(done.others)]
+    found = {'objects': done.objects, 'bytes': done.bytes, 'contents': contents,
+             'damaged': done.faults,
+             'unchecked': unchecked,
+             'faults': [{'url': fault.url, 'problem': fault.problem, 'revisions': [
+                 {'oid': '%#x' % it.oid, 'tid': '%#018x' % it.tid, 'current': it.is_current}
+                 for it in fault.revisions]} for fault in done.listed]}
+    return found, blobs.check_lines(found), int(bool(done.faults or unchecked))
+
+
+# -- blobs move -----------------------------------------------------------------------------------
+def move(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any]) -> Result:
+    settings_of(description)
+    with translated(), connected(options, description, tls, options.dry_run) as (storage, line):
+        if not options.dry_run:
+            _check_may_commit(storage)
+        moving = Move(storage, options.rate * MB, _progress(line))
+        try:
+            moving.count() if options.dry_run else moving.run()
+        except (KeyboardInterrupt, ReadOnlyError, StorageError) as error:
+            raise (KeyboardInterrupt if isinstance(error, KeyboardInterrupt) else NoAnswer)(
+                '%s. Moved so far: %d. Run the same command to continue' % (
+                    str(error).rstrip('.') or 'interrupted', moving.moved.blobs.total())) from error
+        settings = storage._history.table().policies.blobs
+        found = {'setting': store_text(settings), 'dry_run': options.dry_run,
+                 'moved': _places(moving.moved, settings), 'left': _places(moving.left, settings),
+                 'older': _places(moving.older(), settings),
+                 'unreadable': [{'oid': '%#x' % oid, 'reason': why}
+                                for oid, why in moving.unreadable.items()]}
+    return found, blobs.move_lines(found), int(bool(found['left']) and not options.dry_run)
+
+
+def _check_may_commit(storage: Any) -> None:
+    table = storage._history.table()
+    if table.read_only:
+        raise Nothing(read_only_text(table))
+    # Without a bucket nothing moves, and the primary may be too old for the question.
+    if table.policies.blobs.buckets and storage._access.run(
+            lambda core: core.attempt(Question(DescribeSite()))).report.obstacle == IMPORTING:
+        raise Nothing(IMPORTING + ', and could not continue after a move: finish it first')
+
+
+def _places(tally: Tally, settings: BlobSettings) -> list[Data]:
+    return [{'place': url_of(bucket) if (bucket := bucket_of(settings, id)) else 'cluster',
+             'blobs': number, 'bytes': tally.sizes[id]} for id, number in tally.blobs.items()]
+
+
+def _progress(line: Line) -> Callable[[int, int], None]:
+    began = time.monotonic()
+
+    def show(done: int, total: int) -> None:
+        nonlocal began
+        if not done:                    # a pass begins
+            began = time.monotonic()
+        if line.is_due() and done:
+            speed = done / max(time.monotonic() - began, 1e-3)
+            line.show('%s of %s moved, %.1f MB/s, %s left' % (
+                size_text(done), size_text(max(done, total)), speed / MB,
+                duration(max(0, total - done) / speed)))
+    return show

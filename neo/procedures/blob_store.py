@@ -1,0 +1,115 @@
+"""`neoctl set blob-store`: everything is verified before the cluster changes."""
+import os
+from argparse import Namespace
+from contextlib import closing, suppress
+from typing import Any
+
+from ..client.blobs.bucket.names import BLOBS
+from ..client.blobs.bucket.prefix import BucketClient
+from ..client.blobs.deletion import ownership
+from ..client.blobs.deletion.ownership import Owner
+from ..client.blobs.upkeep.checking import BucketCheck
+from ..client.exception import BucketRefused, MissingObject
+from ..cluster.monitoring.summary import Nothing
+from ..cluster.table.blob_settings import bucket_of, location_of, url_of
+from ..ctl.commands import Misused
+from ..ctl.show import count
+from ..protocol.packets import DescribeCluster, SetBlobStore
+from ..protocol.types import BlobSettings, Bucket, Site
+from .admin_connection import Admins
+from .blob_commands import connected, counter, settings_of, translated
+
+PROBE = '.neo-probe'
+LATE_UPLOADS = ('. If applications were running, copy once more, without deleting anything at the'
+                ' new location. Run `neoctl blobs check` before you delete the old objects')
+
+
+@translated()
+def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
+    """Change the setting, and return the answer.  Raises Nothing and NoAnswer."""
+    if options.store is None:
+        if options.endpoint or options.above is not None or options.take_over or options.force:
+            raise Misused('set blob-store: `cluster` takes no options')
+        return str(answers(SetBlobStore(None, None, False)).message)
+    description = answers(DescribeCluster())
+    settings = settings_of(description)
+    wanted = _named(options, settings)
+    with closing(BucketClient(wanted, options.timeout)) as client:
+        owner = ownership.read(client)
+        bucket = wanted._replace(id=owner.bucket) if owner else wanted
+        known = bucket_of(settings, bucket.id)
+        if owner is None:
+            _check_not_nested(bucket, options.timeout)
+        takes_over = owner is not None and owner.cluster_id != description.cluster_id
+        if owner and takes_over and not options.take_over:
+            if (known, settings.current) != (bucket, bucket.id):
+                raise Nothing(
+                    '%s belongs to another cluster, named %s: choose another prefix. If this'
+                    ' cluster replaces that one, add --take-over' % (url_of(bucket), owner.cluster))
+            takes_over = False          # as after a promotion: only the threshold changes
+        is_lost = owner is None and known is not None and any(client.list(BLOBS))
+        if is_lost and not options.take_over:
+            raise Nothing('%s has lost its object `%s`: check its lifecycle rules, and add'
+                          ' --take-over to write it again' % (url_of(bucket), ownership.OWNER))
+        answers(SetBlobStore(bucket, options.above, True))
+        _probe(client)
+        is_copy = known not in (None, bucket)
+        if is_copy and not options.force:
+            _check_copy(options, description, tls, bucket)
+        adopts = (takes_over or is_lost or bucket != known) and any(client.list(BLOBS))
+        if owner is None or takes_over:
+            wish = Owner(bucket.id, description.cluster, description.cluster_id,
+                         Site(*description.table.site).epoch)
+            found = (ownership.write if is_lost else ownership.take_over if takes_over else
+                     ownership.claim)(client, wish)
+            if (found.bucket, found.cluster_id) != (wish.bucket, wish.cluster_id):
+                raise Nothing('cluster %s has just claimed %s: choose another prefix'
+                              % (found.cluster, url_of(bucket)))
+    answer = answers(SetBlobStore(bucket, options.above, False, adopts))
+    return str(answer.message) + LATE_UPLOADS * is_copy
+
+
+def _named(options: Namespace, settings: BlobSettings) -> Bucket:
+    """Return the listed bucket that the options name, or one with a new id."""
+    for it in sorted(settings.buckets, key=lambda it: it.id != settings.current):
+        if (it.name, it.prefix) == options.store and options.endpoint in (None, it.endpoint):
+            return it
+    name, prefix = options.store
+    return Bucket(os.urandom(8), name, prefix, options.endpoint or '')
+
+
+def _check_not_nested(bucket: Bucket, timeout: float) -> None:
+    """Refuse a prefix inside that of another cluster, as far as the credentials can tell."""
+    prefix = bucket.prefix
+    while prefix := prefix.rpartition('/')[0]:
+        above = bucket._replace(prefix=prefix)
+        with suppress(BucketRefused), closing(BucketClient(above, timeout)) as client:
+            if owner := ownership.read(client):
+                raise Nothing('%s is inside %s, which belongs to cluster %s: choose another prefix'
+                              % (url_of(bucket), url_of(above), owner.cluster))
+
+
+def _probe(client: BucketClient) -> None:
+    """Try each kind of request, and check that its effect is visible at once."""
+    data = os.urandom(16)
+    client.delete([PROBE])              # first, or a refused deletion would leave the object there
+    client.put(PROBE, data)
+    is_consistent = False
+    try:
+        with suppress(MissingObject):
+            is_consistent = client.get(PROBE) == data and any(client.list(PROBE))
+    finally:
+        client.delete([PROBE])
+    if not is_consistent or any(client.list(PROBE)):
+        raise Nothing('%s does not show a write or a deletion at once: NEO needs a store with'
+                      ' strong consistency' % location_of(client.bucket))
+
+
+def _check_copy(options: Namespace, description: Any, tls: dict[str, Any], bucket: Bucket) -> None:
+    with connected(options, description, tls) as (storage, line):
+        done = BucketCheck(storage, [bucket], counter(line)).run()
+    if done.unchecked:
+        raise Nothing(done.unchecked[bucket])
+    if done.faults:
+        raise Nothing('%s is an incomplete copy: it lacks %s. Copy again; to use it as it is, add'
+                      ' --force' % (url_of(bucket), count(done.faults, 'object')))

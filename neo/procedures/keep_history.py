@@ -1,0 +1,122 @@
+"""`neoctl set keep-history`: the preview of what would be lost, and the confirmation."""
+import json
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Callable
+from contextlib import closing
+from itertools import islice
+from typing import Any
+
+from ..cluster.formatting import printable
+from ..cluster.ids import moment, time_of, utc
+from ..cluster.table.policies import KEEP_HISTORY, POLICIES
+from ..ctl.show import Nothing, count
+from ..protocol.packets import DescribeCluster, PlanHistory
+from ..protocol.types import ClusterState, Policies
+from ..runtime.ask import NoAnswer, NotReady
+from .confirmation import confirmed, is_terminal
+
+POLICY = POLICIES[KEEP_HISTORY]
+AGAIN = .5                      # seconds between two attempts during an automatic pack
+Ask = Callable[[Any], Any]
+
+
+class Loss:
+    """What a shorter keep-history removes: `number` transactions (counted up to `most`), the last
+    of which is `last`, can no longer be undone.  Raises NoAnswer."""
+
+    def __init__(self, ask: Ask, description: DescribeCluster.Answer, options: Namespace,
+                 tls: dict[str, Any], most: int | None) -> None:
+        self._seconds, self._most = options.seconds, most
+        self.number = self.last = 0
+        self.copies: tuple[str, ...] = ()
+        self.is_shorter = _is_shorter(description, options.seconds)
+        if self.is_shorter:
+            plan = ask(PlanHistory(options.seconds))
+            self.upto, self.copies = plan.upto, tuple(plan.copies)
+            self._count(description, options.timeout, tls)
+
+    def _count(self, description: DescribeCluster.Answer, timeout: float,
+               tls: dict[str, Any]) -> None:
+        from ZODB.POSException import StorageError
+
+        from ..client.Storage import Storage
+        from .truncation import masters
+        try:
+            with closing(Storage(masters(description), description.cluster, read_only=True,
+                                 wait_timeout=timeout, **tls)) as storage:
+                history = storage._history
+                for metadata in islice(history.stored_metadata(
+                        history.table().packed + 1, self.upto + 1), self._most):
+                    self.number, self.last = self.number + 1, metadata.tid
+        except StorageError as error:
+            raise NoAnswer(error) from error
+
+    def lines(self) -> list[str]:
+        if not self.is_shorter:
+            return ['nothing would be lost: that is not shorter than the current setting']
+        more = self.number == self._most
+        lost = 'no transaction is old enough to be affected now' if not self.number else (
+            '%s%s, up to %s, could no longer be undone, and the revisions that they replaced would'
+            ' be removed' % ('more than ' * more, count(self.number, 'transaction'),
+                             utc(time_of(self.upto if more else self.last))))
+        return [lost, 'from then on, undo, truncation and historical reads would %s' % (
+            'reach back ' + POLICY.words(self._seconds) if self._seconds else 'not be available'),
+            *map(printable, self.copies or ['the cluster knows of no backup and no standby'])]
+
+    def data(self) -> dict[str, Any]:
+        return {'transactions': self.number, 'last_time': moment(self.last),
+                'last_tid': '0x%016x' % self.last if self.number else None,
+                'copies': list(self.copies)}
+
+
+def _kept(description: DescribeCluster.Answer) -> int | None:
+    return POLICY.active(Policies.of(description.table.policies)) if description.table else None
+
+
+def _is_shorter(description: DescribeCluster.Answer, seconds: int | None) -> bool:
+    kept = _kept(description)
+    return seconds is not None and (kept is None or seconds < kept)
+
+
+def is_meant(options: Namespace, ask: Ask, tls: dict[str, Any]) -> bool:
+    """Return whether to change the setting.  Raises Nothing if the operator declines."""
+    from .truncation import COUNTED
+    as_json = getattr(options, 'json', False)
+    asks = not options.yes and is_terminal()
+    description = ask(DescribeCluster())
+    try:
+        loss = Loss(ask, description, options, tls, None if options.dry_run else COUNTED)
+    except NoAnswer as error:
+        if asks or options.dry_run:
+            raise
+        print('Cannot show what will be lost: %s' % printable(str(error)), file=sys.stderr)
+        return True
+    if options.dry_run:
+        print(json.dumps(loss.data()) if as_json else '\n'.join(loss.lines()))
+        return False
+    if loss.is_shorter:
+        print('\n'.join(['%s%s.' % (line[0].upper(), line[1:]) for line in loss.lines()]),
+              file=sys.stderr if as_json else sys.stdout)
+        if asks and not confirmed('Set keep-history to %s?' % POLICY.words(options.seconds)):
+            raise Nothing('nothing was changed')
+    return True
+
+
+def after_automatic_pack(ask: Ask, request: Any, until: float | None,
+                         notify: Callable[[str], None]) -> Any:
+    """Return the answer to a command that is refused while an automatic pack runs."""
+    waits = False
+    while True:
+        try:
+            return ask(request)
+        except NotReady:
+            description = ask(DescribeCluster())
+            if (description.state != ClusterState.RUNNING or _kept(description) is None
+                    or until is not None and time.monotonic() >= until):
+                raise
+        if not waits:
+            notify('waiting for the automatic pack to finish')
+            waits = True
+        time.sleep(AGAIN)

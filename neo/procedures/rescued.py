@@ -1,0 +1,63 @@
+"""`neoctl print rescued`: the transactions that a cluster saved before it became a standby."""
+import logging
+from argparse import Namespace
+from pathlib import Path
+from typing import Any
+
+from ..cluster.formatting import escaped, json_text, printable
+from ..cluster.ids import moment, time_of, utc
+from ..configuration.conf_syntax import UsageError
+from ..configuration.option_values import path
+from ..ctl.show import aligned, count
+from ..standby.rescued import Rescue, Transaction, rescues
+from .admin_connection import settings_of
+
+DESCRIPTION, CLASSES = 80, 3    # characters and classes on one line
+
+
+def run(options: Namespace) -> int:
+    """Print the list, and return the exit status."""
+    directory = options.directory or settings_of(options, 'rescue-dir').value('rescue-dir', path)
+    if directory is None:
+        raise UsageError('`rescue-dir` is not configured: give the directory, as in `neoctl print'
+                         ' rescued /var/lib/neo`')
+    logging.getLogger('ZODB').addHandler(logging.NullHandler())     # problems are in the list
+    try:
+        found = rescues(Path(directory))
+    except OSError as error:
+        raise UsageError('%s: %s' % (directory, error.strerror)) from None
+    if getattr(options, 'json', False):
+        print(json_text([_data(it) for it in found], indent=2))
+    elif not found:
+        print(printable('no rescued transactions in %s on this machine' % directory))
+    else:
+        for it in found:
+            print('\n'.join(map(printable, _lines(it))))
+    return int(any(it.problem for it in found))
+
+
+def _data(rescue: Rescue) -> dict[str, Any]:
+    return {'directory': str(rescue.directory), 'problem': rescue.problem or None,
+            'transactions': [{'tid': '%#018x' % it.tid, 'time': moment(it.tid), 'user': it.user,
+                              'description': it.description, 'classes': it.classes}
+                             for it in rescue.transactions]}
+
+
+def _lines(rescue: Rescue) -> list[str]:
+    title = '%s: %s' % (rescue.directory, count(len(rescue.transactions), 'transaction'))
+    rows = aligned([_cells(it) for it in rescue.transactions])
+    return [title, *['  ' + row for row in (*rows, rescue.problem) if row]]
+
+
+def _cells(it: Transaction) -> list[str]:
+    names = [name.rpartition('.')[2] for name, _ in it.classes.most_common() if name]
+    objects = count(it.classes.total(), 'object')
+    if names:
+        objects += ': ' + ', '.join(names[:CLASSES] + ['…'] * (len(names) > CLASSES))
+    return ['%#018x' % it.tid, utc(time_of(it.tid)), _short(it.user), _short(it.description),
+            objects]
+
+
+def _short(text: str) -> str:
+    text = escaped(' '.join(text.split())) or '-'
+    return text if len(text) <= DESCRIPTION else text[:DESCRIPTION - 1] + '…'

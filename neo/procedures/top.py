@@ -1,0 +1,148 @@
+"""`neoctl top`: what uses space in the database, and what conflicts."""
+import logging
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from typing import Any
+
+from ZODB.POSException import StorageError
+
+from ..client.reading.usage import ClassUsage, Usage, Watcher
+from ..client.Storage import Storage
+from ..cluster.ids import tid_at, time_of, utc
+from ..cluster.monitoring import summary
+from ..ctl import top
+from ..ctl.top import Data
+from ..migrate.progress import Line
+from ..protocol.packets import DescribeCluster, DescribeConflicts
+from ..protocol.types import MAX_TIME
+from ..runtime.ask import NoAnswer
+from .packing import DAY
+from .truncation import masters
+
+PACKED = ('The history was packed up to %s: older data is counted only if the pack kept it.')
+PACKING = ('A pack ran during the scan, so the figures may be too low. Run this again after the'
+           ' pack.')
+
+
+def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, str | None]) -> Data:
+    """Return the data for --json, and show progress on stderr.  Raise Nothing or NoAnswer.  `tls`
+    holds further arguments for Storage."""
+    since = options.since if options.days is None else tid_at(time.time() - options.days * DAY)
+    found: Data = {'since': None if since is None else utc(time_of(since)), 'notes': []}
+    description = answers(DescribeCluster())
+    addresses = masters(description)
+    if since is not None and since > max(tid_at(time.time()), description.last_tid):
+        raise summary.Nothing('%s is in the future. Times are in UTC, unless an offset is given:'
+                              ' "2026-12-31 14:30 +01:00"' % found['since'])
+    if options.topic in (None, 'conflicts'):
+        try:
+            found['conflicts'] = top.conflicts(answers(DescribeConflicts(
+                min(max(0.0, time_of(since or 0)), float(MAX_TIME)))))
+        except NoAnswer as error:
+            if options.topic:
+                raise
+            found['conflicts'] = None
+            found['notes'].append('Conflicts are unavailable: %s' % error)
+    if options.topic != 'conflicts':
+        try:
+            with progress_line() as line, closing(Storage(
+                    addresses, description.cluster, read_only=True, wait_timeout=options.timeout,
+                    **tls)) as storage:
+                _scan(found, storage, description, options, since, line)
+        except StorageError as error:
+            raise NoAnswer(error) from error
+    return found
+
+
+@contextmanager
+def progress_line() -> Iterator[Line]:
+    """Yield a progress line that is cleared for the client's warnings, and at the end."""
+    line = Line(sys.stderr)
+
+    def make_room(record: logging.LogRecord) -> bool:
+        line.clear()
+        return True
+    logger, handler = logging.getLogger('neo.client'), logging.StreamHandler(sys.stderr)
+    handler.addFilter(make_room)
+    logger.addHandler(handler)
+    try:
+        yield line
+    finally:
+        logger.removeHandler(handler)
+        line.clear()
+
+
+def _scan(found: Data, storage: Storage, description: DescribeCluster.Answer, options: Namespace,
+          since: int | None, line: Line) -> None:
+    usage: Usage = storage.usage()
+    packed = usage.table().packed
+    has_classes = options.topic != 'transactions'
+    has_former = has_classes and since is not None and (not packed or since > packed)
+    steps = Steps(line, 1 + has_classes + has_former)
+    if has_classes:
+        usage.count_current(steps.objects('objects', len(storage)))
+    if has_former:
+        usage.count_former(since or 0, steps.objects('earlier objects', len(storage)))
+    usage.count_history(0 if has_classes else since or 0, since or 0, options.limit,
+                        steps.history(usage.last_tid))
+    found['last_tid'] = '0x%016x' % usage.last_tid
+    if has_classes:
+        found.update(_classes(usage, since is not None, has_former))
+    if options.topic != 'classes':
+        found['transactions'] = [
+            {'tid': '0x%016x' % it.tid, 'time': utc(time_of(it.tid)), 'bytes': it.bytes,
+             'objects': it.objects, 'class': it.main_class or None, 'user': user,
+             'description': text} for it, user, text in usage.largest()]
+    if packed and (since or 0) <= packed and (since is not None or 'transactions' in found):
+        found['notes'].append(PACKED % utc(time_of(packed)))
+    pack = description.table and summary.pack(description)
+    if pack and pack['state'] != 'done' or usage.table().packed != packed:
+        found['notes'].append(PACKING)
+
+
+def _classes(usage: Usage, has_growth: bool, has_former: bool) -> Data:
+    def figures(it: ClassUsage) -> Data:
+        stored = max(it.stored, it.current)     # a pack may have come between the scans
+        return {'bytes': stored, 'current': it.current, 'history': stored - it.current,
+                'objects': it.objects, 'revisions': it.revisions,
+                'growth': it.growth if has_growth else None,
+                'current_growth': it.current - it.former if has_former else None,
+                'objects_growth': it.objects - it.former_objects if has_former else None}
+    classes = [{'class': name or None, **figures(it)} for name, it in sorted(usage.classes.items())]
+    return {'total': {key: None if zero is None else sum([row[key] for row in classes])
+                      for key, zero in figures(ClassUsage()).items()},
+            'classes': sorted(classes, key=lambda row: -row['bytes'])}
+
+
+class Steps:
+
+    def __init__(self, line: Line, number: int) -> None:
+        self._line, self._number = line, number
+        self._begun = 0
+
+    def objects(self, name: str, total: int) -> Watcher:
+        return self._next(name, lambda read, tid: (read / max(total, 1), ''))
+
+    def history(self, last_tid: int) -> Watcher:
+        """Measure progress by commit time, since the number of revisions is unknown."""
+        first = None
+
+        def place(read: int, tid: int) -> tuple[float, str]:
+            nonlocal first
+            at = time_of(tid)
+            first = at if first is None else first
+            return (at - first) / max(time_of(last_tid) - first, 1e-6), ', at ' + utc(at)
+        return self._next('history', place)
+
+    def _next(self, name: str, place: Callable[[int, int], tuple[float, str]]) -> Watcher:
+        self._begun += 1
+        step = 'step %d of %d, %s' % (self._begun, self._number, name)
+
+        def watch(read: int, tid: int) -> None:
+            part, where = place(read, tid)
+            if self._line.is_due():
+                self._line.show('%s: %d%%, %d read%s' % (step, min(99, 100 * part), read, where))
+        return watch

@@ -1,0 +1,108 @@
+"""`neoctl truncate`: the preview of what would be removed, and the confirmation."""
+from contextlib import closing
+from itertools import islice
+from shlex import join
+from typing import Any
+
+from ZODB.POSException import StorageError
+from ZODB.utils import p64, u64
+
+from ..client.Storage import Storage
+from ..cluster.addresses import readable
+from ..cluster.formatting import printable
+from ..cluster.ids import moment, tid_text
+from ..cluster.table.timelines import PACKED
+from ..ctl.show import Nothing, count
+from ..protocol.packets import DescribeCluster
+from ..protocol.types import ClusterState, NodeKind
+from ..runtime.ask import NoAnswer
+from .confirmation import confirmed
+
+COUNTED = 100_000               # limit before a confirmation: the operator is waiting
+
+
+def masters(description: DescribeCluster.Answer) -> str:
+    """Return the addresses of the masters as a client expects them; raise Nothing."""
+    found = [info.address for info in description.nodes
+             if info.kind == NodeKind.MASTER and info.address]
+    if description.primary is None or not found:
+        raise Nothing(description.reason or 'there is no primary master')
+    if description.table is None and description.state == ClusterState.RECOVERING:
+        # A client might wait forever.
+        raise Nothing('the cluster is not running: %s' % description.reason)
+    return ' '.join(map(readable, found))
+
+
+class Survey:
+    """What a truncation to `tid` removes: `number` transactions (counted up to `most`), from
+    `first` to `last`.  Raises Nothing if the truncation would be refused, and NoAnswer.  `tls`
+    holds further arguments for Storage."""
+
+    def __init__(self, description: DescribeCluster.Answer, tid: int, timeout: float,
+                 tls: dict[str, str | None], most: int | None = None) -> None:
+        self.tid, self.most = tid, most
+        self.number, self.first, self.last = 0, 0, description.last_tid
+        packed = description.table.packed if description.table else 0
+        if 0 < tid < packed:
+            raise Nothing(PACKED % (tid_text(tid), tid_text(packed)))
+        try:
+            with closing(Storage(masters(description), description.cluster, read_only=True,
+                                 wait_timeout=timeout, **tls)) as storage:
+                self._count(storage)
+        except StorageError as error:
+            raise NoAnswer(error) from error
+
+    def _count(self, storage: Storage) -> None:
+        oldest = next(storage.iterator(), None)
+        if oldest is not None and 0 < self.tid < u64(oldest.tid):
+            raise Nothing('%s is before the first transaction, %s: everything would be removed.'
+                          ' To do that, run `neoctl truncate 0x0`' % (
+                              tid_text(self.tid), tid_text(u64(oldest.tid))))
+        for transaction in islice(storage.iterator(p64(self.tid + 1)), self.most):
+            self.number += 1
+            self.first = self.first or u64(transaction.tid)
+
+    def lines(self) -> list[str]:
+        if not self.number:
+            return ['nothing would be removed: there is no transaction' + (
+                ' after ' + tid_text(self.tid) if self.tid else '')]
+        return ['%s would be removed, from %s to %s' % (
+            self.amount(), tid_text(self.first), tid_text(self.last))]
+
+    def amount(self) -> str:
+        more = 'more than ' if self.number == self.most else ''
+        return more + count(self.number, 'transaction')
+
+    def data(self) -> dict[str, Any]:
+        return {'transactions': self.number,
+                'first_tid': '0x%016x' % self.first if self.number else None,
+                'first_time': moment(self.first),
+                'last_tid': '0x%016x' % self.last if self.number else None,
+                'last_time': moment(self.last) if self.number else None}
+
+
+def as_options(tls: dict[str, str | None]) -> list[str]:
+    return [part for name, file in tls.items() if file
+            for part in ('--' + name.replace('_', '-'), file)]
+
+
+def is_confirmed(description: DescribeCluster.Answer, tid: int, timeout: float,
+             tls: dict[str, str | None]) -> bool:
+    cluster = description.cluster
+    try:
+        found = Survey(description, tid, timeout, tls, COUNTED)
+    except NoAnswer as error:
+        what = 'The last transaction is %s. Cannot count the transactions to remove: %s' % (
+            tid_text(description.last_tid), error)
+    else:
+        if not found.number:
+            return True                 # and the answer will say so
+        what = '%s will be permanently removed, from %s to %s.' % (
+            found.amount().capitalize(), tid_text(found.first), tid_text(found.last))
+    print('Cluster %s will be rolled back to %s.' % (
+        printable(cluster), tid_text(tid) if tid else 'the beginning: everything is removed'))
+    print(printable(what))
+    print('To be able to restore them, first make a copy:\n  %s' % join([
+        'neomigrate', '-s', masters(description), '-d', 'before-truncate.fs', '-b',
+        'before-truncate.blobs', '-c', cluster, *as_options(tls)]))
+    return confirmed('Remove them?')

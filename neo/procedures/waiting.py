@@ -1,0 +1,63 @@
+"""Waits for long-running neoctl commands, and shows their progress."""
+import sys
+import time
+from collections.abc import Callable
+from typing import TextIO
+
+from ..cluster.formatting import printable
+from ..ctl.awaited import Awaited, Abandoned
+from ..migrate import progress
+from ..protocol.packets import DescribeCluster
+from ..runtime.ask import TIMEOUT, NoAnswer
+
+FIRST, LAST = .05, 2.0          # seconds between two polls, increasing
+
+
+class Line(progress.Line):
+    """A status line that a log gets only once the wait has lasted for a while."""
+
+    def __init__(self, stream: TextIO, clock: Callable[[], float] = time.monotonic) -> None:
+        super().__init__(stream, clock)
+        self._status_at = clock()
+
+    def end(self) -> None:
+        """Finish the line, so that other output starts below it."""
+        if self._shown:
+            self._stream.write('\n')
+            self._shown = ''
+
+
+def wait(ask: Callable[[DescribeCluster], DescribeCluster.Answer], awaited: Awaited,
+         until: float | None = None) -> None:
+    """Wait for `awaited`, at most `until` this time of the monotonic clock.  Raise NoAnswer on
+    timeout, if it is abandoned, or if no admin node responds for too long."""
+    line, pause, answered = Line(sys.stderr), FIRST, time.monotonic()
+    if until is None and awaited.is_quick:
+        until = answered + TIMEOUT
+    try:
+        while True:
+            text: str | None
+            try:
+                text = awaited.state(ask(DescribeCluster()))
+            except NoAnswer as error:
+                if time.monotonic() - answered > TIMEOUT:
+                    raise NoAnswer('%s. %s' % (error, awaited.pending)) from error
+                text = str(error)       # the admin node may be back soon
+            except Abandoned as error:
+                raise NoAnswer(error) from error
+            else:
+                answered = time.monotonic()
+            if text is None:
+                return
+            left = LAST if until is None else until - time.monotonic()
+            if left <= 0:
+                raise NoAnswer('timed out: %s. %s' % (text, awaited.pending))
+            line.status(printable(text))
+            time.sleep(min(pause, left))
+            pause = min(LAST, 1.5 * pause)
+    except KeyboardInterrupt:
+        line.end()
+        print('neoctl: ' + awaited.pending, file=sys.stderr)
+        raise
+    finally:
+        line.end()

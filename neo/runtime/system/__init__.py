@@ -1,0 +1,1 @@
+"""Clock, locks, forks, greenlets and logs."""

@@ -1,0 +1,1 @@
+"""Driving a client from an application's threads."""

@@ -1,0 +1,1 @@
+"""`neoctl init`, `install`, `deploy` and `uninstall` (docs/design/setup.md)."""

@@ -1,0 +1,1 @@
+"""`neoctl init`: what runs where, and what each bundle contains."""

@@ -1,0 +1,287 @@
+"""`neoctl init`: writes a cluster's bundles, and keeps its layout and CA for later changes."""
+import os
+import re
+import secrets
+import shlex
+import shutil
+import tempfile
+from argparse import Namespace
+from contextlib import ExitStack
+from datetime import datetime, timezone
+from pathlib import Path, PurePosixPath
+
+from ...cluster.nodes import roles
+from ...configuration.options import MASTER_PORT, UsageError
+from ...ctl.commands import AUTHORITY_LIFETIME, LIFETIME
+from ...disk import fsync_path, make_directories
+from ...procedures import certificates
+from ..changes import locked
+from ..grammar import CLUSTER, DATA, OUT
+from . import contents, sites, writing
+from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MASTERS, MONITOR, OPERATOR,
+                     READ_ONLY, STORAGE, Layout, Site, addresses_of, file_name, guest_name,
+                     is_loopback, is_within)
+from .release import own_release
+from .settings import read_settings
+from .sites import BUSY, LAYOUT
+from .writing import bundle_path
+
+ROLES = {APPLICATION: roles.CLIENT, OPERATOR: roles.OPERATOR, MONITOR: roles.MONITOR}
+
+
+def run(options: Namespace) -> list[str]:
+    """Run the command, and return the lines to print."""
+    out = Path(options.out)
+    if options.master and options.add is None and options.remove is None:
+        raise UsageError('--master is an option of --add and --remove')
+    if options.hosts and options.other_site is not None:
+        raise UsageError('--other-site joins two clusters that exist: first create this one without'
+                         ' it')
+    changes = options.renew or {options.add, options.remove, options.other_site} != {None}
+    if not changes and (options.hosts or options.backup is None):
+        return create(options, out)
+    if options.hosts or options.data or options.port:
+        raise UsageError('a list of hosts, --data and --port are only for a new cluster')
+    if not (out / LAYOUT).exists():
+        raise UsageError('%s has no cluster: give the directory that `neoctl init HOST…` wrote,'
+                         ' with --out' % out)
+    with ExitStack() as locks:
+        locks.enter_context(locked(str(out), BUSY % out))
+        own = sites.read_site(out)
+        if other := sites.other_site(own, options.other_site):
+            locks.enter_context(locked(str(other.out), BUSY % other.out))
+        return change(options, own, other)
+
+
+# -- arguments --------------------------------------------------------------------------------
+def host_name(text: str) -> str:
+    """Return the host as it is written in configuration files and certificates."""
+    bare = re.sub(r'^\[(.*)\]$', r'\1', text)
+    if re.fullmatch(r'([^:]+|\[.*\]):\d+', text):
+        raise UsageError('%s has a port: give only the host, and use --port' % text)
+    host = certificates.text_of(certificates.host(bare))
+    if host in (*HOLDERS, CA) or len(host) > certificates.MAX_NAME:
+        raise UsageError('%s cannot be the name of a machine, because it is reserved or longer than'
+                         ' %d characters: use another name, or the IP address'
+                         % (host, certificates.MAX_NAME))
+    return host
+
+
+def add_host(layout: Layout, host: str) -> None:
+    if layout.hosts and any(map(is_loopback, [host, *layout.hosts])):
+        raise UsageError('other machines cannot reach %s: it is only for a cluster that stays on'
+                         ' one machine' % next(filter(is_loopback, [host, *layout.hosts])))
+    addresses = addresses_of(host)
+    for other in layout.hosts:
+        if file_name(other) == file_name(host):
+            raise UsageError('%s is given twice' % host)
+        if addresses & _known_addresses(other):
+            raise UsageError('%s and %s have the same address: name each machine once'
+                             % (other, host))
+    layout.hosts.append(host)
+    if len(layout.masters) < MASTERS:
+        layout.masters.append(host)
+
+
+def _known_addresses(host: str) -> set[str]:
+    try:
+        return addresses_of(host)
+    except UsageError:          # a lost machine must not prevent adding its successor
+        return set()
+
+
+def directory(option: str, text: str) -> str:
+    """Return a directory of the target machines that needs no quoting in any of their files."""
+    path = PurePosixPath(text)
+    if not re.fullmatch(r'(/[\w.+-]+)+/?', text, re.A) or '..' in path.parts:
+        raise UsageError('%s: %r is not an absolute path of letters, digits and ._+-'
+                         % (option, text))
+    if closed := is_within(text, HIDDEN + READ_ONLY):
+        raise UsageError('%s: services cannot keep files under %s: choose a directory such as'
+                         ' /srv/%s' % (option, closed, option[2:]))
+    return str(path)
+
+
+def set_backup(layout: Layout, text: str) -> None:
+    named, _, path = ('', '', text) if text.startswith('/') else text.rpartition(':')
+    path = directory('--backup', path)
+    host = host_name(named) if named else layout.backup_host or layout.hosts[-1]
+    if host not in layout.hosts:
+        raise UsageError('--backup: %s is not one of the hosts, %s'
+                         % (host, ' '.join(layout.hosts)))
+    if layout.backup_host not in (None, host):
+        raise UsageError('--backup: %s already makes the backups; docs/backups.md shows how to'
+                         ' schedule more' % layout.backup_host)
+    if is_within(path, (layout.data_directory,)) or path == layout.data:
+        raise UsageError('--backup: %s is for the database: choose another directory, on another'
+                         ' disk if possible' % path)
+    layout.backup_host, layout.backup = host, path
+
+
+# -- a new cluster ------------------------------------------------------------------------------
+def create(options: Namespace, out: Path) -> list[str]:
+    if not options.hosts:
+        raise UsageError('name the machines of the cluster, as in `neoctl init db1 db2 db3`')
+    name = CLUSTER if options.name is None else options.name
+    if not re.fullmatch(r'[^\W_][\w.-]{0,63}', name, re.A):
+        raise UsageError('-c: %r is not a name of up to 64 letters, digits and ._-' % name)
+    if (out / LAYOUT).exists():
+        raise UsageError('%s already has a cluster: change it with --add, --remove or --renew, or'
+                         ' give another directory with --out' % out)
+    if os.path.lexists(out) and os.listdir(out):
+        raise UsageError('%s is not empty: give another directory with --out' % out)
+    hosts = list(map(host_name, options.hosts))
+    layout = Layout(name, secrets.token_hex(8), directory('--data', options.data or DATA),
+                    options.port or MASTER_PORT, hosts)
+    for host in hosts:
+        add_host(layout, host)
+    if options.backup is not None:
+        set_backup(layout, options.backup)
+    final = out.resolve()
+    if final == Path.cwd():
+        raise UsageError('--out: give a new directory, not the current one')
+    make_directories(str(final.parent))
+    draft = Path(tempfile.mkdtemp(prefix='.%s.' % final.name, dir=final.parent))
+    try:
+        now = datetime.now(timezone.utc)
+        certificates.init(draft / CA, AUTHORITY_LIFETIME, False, now)
+        issue(draft, [*hosts, *HOLDERS], now)
+        write(layout, draft, final, now, None)
+        draft.rename(final)
+    except BaseException:
+        shutil.rmtree(draft, ignore_errors=True)
+        raise
+    fsync_path(str(final.parent))
+    return [*overview(layout, out), '', *advice(layout),
+            'Keep %s safe, and off these machines: its CA can issue certificates for the cluster.'
+            % out,
+            *['It is inside a checkout of NEO: move it out before you copy the checkout anywhere.']
+            * any((it / 'tools/install').exists() for it in final.parents),
+            'Next, run: ' + deploy_command(out)]
+
+
+def issue(out: Path, holders: list[str], now: datetime) -> None:
+    """Create or renew the certificates of these hosts and HOLDERS."""
+    for holder in holders:
+        name = file_name(holder)
+        hosts = [] if holder in ROLES else [holder, *certificates.HERE]
+        exists = any(map(os.path.lexists, certificates.files(out / CA, name)))
+        certificates.issue(out / CA, name, ROLES.get(holder, roles.NODE), hosts, LIFETIME, exists,
+                           now)
+
+
+def write(layout: Layout, out: Path, final: Path, now: datetime, other: Site | None) -> None:
+    layout.serial += 1
+    writing.save(layout, out, final, writing.make_bundles(
+        Site(layout, out), other, own_release(), int(now.timestamp())))
+
+
+def deploy_command(out: Path) -> str:
+    return 'neoctl deploy' + ('' if out == Path(OUT) else ' --dir ' + shlex.quote(str(out)))
+
+
+def _jobs(layout: Layout, host: str) -> str:
+    return ', '.join(layout.nodes(host) + ['nightly backup into ' + layout.backup_directory]
+                     * (host == layout.backup_host))
+
+
+def overview(layout: Layout, out: Path) -> list[str]:
+    rows = [(str(bundle_path(out, host)), 'for %s: %s' % (host, _jobs(layout, host)))
+            for host in layout.hosts]
+    rows += [(str(bundle_path(out, None)), 'for Zope and other applications'),
+             (str(out / 'neoctl.conf'), 'for you: neoctl -f %s print summary'
+              % shlex.quote(str(out / 'neoctl.conf')))]
+    width = max(len(path) for path, _ in rows)
+    return ['Wrote the cluster %s:' % layout.name,
+            *['  %-*s  %s' % (width, path, text) for path, text in rows]]
+
+
+def advice(layout: Layout) -> list[str]:
+    lines = [{1: 'One machine holds the only copy of the data. To add one: neoctl init --add HOST',
+              2: 'Both machines hold all data, but automatic failover needs a third one.'}.get(
+        len(layout.hosts), 'All data is stored twice, and any one machine can fail.')]
+    if layout.backup is None:
+        lines.append('There is no backup. To add a nightly one: neoctl init --backup DIR')
+    if not is_loopback(layout.hosts[0]):
+        lines.append('Firewalls must let the machines and the applications reach the TCP ports %d,'
+                     ' %d and %d.' % tuple(map(layout.port_of, (ADMIN, MASTER, STORAGE))))
+    return lines
+
+
+# -- changes ------------------------------------------------------------------------------------
+def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
+    layout, out = own
+    if options.name not in (None, layout.name):
+        raise UsageError('%s has the cluster %s, not %s' % (out, layout.name, options.name))
+    now = datetime.now(timezone.utc)
+    certificates.authority(out / CA, now)
+    host, holders, had_backup = None, [], layout.backup
+    if options.add is not None:
+        host = host_name(options.add)
+        holders = _add(layout, host, options.master, out)
+    elif options.remove is not None:
+        host = host_name(options.remove)
+        _remove(layout, host, options.master)
+    elif options.renew:
+        holders = [*layout.hosts, *HOLDERS]
+    if options.backup is not None:
+        set_backup(layout, options.backup)
+    for site in filter(None, (own, other)):     # before a certificate is changed
+        found = read_settings(*site)
+        for each in site.layout.hosts:
+            found.apply(contents.neo_conf(site.layout, each, None), site.layout, each)
+    if other:
+        sites.check_hosts(layout, other.layout)
+        certificates.authority(other.out / CA, now)
+        sites.admit(own, other, holders, now)
+        sites.admit(other, own, [], now)
+    issue(out, holders, now)
+    if host and host not in layout.hosts:
+        certificates.revoke(out / CA, file_name(host), now)
+        if other and certificates.files(other.out / CA, guest_name(layout, host))[0].exists():
+            certificates.revoke(other.out / CA, guest_name(layout, host), now)
+        bundle_path(out, host).unlink(missing_ok=True)
+    if other:
+        write(*other, other.out.resolve(), now, own)
+    write(layout, out, out.resolve(), now, other)
+    if host and options.add and layout.backup == had_backup:
+        return ['Wrote %s, for %s: %s.' % (bundle_path(out, host), host, _jobs(layout, host)),
+                'Next, run: ' + deploy_command(out)]
+    written = [*overview(layout, out), *(overview(*other) if other else ()), '']
+    if other and options.other_site:
+        return [*written, '1. Run: %s; %s' % (deploy_command(other.out), deploy_command(out)),
+                '2. On the site that is still empty, run: neoctl set cluster STARTING_BACKUP',
+                '3. Install %s again, and restart the applications.' % bundle_path(out, None)]
+    return [*written, *advice(layout)[:-1] * bool(options.remove),
+            'Next, run `%s`, and install %s again.' % (deploy_command(out), bundle_path(out, None))]
+
+
+def _add(layout: Layout, host: str, master: bool, out: Path) -> list[str]:
+    """Add a machine or a master, and return the hosts that need a certificate."""
+    is_new = host not in layout.hosts
+    if is_new:
+        add_host(layout, host)
+    elif not master or host in layout.masters:
+        raise UsageError('%s is already in the cluster: to set it up again, run `%s`'
+                         % (host, deploy_command(out)))
+    if master and host not in layout.masters:
+        layout.masters.append(host)
+    return [host] * is_new
+
+
+def _remove(layout: Layout, host: str, only_master: bool) -> None:
+    if host not in layout.hosts:
+        raise UsageError('%s is not one of the hosts, %s' % (host, ' '.join(layout.hosts)))
+    if only_master and host not in layout.masters:
+        raise UsageError('%s runs no master: the masters are on %s'
+                         % (host, ' '.join(layout.masters)))
+    if layout.masters == [host]:
+        raise UsageError('%s runs the only master: first add another with --add HOST --master'
+                         % host)
+    layout.masters = [it for it in layout.masters if it != host]
+    if only_master:
+        return
+    layout.hosts.remove(host)
+    layout.founders = [it for it in layout.founders if it != host]
+    if host == layout.backup_host:
+        layout.backup_host = layout.backup = None

@@ -1,0 +1,120 @@
+"""A release of NEO as bundles carry it: a wheel, and the versions of its dependencies.
+
+pip keeps no wheel, so the wheel is packed again from the installed files.
+"""
+import io
+import os
+import re
+import zipfile
+from base64 import urlsafe_b64encode
+from functools import cache
+from hashlib import sha256
+from importlib import metadata
+from pathlib import Path
+from typing import NamedTuple
+
+from ... import __version__
+from ...configuration.conf_syntax import UsageError
+from .contents import template
+
+DISTRIBUTION = 'neo-zodb'
+PACKAGE = Path(__file__).parents[2]
+NOT_SHIPPED = 'tests', 'simulation'
+METADATA = 'METADATA', 'entry_points.txt', 'licenses/COPYING'
+WHEEL = b'Wheel-Version: 1.0\nGenerator: neoctl\nRoot-Is-Purelib: true\nTag: py3-none-any\n'
+
+Files = dict[str, bytes]        # by relative path
+
+
+class Release(NamedTuple):
+    """`digest` tells builds of one version apart.  `constraints` is a file for pip's -c."""
+    version: str
+    digest: str
+    wheel: bytes
+    constraints: str
+
+    @property
+    def wheel_name(self) -> str:
+        return 'neo_zodb-%s-py3-none-any.whl' % self.version
+
+
+@cache
+def own_release() -> Release | None:
+    """Return the release that is running, or None if it runs without being installed."""
+    try:
+        installed = metadata.distribution(DISTRIBUTION)
+    except metadata.PackageNotFoundError:
+        return None
+    texts = {name: installed.read_text(name) for name in METADATA}
+    texts['METADATA'] = texts['METADATA'] or installed.read_text('PKG-INFO')
+    return packed(__version__, package_files(PACKAGE), texts, template('tested.txt'))
+
+
+def package_files(package: Path) -> Files:
+    """Return the files of a package that belong in its wheel."""
+    files = {}
+    for parent, directories, names in os.walk(package):
+        skipped = '__pycache__', *(NOT_SHIPPED if parent == str(package) else ())
+        directories[:] = [name for name in directories if name not in skipped and name[0] != '.']
+        for name in names:
+            if not re.search(r'^[.#]|~$|\.(pyc|orig|rej)$', name):
+                path = Path(parent, name)
+                files[str(path.relative_to(package.parent))] = path.read_bytes()
+    return files
+
+
+def digest_of(files: Files) -> str:
+    listing = sorted((name, sha256(data).digest()) for name, data in files.items())
+    return sha256(repr(listing).encode()).hexdigest()[:12]
+
+
+def packed(version: str, files: Files, texts: dict[str, str | None], constraints: str) -> Release:
+    """Make a wheel of a package's files, and of the `texts` that METADATA names."""
+    directory = 'neo_zodb-%s.dist-info/' % version
+    members = {**files, directory + 'WHEEL': WHEEL}
+    for name, text in texts.items():
+        if text:        # The version of an editable installation may be out of date.
+            current = re.sub('(?m)^Version: .*', 'Version: ' + version, text, count=1)
+            members[directory + name] = current.encode()
+    record = ['%s,sha256=%s,%d\n' % (
+        name, urlsafe_b64encode(sha256(data).digest()).decode().rstrip('='), len(data))
+        for name, data in sorted(members.items())]
+    members[directory + 'RECORD'] = ''.join([*record, directory + 'RECORD,,\n']).encode()
+    return Release(version, digest_of(files), zipped(members), constraints)
+
+
+def zipped(files: Files) -> bytes:
+    """Return an archive that depends only on the names and contents."""
+    stream = io.BytesIO()
+    with zipfile.ZipFile(stream, 'w') as archive:
+        for name, data in sorted(files.items()):
+            info = zipfile.ZipInfo(name)
+            info.external_attr = 0o100644 << 16
+            archive.writestr(info, data, zipfile.ZIP_DEFLATED)
+    return stream.getvalue()
+
+
+# -- versions -------------------------------------------------------------------------------------
+def order(version: str) -> tuple[int, ...]:
+    """Return a key by which 2.3.dev0 < 2.3 < 2.3.1 < 2.4.dev0."""
+    found = re.match(r'(\d+)\.(\d+)(?:\.(\d+))?(\.?[a-z]+)?(\d*)', version)
+    if found is None:
+        raise UsageError('%r is not a version of NEO' % version)
+    major, minor, patch, preview, number = found.groups()
+    return int(major), int(minor), int(patch or 0), preview is None, int(number or 0)
+
+
+def are_consecutive(one: str, other: str) -> bool:
+    """Return whether nodes of these versions work together."""
+    (major, minor), later = sorted([order(one)[:2], order(other)[:2]])
+    return later in ((major, minor), (major, minor + 1), (major + 1, 0))
+
+
+def check_step(installed: str, wanted: str, may_downgrade: bool) -> None:
+    """Refuse to skip a release, or to downgrade by accident."""
+    if not are_consecutive(installed, wanted):
+        raise UsageError('NEO %s is installed, and %s would skip a release: deploy each release in'
+                         ' between first' % (installed, wanted))
+    if order(wanted) < order(installed) and not may_downgrade:
+        raise UsageError('NEO %s is installed, and the bundle has the older %s: upgrade neoctl, or'
+                         ' run `neoctl deploy --downgrade`' % (installed, wanted))

@@ -1,0 +1,77 @@
+"""Makes the bundles of a cluster from its layout, certificates and settings, and saves them."""
+import json
+from dataclasses import asdict
+from importlib import import_module
+from pathlib import Path
+
+from ...configuration.conf_syntax import UsageError
+from ..changes import write_file
+from . import contents, settings
+from .bundle import Bundle, read_bundle
+from .contents import NEO_CONF
+from .layout import APPLICATION, CA, Layout, Site, file_name
+from .release import PACKAGE, Release, own_release, package_files, zipped
+from .sites import LAYOUT
+
+INSTALLER = 'install.pyz'
+MAIN = b'''import sys
+if sys.version_info < (3, 11):
+    sys.exit('NEO needs Python 3.11 or later')
+from neo.scripts.neoctl import main
+sys.exit(main(['install', *sys.argv[1:]]))
+'''
+
+Bundles = dict[str | None, Bundle]      # by host; None is for the applications
+
+
+def bundle_path(out: Path, host: str | None) -> Path:
+    return out / (file_name(host or APPLICATION) + '.tar')
+
+
+def make_bundles(site: Site, other: Site | None, release: Release | None, now: int) -> Bundles:
+    layout, out = site
+    found = settings.read_settings(layout, out)
+    extras = found.extras()
+    # An application can choose zstd at any time, and storages and collections look into records.
+    zstd = ['zstd'] if release is own_release() else []
+    bundles: Bundles = {}
+    for host in layout.hosts:
+        texts = contents.machine_files(layout, host, out / CA, other)
+        texts[NEO_CONF] = found.apply(texts[NEO_CONF], layout, host)
+        bundles[host] = Bundle(layout, host, now, _encoded(texts), release, (*extras, *zstd),
+                               found.files)
+    texts = contents.application_files(layout, out / CA, other)
+    bundles[None] = Bundle(layout, None, now, _encoded(texts), release,
+                           tuple(extra for extra in extras if extra == 's3'))
+    return bundles
+
+
+def _encoded(texts: dict[str, str]) -> dict[str, bytes]:
+    return {path: text.encode() for path, text in texts.items()}
+
+
+def saved_bundle(out: Path, host: str | None) -> Bundle | None:
+    try:
+        return read_bundle(str(bundle_path(out, host)))
+    except (FileNotFoundError, UsageError):
+        return None
+
+
+def installer() -> bytes:
+    """Return a program for any Python: NEO, and the part of msgpack that is not compiled."""
+    msgpack = package_files(Path(import_module('msgpack').__path__[0]))
+    return zipped({'__main__.py': MAIN, **package_files(PACKAGE),
+                   **{name: data for name, data in msgpack.items() if name.endswith('.py')}})
+
+
+def save(layout: Layout, out: Path, final: Path, bundles: Bundles) -> None:
+    """Write the layout last, so that an interrupted command can be repeated.  `final` is where the
+    directory will be."""
+    for host, bundle in bundles.items():
+        write_file(str(bundle_path(out, host)), bundle.packed(), 0o600)
+    write_file(str(out / INSTALLER), installer(), 0o644)
+    write_file(str(out / 'neoctl.conf'), contents.operator_conf(layout, final / CA).encode(), 0o644)
+    conf = out / settings.DIRECTORY / settings.CONF
+    if not conf.exists():
+        write_file(str(conf), settings.SITE.encode(), 0o644)
+    write_file(str(out / LAYOUT), json.dumps(asdict(layout), indent=2).encode(), 0o644)

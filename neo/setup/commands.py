@@ -1,0 +1,92 @@
+"""Runs `neoctl init`, `deploy`, `install` and `uninstall`."""
+import json
+import os
+import tempfile
+from argparse import Namespace
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from ..configuration.conf_syntax import UsageError
+from .bundles.bundle import read_bundle
+from .changes import locked
+
+
+def run(options: Namespace) -> None:
+    if options.command != 'init' and getattr(options, 'json', False):
+        raise UsageError('%s has no JSON output: its exit status says whether it succeeded'
+                         % options.command)
+    try:
+        {'init': init, 'deploy': deploy, 'install': install, 'uninstall': uninstall}[
+            options.command](options)
+    except BrokenPipeError:
+        raise
+    except KeyboardInterrupt:
+        raise KeyboardInterrupt('interrupted: repeat the command to complete it')
+    except OSError as error:
+        raise UsageError(os_error_text(error))
+
+
+def os_error_text(error: OSError) -> str:
+    return '%s: %s' % (error.filename, error.strerror) if error.filename else str(error)
+
+
+def init(options: Namespace) -> None:
+    try:
+        from .bundles.init import run
+    except ImportError:
+        raise UsageError('`neoctl init` needs cryptography 42 or later: run tools/install, or pip'
+                         ' install cryptography')
+    text = '\n'.join(run(options))
+    print(json.dumps({'message': text}) if getattr(options, 'json', False) else text)
+
+
+def deploy(options: Namespace) -> None:
+    from .deploy.rollout import deploy
+    deploy(options)
+
+
+@contextmanager
+def changing_machine() -> Iterator[str]:
+    """Keep other commands from changing this machine, and yield a private directory."""
+    if os.geteuid():
+        raise UsageError('this command changes services, and writes to /etc: run it as root')
+    os.umask(0o022)
+    # The nodes will not see this shell's settings, and it may lack the administrator's PATH.
+    for name in [name for name in os.environ if name.startswith('NEO_')]:
+        del os.environ[name]
+    os.environ['PATH'] = os.environ.get('PATH', os.defpath) + ':/usr/sbin:/sbin'
+    in_memory = '/run' if os.access('/run', os.W_OK) else None      # usable when disks are full
+    with (locked('/etc', 'another `neoctl deploy`, `install` or `uninstall` is running, or is'
+                 ' finishing its step after an interruption: try again later'),
+          tempfile.TemporaryDirectory(prefix='neoctl-', dir=in_memory) as scratch):
+        yield scratch
+
+
+def install(options: Namespace) -> None:
+    with changing_machine() as scratch:
+        bundle = read_bundle(options.bundle)
+        if bundle.host is None:
+            if options.restart or _is_alone():
+                raise UsageError('%s is for applications: install it with `neoctl install`, without'
+                                 ' --restart' % options.bundle)
+            from .install import application
+            application.install(bundle, options, scratch)
+            return
+        if options.zope or options.user or options.python:
+            raise UsageError('--zope, --user and --python are for application.tar, and %s is for'
+                             ' the machine %s' % (options.bundle, bundle.host))
+        from .install import machine
+        mode = machine.Mode(options.restart or _is_alone(), options.restart,
+                            timeout=options.timeout)
+        machine.install(bundle, mode, options.dry_run, scratch)
+
+
+def uninstall(options: Namespace) -> None:
+    from .install.uninstall import uninstall
+    with changing_machine():
+        uninstall(options.dry_run, options.force)
+
+
+def _is_alone() -> bool:
+    """Return whether this is install.pyz, which brings no programs for the nodes."""
+    return not os.path.exists(__file__)

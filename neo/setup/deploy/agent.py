@@ -1,0 +1,153 @@
+"""The part of `neoctl deploy` that runs on a machine, as root and straight from memory.
+
+Requests and answers are lines of JSON.  The machine is locked for as long as the agent runs.  If
+the connection is lost, the agent completes or undoes the request that it has begun, and exits.
+"""
+import io
+import json
+import os
+import signal
+import sys
+from base64 import b64decode, b64encode
+from contextlib import redirect_stdout, suppress
+from pathlib import Path
+from typing import Any
+
+from ...cluster.monitoring import health, summary
+from ...configuration.conf_syntax import UsageError
+from ...protocol.types import NodeKind
+from ...protocol.versions import PRESENT
+from ...runtime.ask import NoAnswer
+from ...runtime.security.protection import ProtectionError
+from ..bundles.bundle import unpack_bundle
+from ..bundles.contents import CURRENT, ETC
+from ..changes import read_json
+from ..commands import changing_machine, os_error_text
+from ..install import programs, restarts
+from ..install.environments import Environment
+from ..install.machine import RECORD, Machine, Mode
+
+MARK = 'neo-deploy '            # begins each answer: a login may print other lines
+SILENCE = 120                   # seconds without a request or heartbeat, after which the lock ends
+RECENT = 26 * 3600              # seconds for which a backup counts, without `backup-max-age`
+
+
+def _send(**message: Any) -> None:
+    data = ('\n%s%s\n' % (MARK, json.dumps(message))).encode()
+    with suppress(OSError):
+        while data:
+            data = data[os.write(1, data):]
+
+
+class _Output(io.TextIOBase):
+    """Sends what is printed."""
+
+    def write(self, text: str) -> int:
+        for line in filter(None, text.splitlines()):
+            _send(say=line)
+        return len(text)
+
+
+def _environment(path: str) -> Environment | None:
+    return programs.inspect(CURRENT) if path == CURRENT else programs.previous()
+
+
+def lacks_backup(description: restarts.Description) -> bool:
+    """Return whether the cluster has data, but no recent backup."""
+    backup = summary.backup(description)
+    is_recent = backup and backup['tid'] and backup['age'] <= (backup['max_age'] or RECENT)
+    return bool(description.last_tid) and not is_recent
+
+
+class Agent:
+    """Each public method is a request."""
+
+    def __init__(self, scratch: str) -> None:
+        self._scratch = scratch
+
+    def facts(self) -> dict[str, Any]:
+        """Return what is installed: the record, the CA, and the version and digest of releases."""
+        record, ca = read_json(RECORD), Path(ETC, 'ca.crt')
+        releases = {path: [found.version, found.digest] for path in (CURRENT, programs.PREVIOUS)
+                    if record and (found := _environment(path))}
+        return {'id': record.get('id'), 'serial': record.get('serial', 0), 'releases': releases,
+                'ca': ca.read_text() if ca.exists() else None}
+
+    def release(self, directory: str) -> list[str]:
+        found = _environment(directory)
+        if found is None:
+            raise UsageError('%s no longer has NEO' % directory)
+        version, digest, wheel, constraints = found.release()
+        return [version, digest, b64encode(wheel).decode(), constraints]
+
+    def plan(self, bundle: str, mode: list[Any]) -> dict[str, Any]:
+        self._bundle, self._mode = unpack_bundle(b64decode(bundle), 'the bundle'), Mode(*mode)
+        self._machine = machine = self._planned()
+        return {'preparation': machine.preparation(), 'steps': machine.changes.steps(),
+                'notes': machine.changes.notes, 'pause': machine.pause(),
+                'is_running': machine.runs_all_nodes,
+                'joins': bool(machine.changes.record['joining'])}
+
+    def _planned(self) -> Machine:
+        return Machine(self._bundle, self._mode, self._scratch)
+
+    def report(self) -> dict[str, Any] | None:
+        """Return the cluster's state: the operator's machine may reach it only through SSH."""
+        found = self._machine.describe()
+        if found is None:
+            return None
+        status, reason = health.check(found)
+        older = {entry.id for entry in found.protocols if entry.version < PRESENT}
+        return {
+            'text': '%s (%s: %s)' % (summary.state_of(found), health.NAMES[status], reason),
+            'serves': restarts.serves(found),
+            'catches_up': any(entry['state'] == 'RUNNING' for entry in summary.filling(found)),
+            'lacks_backup': lacks_backup(found),
+            'primary': [host for host in self._bundle.layout.hosts
+                        if found.primary in [node.id for node in restarts.nodes_of(found, host)]],
+            'older': ['%s (%s)' % (node.name, node.id) if node.name else node.id
+                      for node in found.nodes if node.kind == NodeKind.CLIENT and node.id in older]}
+
+    def prepare(self) -> None:
+        self._machine.prepare()
+
+    def apply(self, pause: str | None) -> str | None:
+        """Return the obstacle, or else carry out a new plan: much time may have passed."""
+        if why := self._machine.obstacle(pause):
+            return why
+        self._machine = self._planned()
+        self._machine.changes.shows_notes = False
+        why = self._machine.apply(pause)
+        if why is None and self._machine.is_in_transition:
+            final = self._planned()
+            final.changes.shows_notes = False
+            return final.apply(pause)
+        return why
+
+    def join(self) -> bool:
+        return self._planned().joining().finish()
+
+
+def _serve(agent: Agent) -> None:
+    while True:
+        signal.alarm(SILENCE)
+        line = sys.stdin.buffer.readline()
+        signal.alarm(0)
+        if not line.endswith(b'\n'):
+            return
+        if line.strip():
+            request, arguments = json.loads(line)
+            _send(result=getattr(agent, request)(*arguments))
+
+
+def main() -> None:
+    signal.signal(signal.SIGHUP, lambda *_: None)
+    signal.signal(signal.SIGALRM, lambda *_: sys.exit(1))
+    try:
+        with redirect_stdout(_Output()), changing_machine() as scratch:  # type: ignore[type-var]
+            _send(result=None)
+            _serve(Agent(scratch))
+    except (UsageError, NoAnswer, *ProtectionError) as error:
+        _send(error=str(error))
+    except OSError as error:
+        _send(error=os_error_text(error))

@@ -1,0 +1,192 @@
+"""The steps of `neoctl deploy`: lock and check all machines, prepare them, change one at a time."""
+import time
+from argparse import Namespace
+from base64 import b64encode
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from ...cluster.formatting import printable
+from ...configuration.conf_syntax import UsageError
+from ...procedures.confirmation import confirmed, is_terminal
+from ..bundles import sites, writing
+from ..bundles.contents import CURRENT
+from ..bundles.layout import Site
+from ..bundles.release import Release, own_release
+from ..changes import locked
+from ..install import restarts
+from ..install.machine import STOP_TIMEOUT, Mode
+from . import target
+from .ssh import Connection, Unreachable
+
+PARALLEL = 8                    # machines that are checked or prepared at once
+SETTLING = 30.0                 # seconds for restarted storages to catch up before the final report
+
+
+def deploy(options: Namespace) -> None:
+    out = Path(options.directory)
+    if not (out / sites.LAYOUT).exists():
+        raise UsageError('%s has no cluster: give the directory that `neoctl init` wrote with'
+                         ' --dir. For a new cluster, first run `neoctl init HOST…`' % out)
+    with ExitStack() as stack:
+        stack.enter_context(locked(str(out), sites.BUSY % out))
+        site = sites.read_site(out)
+        named = [host.strip('[]').lower() for host in options.hosts]
+        for host in named:
+            if host not in site.layout.hosts:
+                raise UsageError('%s is not one of the hosts, %s: add it with `neoctl init --add`'
+                                 % (host, ' '.join(site.layout.hosts)))
+        Rollout(site, named or site.layout.hosts, options, stack).run()
+
+
+def _say(text: str) -> None:
+    print(printable(text), flush=True)
+
+
+class Rollout:
+    """Changes the machines of `hosts`.  The others are only locked, if they can be reached."""
+
+    def __init__(self, site: Site, hosts: list[str], options: Namespace, stack: ExitStack) -> None:
+        self._site, self._options = site, options
+        self._connections: list[Connection] = []
+        program = writing.installer()
+        # Always in the same order, so that one of two simultaneous runs gets all locks.
+        for host in site.layout.hosts:
+            try:
+                self._connections.append(Connection(host, program))
+            except Unreachable:
+                if host in hosts:
+                    raise
+            else:
+                stack.callback(self._connections[-1].close)
+        self._chosen = [each for each in self._connections if each.host in hosts]
+
+    def run(self) -> None:
+        options, (layout, out) = self._options, self._site
+        facts = _on_each(self._connections, lambda machine: machine.ask('facts'))
+        bundles, are_new = target.bundles_for(self._site, facts, options.downgrade,
+                                              options.old_copy)
+        mode = Mode(True, True, options.downgrade, options.timeout)
+        plans = _on_each(self._chosen, lambda machine: machine.ask(
+            'plan', b64encode(bundles[machine.host].packed()).decode(), mode))
+        before = self._chosen[0].ask('report') or {}
+        self._chosen.sort(key=lambda machine: (plans[machine]['is_running'],
+                                               machine.host in before.get('primary', ())))
+        release = bundles[None].release
+        assert release is not None
+        self._show(plans, are_new)
+        is_upgrade = self._announce_release(release, facts)
+        pauses = self._announce_pauses(plans)
+        if before.get('lacks_backup'):
+            _say('warning: the cluster has no recent backup: see docs/backups.md')
+        if options.dry_run:
+            _name_applications(before, release)
+            return
+        self._confirm(is_upgrade, pauses)
+        if are_new:
+            writing.save(layout, out, out.resolve(), bundles)
+        self._prepare([machine for machine in self._chosen if plans[machine]['preparation']], plans)
+        for machine in self._chosen:
+            self._change(machine, plans[machine]['pause'])
+        waiting = [machine.host for machine in self._chosen
+                   if plans[machine]['joins'] and not machine.ask('join')]
+        if not waiting:
+            self._report(release)
+        elif len(self._chosen) == len(layout.hosts):
+            raise UsageError('%s cannot reach the other machines: open the ports, and repeat this'
+                             ' command' % waiting[0])
+
+    # -- the plan -------------------------------------------------------------------------------
+    def _show(self, plans: dict[Connection, Any], are_new: bool) -> None:
+        if are_new:
+            _say('%s the bundles in %s: the settings, the certificates or the release have changed'
+                 % ('would rewrite' if self._options.dry_run else 'rewriting', self._site.out))
+        for machine in self._chosen:
+            plan = plans[machine]
+            steps = [*filter(None, [plan['preparation']]), *plan['steps']]
+            if self._options.dry_run:
+                for line in ['would ' + step for step in steps] or ['this machine is up to date']:
+                    machine.say(line)
+            for note in plan['notes']:
+                machine.say('note: ' + note)
+
+    def _announce_release(self, release: Release, facts: target.Facts) -> bool:
+        """Return whether a machine changes its release."""
+        changing: dict[str, list[str]] = {}
+        for machine in self._chosen:
+            version, digest = facts[machine]['releases'].get(CURRENT, release[:2])
+            if digest != release.digest:
+                changing.setdefault(version, []).append(machine.host)
+        for version, hosts in changing.items():
+            wanted = 'another build of it' if version == release.version else release.version
+            _say('%s: from NEO %s to %s' % (', '.join(hosts), version, wanted))
+        return bool(changing)
+
+    def _announce_pauses(self, plans: dict[Connection, Any]) -> bool:
+        pausing = [machine for machine in self._chosen if plans[machine]['pause']]
+        for machine in pausing:
+            machine.say('applications have to wait while its nodes restart, because '
+                        + plans[machine]['pause'])
+        return bool(pausing)
+
+    def _confirm(self, is_upgrade: bool, pauses: bool) -> None:
+        if self._options.yes or not (is_upgrade or pauses):
+            return
+        if not is_terminal():
+            if pauses:
+                raise UsageError('nothing was changed: add -y to accept the pause')
+        elif not confirmed('Continue?'):
+            raise UsageError('nothing was changed')
+
+    # -- carrying it out ------------------------------------------------------------------------
+    def _prepare(self, machines: list[Connection], plans: dict[Connection, Any]) -> None:
+        for machine in machines:
+            machine.say(plans[machine]['preparation'])
+        _on_each(machines, lambda machine: machine.ask('prepare'))
+
+    def _change(self, machine: Connection, pause: str | None) -> None:
+        def attempt() -> str | None:
+            for other in self._chosen:          # or the lock is lost, and perhaps the machine
+                other.check_alive()
+            obstacle: str | None = machine.ask('apply', pause)
+            return obstacle
+
+        restarts.wait(attempt, self._options.timeout or STOP_TIMEOUT, machine.say,
+                      machine.host + ': ')
+
+    def _report(self, release: Release) -> None:
+        """Show the cluster's state; raise UsageError if it does not serve."""
+        begun, timeout = time.monotonic(), self._options.timeout or SETTLING
+        while True:
+            found = self._chosen[0].ask('report') or {'serves': False, 'text': 'not answering'}
+            is_settled = found['serves'] and not found['catches_up']
+            if is_settled or time.monotonic() - begun > timeout:
+                break
+            time.sleep(.3)
+        if not found['serves']:
+            raise UsageError('the machines have their bundles, but the cluster is ' + found['text'])
+        _say('The cluster %s is %s' % (self._site.layout.name, found['text']))
+        _name_applications(found, release)
+
+
+def _on_each(machines: list[Connection], action: Callable[[Connection], Any]
+             ) -> dict[Connection, Any]:
+    """Return the result for each machine, or raise the first one's error when all have ended."""
+    pool = ThreadPoolExecutor(PARALLEL)
+    results = [pool.submit(partial(action, machine)) for machine in machines]
+    try:
+        pool.shutdown()
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+    return {machine: result.result() for machine, result in zip(machines, results)}
+
+
+def _name_applications(report: dict[str, Any], release: Release) -> None:
+    """Name the clients that speak an older protocol than the release that is deployed."""
+    own = own_release()
+    if report.get('older') and own and release.digest == own.digest:
+        _say('These applications still run an older release of NEO: %s. Upgrade them as'
+             ' docs/upgrades.md shows' % ', '.join(report['older']))

@@ -1,0 +1,85 @@
+"""Decides which release and which bundles the machines are to get."""
+import time
+from base64 import b64decode
+from pathlib import Path
+from typing import Any
+
+from ...configuration.conf_syntax import UsageError
+from ...procedures.certificates import lacks_revocations
+from ..bundles import sites, writing
+from ..bundles.contents import CURRENT, ETC
+from ..bundles.layout import CA, Site
+from ..bundles.release import Release, check_step, order, own_release
+from ..bundles.writing import Bundles
+from ..install.programs import PREVIOUS
+from .ssh import Connection
+
+Facts = dict[Connection, dict[str, Any]]        # see Agent.facts
+
+
+def bundles_for(site: Site, facts: Facts, downgrade: bool,
+                old_copy: bool = False) -> tuple[Bundles, bool]:
+    """Return the bundles, and whether they differ from the saved ones."""
+    layout, out = site
+    members = {connection: found for connection, found in facts.items() if found['id'] == layout.id}
+    is_stale = _check_directory(site, members, old_copy)
+    release = own_release()
+    if release is None:
+        raise UsageError('this neoctl runs from a checkout, and has no wheel to deploy: run'
+                         ' tools/install')
+    saved = {host: writing.saved_bundle(out, host) for host in (*layout.hosts, None)}
+    if downgrade:
+        release = _older_release(release, members)
+    _check_steps(release, members, downgrade)
+    bundles = writing.make_bundles(site, sites.other_site(site, None), release, int(time.time()))
+    unchanged = {host: bundle for host, bundle in saved.items()
+                 if bundle and bundle._replace(created=0) == bundles[host]._replace(created=0)}
+    if len(unchanged) == len(bundles) and not is_stale:
+        return unchanged, False
+    layout.serial = 1 + max([layout.serial, *[found['serial'] for found in members.values()]])
+    return bundles, True
+
+
+def _check_directory(site: Site, members: Facts, old_copy: bool) -> bool:
+    """Return whether the directory is an old copy; refuse that unless it is meant, and harmless."""
+    ca = Path(site.out, CA, 'ca.crt')
+    ahead = [connection.host for connection, found in members.items()
+             if found['serial'] > site.layout.serial]
+    for connection, found in members.items():
+        has_later_ca = connection.host in ahead and found['ca'] != ca.read_text()
+        # Changes of an old copy raise its serial too, so the serial may not reveal it.
+        if has_later_ca or lacks_revocations(ca, (found['ca'] or '').encode()):
+            raise UsageError('%s already has a later bundle than %s, whose ca.crt could undo a'
+                             ' revocation: use the current copy of that directory, or copy that'
+                             " machine's %s/ca.crt to %s" % (connection.host, site.out, ETC, ca))
+    if ahead and not old_copy:
+        raise UsageError('%s already has a later bundle than %s: use the current copy of that'
+                         ' directory, or add --old-copy' % (ahead[0], site.out))
+    return bool(ahead)
+
+
+def _older_release(own: Release, members: Facts) -> Release:
+    """Return the release for --downgrade: ours if the machines have a later one.  Otherwise one
+    that machines already run, so that the command can be repeated, or else one that they ran."""
+    current = [found['releases'][CURRENT] for found in members.values()
+               if CURRENT in found['releases']]
+    if any(order(version) > order(own.version) for version, _ in current):
+        return own
+    for directory in CURRENT, PREVIOUS:
+        for connection, found in members.items():
+            version, digest = found['releases'].get(directory, own[:2])
+            if digest != own.digest and order(version) <= order(own.version):
+                version, digest, wheel, constraints = connection.ask('release', directory)
+                return Release(version, digest, b64decode(wheel), constraints)
+    raise UsageError('no machine has kept a release before NEO %s, so there is nothing to downgrade'
+                     ' to' % own.version)
+
+
+def _check_steps(release: Release, members: Facts, downgrade: bool) -> None:
+    """Refuse a release that some machine would refuse, even one that is left out."""
+    for connection, found in members.items():
+        version, _ = found['releases'].get(CURRENT, release[:2])
+        try:
+            check_step(version, release.version, downgrade)
+        except UsageError as error:
+            raise UsageError('%s: %s' % (connection.host, error))

@@ -1,0 +1,75 @@
+"""The command lines of `neoctl init`, `deploy`, `install` and `uninstall`."""
+from argparse import SUPPRESS
+from typing import Any
+
+from ..configuration.options import MASTER_PORT, integer, seconds, typed
+
+COMMANDS = 'init', 'deploy', 'install', 'uninstall'
+CLUSTER, OUT, DATA = 'main', 'neo-cluster', '/var/lib/neo'      # defaults
+
+
+def add_setup_commands(commands: Any) -> None:
+    """Add these commands to the subparsers of neoctl."""
+    def command(name: str, help: str) -> Any:
+        parser = commands.add_parser(name, help=help, description=help, allow_abbrev=False)
+        if name in ('deploy', 'install'):
+            parser.add_argument('-t', '--timeout', metavar='SECONDS', type=typed(seconds),
+                                default=SUPPRESS, help='time limit of each wait for the nodes')
+        return parser
+
+    init = command('init', 'write the bundles for a new cluster: one for each machine, and one for'
+                   ' applications. Changes no machine')
+    add = init.add_argument
+    add('hosts', nargs='*', metavar='HOST', help='name or IP address by which the other machines'
+        ' and the applications reach a machine. Three machines survive the loss of one')
+    add('-c', '--cluster', dest='name', metavar='NAME', help='cluster name (default: %s)' % CLUSTER)
+    add('--out', '--dir', metavar='DIR', default=OUT, help='directory for the bundles and the'
+        ' certificate authority (default: ./%s)' % OUT)
+    add('--backup', metavar='[HOST:]DIR', help='back up every night into this directory, on this'
+        ' host or else on the last one (default: no backup)')
+    add('--data', metavar='DIR', help='directory for the database on each machine (default: %s)'
+        % DATA)
+    add('--port', metavar='N', type=typed(integer(1026, 65525)), help='port of the masters; the'
+        ' other ports move with it (default: %d)' % MASTER_PORT)
+    change = init.add_mutually_exclusive_group().add_argument
+    change('--add', metavar='HOST', help='write the bundle for one more machine')
+    change('--remove', metavar='HOST', help='forget a machine whose nodes were dropped, and revoke'
+           ' its certificate')
+    change('--renew', action='store_true', help='write all bundles again, with new certificates')
+    add('--other-site', metavar='DIR', help='let this cluster and the one in DIR be standbys of'
+        ' each other, and list both in application.tar; `none` forgets the second site')
+    add('--master', action='store_true', help='with --add: run a master on this machine, which may'
+        ' already have a storage (default: only while there are fewer than three). With --remove:'
+        ' forget only its master')
+
+    add = command('deploy', 'bring the machines to the state of the bundles, over SSH: install,'
+                  ' change settings, renew certificates or upgrade').add_argument
+    add('hosts', nargs='*', metavar='HOST', help='change only these machines (default: all)')
+    add('-n', '--dry-run', action='store_true', help='only run the checks, and show the plan')
+    add('-y', '--yes', action='store_true', help='do not ask before a change of the release, or'
+        ' before a restart that makes applications wait')
+    add('--downgrade', action='store_true', help='install the release that the machines ran before,'
+        ' or that of an older neoctl')
+    add('--old-copy', action='store_true', help='accept an old copy of the directory, which undoes'
+        ' the changes made since')
+    add('--dir', '--out', dest='directory', metavar='DIR', default=OUT, help='directory that'
+        ' `neoctl init` wrote (default: ./%s)' % OUT)
+
+    add = command('uninstall', "remove NEO's services and programs from this machine. Keeps the"
+                  ' data, the backups and the configuration').add_argument
+    add('-n', '--dry-run', action='store_true', help='only show what would be done')
+    add('--force', action='store_true', help='even if the cluster needs this machine')
+
+    add = command('install', 'set this machine up from its bundle, and start its nodes. Can be'
+                  ' repeated, and overwrites no data and no edited file').add_argument
+    add('bundle', metavar='BUNDLE', help='a file written by `neoctl init`')
+    add('-n', '--dry-run', action='store_true', help='only run the checks, and show what would be'
+        ' done')
+    add('--restart', action='store_true', help="switch to the bundle's release, and restart the"
+        ' nodes whose programs or settings differ, once they may stop')
+    add('--python', metavar='FILE', help="for application.tar: install the bundle's NEO into the"
+        ' environment of this interpreter, now and with later bundles')
+    add('--zope', metavar='FILE', help='for application.tar: switch the main database of this'
+        ' zope.conf to the cluster')
+    add('--user', metavar='NAME', help='for application.tar: the user that runs the application'
+        " (default: the owner of Zope's var directory)")

@@ -1,0 +1,1 @@
+"""`neoctl install` and `uninstall`: the work on one machine."""

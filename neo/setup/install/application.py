@@ -1,0 +1,137 @@
+"""`neoctl install` of the bundle for applications."""
+import os
+import pwd
+import time
+from argparse import Namespace
+from contextlib import closing
+from typing import Any
+
+from ZODB.POSException import POSError
+from ZODB.utils import z64
+
+from ...client.Storage import Storage
+from ...configuration.conf_syntax import UsageError, one_line
+from ..bundles.bundle import Bundle
+from ..bundles.contents import tls_paths
+from ..bundles.layout import APPLICATION, MASTER, STORAGE, addresses_of
+from ..changes import Changes, ids
+from . import checks, environments
+from .peers import Peers
+from .zope import ZopeConf
+
+TIMEOUT = 20.0                  # seconds to connect to the cluster
+
+
+def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
+    layout = bundle.layout
+    directory = layout.client_directory
+    changes = Changes(directory + '/installed.json', bundle)
+    zope = ZopeConf(options.zope, directory + '/storage.conf') if options.zope else None
+    user = changes.record['user'] = _user(options.user or changes.record.get('user'), zope)
+    peers = Peers(bundle, tls_paths(directory, APPLICATION), scratch)
+    changes.notes += checks.check_clock(bundle, peers.files['ca'], peers.files['cert'], time.time())
+    for host in layout.hosts if changes.is_first else ():
+        addresses_of(host)
+    present, refusals = peers.survey(layout.hosts, changes.is_first)
+    changes.notes += refusals
+    if absent := [it for it in layout.hosts if it not in present]:
+        changes.notes.append('no answer from %s: applications must reach the ports %d and %d there'
+                             % (', '.join(absent), layout.port_of(MASTER), layout.port_of(STORAGE)))
+    changes.directory(layout.cache_directory, user, 0o700)
+    for path, data in bundle.files.items():
+        if path.endswith('.key'):
+            changes.file(path, data, 0o600, user)
+        else:
+            changes.file(path, data)
+    python = os.path.abspath(options.python) if options.python else changes.record.get('python')
+    gets_neo = python is not None and _plan_package(bundle, python, changes)
+    switches = zope is not None and not zope.is_switched
+    if zope and switches:
+        _check_database(zope, bundle, peers, options.timeout or TIMEOUT)
+        changes.add('switch %s to the cluster, and keep its present version as %s'
+                    % (zope.path, zope.previous()), zope.switch)
+        if '/parts/' in zope.path:
+            changes.notes.append('buildout overwrites this zope.conf: change buildout.cfg too, as'
+                                 ' docs/applications.md shows')
+    changes.apply(options.dry_run)
+    if switches and not options.dry_run:
+        print('Next, restart Zope' if python else
+              "Next, restart Zope. NEO must be installed in Zope's own Python environment")
+    elif zope is None and changes.is_first and not options.dry_run:
+        print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri'
+              % (directory, directory))
+    elif gets_neo and not options.dry_run:
+        print('Next, restart the application')
+
+
+def _plan_package(bundle: Bundle, python: str, changes: Changes) -> bool:
+    """Plan to install NEO for an application's interpreter, and return whether that is needed.
+    The dependencies that it has stay as they are: Zope pins its own."""
+    release, extras = bundle.release, bundle.extras
+    if release is None:
+        raise UsageError('the bundle is from NEO 2.2, and has no wheel for --python: run `neoctl'
+                         ' deploy` first')
+    if not os.access(python, os.X_OK) or os.path.isdir(python):
+        raise UsageError('%s is not a program: give the interpreter of the application with'
+                         ' --python, such as /opt/zope/bin/python' % python)
+    owner = _owner_of(os.path.dirname(python))
+    changes.record['python'] = python
+
+    def has_neo() -> bool:
+        found = environments.inspect(python, **owner)
+        return found is not None and found.has(release, extras)
+
+    def install() -> None:
+        environments.install(python, release, extras, **owner)
+        if not has_neo():       # pip keeps another build of the same version
+            environments.install(python, release, (), '--force-reinstall', '--no-deps', **owner)
+        if not has_neo():
+            raise UsageError("%s does not import the bundle's NEO after its installation: remove"
+                             ' the other `neo` package from its path' % python)
+
+    if has_neo():
+        return False
+    changes.add('install NEO %s for %s' % (release.version, python), install)
+    return True
+
+
+def _owner_of(directory: str) -> dict[str, Any]:
+    """Return the arguments that run a subprocess as the owner of a directory: root must not run
+    what another user can change, nor leave its files there."""
+    found = os.stat(directory)
+    if not found.st_uid:
+        return {}
+    homes = [entry.pw_dir for entry in pwd.getpwall() if entry.pw_uid == found.st_uid]
+    return {'user': found.st_uid, 'group': found.st_gid, 'extra_groups': [],
+            'env': {**os.environ, 'HOME': homes[0] if homes else '/'}}
+
+
+def _user(name: str | None, zope: ZopeConf | None) -> str:
+    if name is None:
+        if zope is None:
+            raise UsageError('say who may read the key: give the application\'s user with --user,'
+                             ' or its zope.conf with --zope')
+        return zope.user()
+    try:
+        ids(name)
+    except KeyError:
+        raise UsageError('there is no user %s on this machine: give another with --user' % name)
+    return name
+
+
+def _check_database(zope: ZopeConf, bundle: Bundle, peers: Peers, timeout: float) -> None:
+    """Refuse to give a site with data an empty database, into which it could no longer migrate."""
+    present, layout = zope.present_database(), bundle.layout
+    if present is None:
+        return
+    try:
+        with closing(Storage(layout.addresses(MASTER), layout.name, read_only=True, cache_size=0,
+                             wait_timeout=timeout, **peers.files)) as storage:
+            is_empty = storage.lastTransaction() == z64
+    except POSError as error:
+        raise UsageError('Zope has a database, %s, and the cluster cannot show whether it was'
+                         ' migrated: %s' % (present, one_line(error)))
+    if is_empty:
+        raise UsageError('Zope has a database, %s, and the cluster is empty: copy it with'
+                         ' neomigrate first (docs/migration.md). To start with an empty site, use'
+                         ' --user instead of --zope' % present)

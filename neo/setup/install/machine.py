@@ -1,0 +1,430 @@
+"""Brings a machine to the state of its bundle, for `neoctl install` and `neoctl deploy`."""
+import grp
+import json
+import os
+import pwd
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from ... import __version__
+from ...configuration.conf_syntax import UsageError, one_line
+from ...protocol.types import NodeInfo, NodeKind
+from ...runtime.network.host_addresses import Address
+from ..bundles.bundle import Bundle
+from ..bundles.contents import CURRENT, ETC, NEO_CONF, OTHER, PROGRAMS, SECTIONS, tls_paths
+from ..bundles.layout import ADMIN, MASTER, STORAGE
+from ..bundles.release import order
+from ..changes import Changes, check_identity, identity, is_owner, read_json, write_file
+from . import checks, programs, restarts
+from .checks import USER
+from .configuration import Configuration, options_of
+from .joining import Joining
+from .peers import Peers
+from .programs import Programs
+from .services import JOBS, RUNNING, UNKNOWN, Supervisor, call, must, service_manager
+
+RECORD, NEOCTL_CONF = ETC + '/installed.json', ETC + '/neoctl.conf'
+MARKER = 'cluster.json'         # in the data directory, which may outlive /etc
+LOGS = '/var/log/neo'
+LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
+TIMEOUT = 120.0                 # seconds for the nodes to start, and again for the cluster
+STOP_TIMEOUT = 600.0            # seconds until they may stop
+SPACE = 1 << 20                 # bytes for the files in /etc
+
+
+class Mode(NamedTuple):
+    """Without `has_programs`, the nodes run from the environment of this process.  `restarts`
+    allows running nodes to be restarted."""
+    has_programs: bool = False
+    restarts: bool = False
+    downgrade: bool = False
+    timeout: float | None = None
+
+
+def _exists(lookup: Any) -> bool:
+    try:
+        lookup(USER)
+    except KeyError:
+        return False
+    return True
+
+
+class Machine:
+    """Creating it runs all checks and makes the plan.  `scratch` is a private directory."""
+
+    def __init__(self, bundle: Bundle, mode: Mode, scratch: str) -> None:
+        assert bundle.host is not None
+        self._bundle, self._layout, self._host = bundle, bundle.layout, bundle.host
+        self._mode, self._timeout = mode, mode.timeout or TIMEOUT
+        self._nodes = self._layout.nodes(self._host)
+        self._has_backup = self._host == self._layout.backup_host
+        self._marker = os.path.join(self._layout.data_directory, MARKER)
+        checks.check_machine(self._host)
+        self.changes = Changes(RECORD, bundle)
+        self._check_leftovers()
+        self._manager = service_manager()
+        self._peers = Peers(bundle, tls_paths(ETC, 'node'), scratch)
+        # In the order of stopping.  An operator may have added storages.
+        further = self._manager.further_storages()
+        self._services = [*self._nodes[:-1], *further, ADMIN, *(JOBS if self._has_backup else ())]
+        self.running = [name for name in self._services if self._manager.state(name) == RUNNING]
+        self.runs_all_nodes = all(name in self.running for name in self._services
+                                  if name not in JOBS)
+        self._away: list[NodeInfo] | None = None    # those that stop, if the cluster was serving
+        self._choose_programs()
+        self._check_surroundings()
+        self._plan_retirement()
+        self._plan_directories()
+        self._plan_files()
+        configuration = Configuration(bundle, self.changes, self._version, mode.restarts, scratch)
+        # Whether neo.conf has the settings of local.conf only for the release that is replaced.
+        self.is_in_transition = configuration.is_flattened and self._new_programs is not None
+        self._options = {name: options_of(name, scratch) for name in self._services
+                         if name not in JOBS}
+        self._plan_services()
+
+    # -- checks ---------------------------------------------------------------------------------
+    def _check_leftovers(self) -> None:
+        """Refuse the configuration or data of another cluster, and record which nodes are new."""
+        data = self._layout.data_directory
+        if self.changes.is_first:
+            for path in NEO_CONF, *tls_paths(ETC, 'node').values():
+                if os.path.lexists(path):
+                    raise UsageError('%s exists, but not from a bundle: if its nodes are no longer'
+                                     ' needed, stop them and move it away' % path)
+        checks.check_reachable(data)
+        if marker := read_json(self._marker):
+            check_identity(marker, self._bundle, 'the database in ' + data)
+        elif self.changes.is_first and (found := sorted(Path(data).glob('[!.]*'))):
+            raise UsageError('%s exists, and may be the database of another cluster: move %s away,'
+                             ' or give `neoctl init` another --data' % (found[0], data))
+        record = self.changes.record
+        new = [it for it in self._nodes if not marker or it not in record.get('nodes', self._nodes)]
+        # A master stays in the record until it has been stopped.
+        self._loses_master = MASTER in record.get('nodes', ()) and MASTER not in self._nodes
+        record.update(nodes=[MASTER] * self._loses_master + self._nodes,
+                      joining=sorted({*record.get('joining', ()), *new} & {*self._nodes}))
+
+    def _choose_programs(self) -> None:
+        """Find the directory and the oldest version of the nodes' programs, and any new release."""
+        release, mode = self._bundle.release, self._mode
+        is_sandboxed = not isinstance(self._manager, Supervisor)
+        self._new_programs: Programs | None = None
+        if mode.has_programs and release and (mode.restarts or not self.running):
+            wanted = Programs(release, self._bundle.extras, mode.downgrade)
+            wanted.check(not self.changes.is_first, is_sandboxed)
+            self._new_programs = None if wanted.is_current else wanted
+            self._directory, self._version = PROGRAMS, min(wanted.versions(), key=order)
+            self._build = '%s %s' % (wanted.directory, release.digest)
+            return
+        self._directory = PROGRAMS if mode.has_programs else checks.programs_directory()
+        checks.check_programs(self._directory, is_sandboxed)
+        found = programs.inspect(os.path.dirname(self._directory))
+        self._version = found.version if found else __version__
+        self._build = '%s %s' % (found.directory, found.digest) if found else self._directory
+        if found and release and found.digest != release.digest:
+            self.changes.notes.append('the bundle has another release or build of NEO (%s) than the'
+                                      ' nodes (%s): `neoctl deploy` or --restart installs it'
+                                      % (release.version, found.version))
+
+    def _check_surroundings(self) -> None:
+        notes, files = self.changes.notes, self._peers.files
+        others = [host for host in self._layout.hosts if host != self._host]
+        notes += checks.check_clock(self._bundle, files['ca'], files['cert'], time.time())
+        checks.check_space(ETC, SPACE)
+        if self.changes.is_first:
+            checks.check_names(others)
+            checks.check_space(self._layout.data_directory, SPACE)
+        if self._has_backup:
+            checks.check_reachable(self._layout.backup_directory)
+            if not is_owner(USER, self._layout.backup_directory):
+                checks.check_backups(self._layout.backup_directory)
+        present, refusals = self._peers.survey(others, self.changes.is_first)
+        notes += refusals + self._peers.compare_clocks(present) + checks.ntp_notes()
+
+    # -- the plan -------------------------------------------------------------------------------
+    def _plan_retirement(self) -> None:
+        """Plan to stop the master, if the bundle no longer has it."""
+        def retire() -> None:
+            self._manager.retire(MASTER)
+            self.changes.record['nodes'] = self._nodes
+
+        if self._loses_master:
+            if self._peers.has_master(self._host):
+                raise UsageError('the bundle has no master for %s, but the cluster still has it:'
+                                 ' first remove it with `neoctl drop`' % self._host)
+            self.changes.add('stop the master, now and at boot', retire)
+
+    def _plan_directories(self) -> None:
+        changes, layout = self.changes, self._layout
+        if not _exists(grp.getgrnam):
+            changes.add('create the group ' + USER, partial(must, 'groupadd', '--system', USER))
+        if not _exists(pwd.getpwnam):
+            changes.add('create the user ' + USER, partial(
+                must, 'useradd', '--system', '--gid', USER, '--home-dir', layout.data_directory,
+                '--no-create-home', '--shell', '/usr/sbin/nologin', USER))
+        # Monitoring joins the group, which therefore has no access to the data.
+        changes.disk(layout.data_directory, USER, 0o700)
+        if not os.path.exists(self._marker):
+            changes.add('write ' + self._marker, partial(
+                write_file, self._marker, json.dumps(identity(self._bundle)).encode(), 0o644))
+        if isinstance(self._manager, Supervisor):
+            changes.directory(LOGS, USER, 0o750)
+        if self._has_backup:
+            changes.disk(layout.backup_directory, USER, 0o700)
+
+    def _plan_files(self) -> None:
+        changes = self.changes
+        for path, data in self._bundle.files.items():
+            if path == ETC + '/monitor.key':
+                changes.file(path, data, 0o640, group=USER)
+            elif path.endswith('.key'):
+                changes.file(path, data, 0o600, USER)
+            elif path.startswith(ETC) and path != NEO_CONF:
+                changes.file(path, data)
+            elif path.startswith(self._manager.directories):
+                changes.file(path, data.replace(PROGRAMS.encode(), self._directory.encode()))
+        site_files = {'%s/%s' % (ETC, name): data for name, data in self._bundle.settings.items()}
+        for path, data in site_files.items():
+            changes.file(path, data, 0o700 if data.startswith(b'#!') else 0o600, USER)
+        for path in changes.record.get('site files', ()):
+            if path not in site_files:
+                changes.remove(path)
+        changes.finally_record('site files', sorted(site_files))
+        if not os.path.lexists(NEOCTL_CONF):
+            changes.add('link %s to neo.conf' % NEOCTL_CONF,
+                        partial(os.symlink, 'neo.conf', NEOCTL_CONF))
+
+    def _plan_services(self) -> None:
+        changes, manager = self.changes, self._manager
+        if any(not path.startswith(ETC) for path in changes.updated):
+            changes.add('reload ' + manager.name, manager.reload)
+        self._fingerprints = {name: restarts.fingerprint(
+            self._build, manager.files_of(name), self._options.get(name), changes.content)
+            for name in self._services}
+        started = changes.record.get('started', {})
+        outdated = {name: why for name in self.running
+                    if (why := restarts.reason(started.get(name), self._fingerprints[name]))}
+        # From now on, these may be started with either the previous or the new files.
+        changes.record['started'] = {name: started[name] for name in self.running
+                                     if name not in outdated}
+        self._stopped = [name for name in self._services if name not in self.running]
+        for name in set(self._stopped) - {*JOBS}:
+            for address in filter(None, (self._options[name].bind, self._options[name].http)):
+                checks.check_port(address)
+        self.restarted = [*outdated] if self._mode.restarts else []
+        if not self._mode.restarts:
+            self._note_outdated(outdated)
+        self._has_stopped = not self.restarted      # whether a rollback has to start nodes
+        if self.restarted:
+            changes.add('check the settings of the nodes', self._check_settings)
+            why = 'new programs' if self._new_programs else outdated[self.restarted[0]]
+            changes.add('stop %s (%s)' % (', '.join(self.restarted), why),
+                        self._stop)
+        if new := self._new_programs:
+            # Stopped services may be between two attempts to start.
+            changes.add('switch %s to NEO %s in %s' % (CURRENT, new.release.version, new.directory),
+                        partial(self._switch, new))
+        self._starting = [name for name in self._services
+                          if name in self._stopped or name in self.restarted]
+        if self._starting:
+            changes.add('start with %s, now and at boot: %s' % (
+                manager.name, ', '.join(self._starting)), partial(manager.start, self._starting))
+
+    def _note_outdated(self, outdated: dict[str, str]) -> None:
+        changes, manager = self.changes, self._manager
+        if outdated and any(path == NEO_CONF or not path.startswith(ETC + '/')
+                            for path in changes.updated):
+            changes.notes.append('running nodes keep their previous configuration until you restart'
+                                 ' them')
+        if any(path.startswith(ETC + OTHER) for path in changes.updated):
+            changes.notes.append('restart the admin node, so that it uses the new certificate for'
+                                 ' the second site')
+        if manager.state(MASTER) == UNKNOWN != manager.state(STORAGE) and MASTER in self._stopped:
+            changes.notes.append('supervisor restarts the other nodes of this machine when it gets'
+                                 ' a master')
+
+    def _check_settings(self) -> None:
+        """Let the programs that will run look at the files, while the nodes are still running."""
+        for name in self._options.keys() & self.restarted:
+            if problem := self._problem_of(name):
+                raise UsageError('the %s would not start: %s' % (name, problem))
+
+    def _problem_of(self, name: str) -> str | None:
+        new = self._new_programs
+        python = (new.directory + '/bin' if new else self._directory) + '/python'
+        check = call(python, '-I', '-m', 'neo.scripts.' + self._options[name].daemon, '-f',
+                     NEO_CONF, '-s', SECTIONS.get(name, name), '--check-config', **checks.as_user())
+        return one_line(check.stdout) if check.returncode else None
+
+    def _stop(self) -> None:
+        self._has_stopped = True
+        self._manager.stop(self.restarted)
+
+    def _switch(self, new: Programs) -> None:
+        self._manager.stop(self._stopped)
+        new.switch()
+
+    # -- the cluster ----------------------------------------------------------------------------
+    def _members(self, services: list[str], description: restarts.Description) -> list[NodeInfo]:
+        """Return the masters and storages that these services are to the cluster."""
+        kinds = {NodeKind.MASTER if name == MASTER else NodeKind.STORAGE
+                 for name in services if name not in (ADMIN, *JOBS)}
+        return [node for node in restarts.nodes_of(description, self._host, self._options.values())
+                if node.kind in kinds]
+
+    @property
+    def _stops_nodes(self) -> bool:
+        return any(name not in (ADMIN, *JOBS) for name in self.restarted)
+
+    def describe(self) -> restarts.Description | None:
+        return self._peers.describe()
+
+    def pause(self) -> str | None:
+        """Return why applications will have to wait during the restart, or None."""
+        if not self._stops_nodes:
+            return None
+        description = self._peers.describe()
+        if description is None or not restarts.serves(description):
+            return restarts.NOT_SERVING
+        reasons = restarts.pauses(description, self._members(self.restarted, description))
+        return ' and '.join(reasons.values()) or None
+
+    def obstacle(self, pause: str | None) -> str | None:
+        """Return why the nodes cannot stop now, or None.  The operator has accepted the `pause`."""
+        self._away = None
+        if not self._starting:
+            return None
+        description = self._peers.describe()
+        if description is None or not restarts.serves(description):
+            is_harmless = pause == restarts.NOT_SERVING or not self._stops_nodes
+            return None if is_harmless else restarts.missing(description, [])
+        self._away = self._members(self.restarted, description)
+        return restarts.obstacle(description, self._away, pause is not None)
+
+    # -- carrying it out ------------------------------------------------------------------------
+    def preparation(self) -> str | None:
+        """Describe what `prepare` would do, if anything."""
+        new = self._new_programs
+        if new is None or new.is_built:
+            return None
+        return 'install NEO %s and its dependencies into %s' % (new.release.version, new.directory)
+
+    def prepare(self) -> None:
+        if self._new_programs:
+            self._new_programs.build()
+
+    def apply(self, pause: str | None = None) -> str | None:
+        """Carry out the plan, or return the obstacle and change nothing.  If nodes that may be
+        restarted do not come back, restore the previous state, and raise UsageError."""
+        self.prepare()
+        if why := self.obstacle(pause):
+            return why
+        restore_files = self.changes.snapshot()
+        try:
+            self.changes.apply(dry_run=False)
+            self._await_nodes()
+        except (UsageError, OSError) as error:
+            if not self._mode.restarts or not self.changes.was_complete:
+                raise
+            print('restoring the previous state', flush=True)
+            try:
+                self._roll_back(restore_files, pause)
+            except (UsageError, OSError) as second:
+                raise UsageError('%s. Restoring the previous state failed too: %s'
+                                 % (error, second))
+            raise UsageError('%s. The machine is back in its previous state' % error)
+        programs.confirm_switch()
+        self.changes.record['started'].update(
+            {name: self._fingerprints[name] for name in self._starting})
+        self.changes.save()
+        return None
+
+    def _roll_back(self, restore_files: Callable[[], None], pause: str | None) -> None:
+        if not self._has_stopped:
+            restore_files()
+            self._manager.reload()
+            return
+        found = self._peers.describe()          # another machine may have failed meanwhile
+        if found is not None and restarts.serves(found):
+            nodes = self._members(self._starting, found)
+            if why := restarts.obstacle(found, nodes, pause is not None):
+                raise UsageError('the nodes cannot be stopped again, because ' + why)
+        self._manager.stop(self._starting)
+        if self._options.keys() <= {*self._starting}:
+            programs.undo_switch()
+        restore_files()
+        self._manager.reload()
+        known = [*read_json(RECORD)['nodes'], *self._manager.further_storages(), *self.restarted]
+        self._starting = [name for name in self._starting if name in known]
+        self._options = {name: options_of(name) for name in self._options if name in known}
+        if self._starting:
+            self._manager.start(self._starting)
+        self._await_nodes()
+
+    def _await_nodes(self) -> None:
+        """Wait until the nodes answer, and the cluster has them back."""
+        for name, options in self._options.items():
+            if options.bind[1]:
+                self._await_node(name, _local(options.bind))
+        returning = [name for name in self._starting if name not in self.changes.record['joining']]
+        until = time.monotonic() + self._timeout
+        while returning:
+            found = self._peers.describe(self._admin)
+            why = restarts.absent(found, partial(self._members, returning))
+            if self._away is not None:
+                why = restarts.missing(found, self._away) or why
+            if why is None:
+                return
+            if time.monotonic() > until:
+                raise UsageError('%g s after the start, %s' % (self._timeout, why))
+            time.sleep(.3)
+
+    def _await_node(self, name: str, address: Address) -> None:
+        until = time.monotonic() + self._timeout
+        while not self._peers.greets(address):
+            if address in self._peers.refusals:
+                raise UsageError(self._peers.refusals[address])
+            if time.monotonic() > until or self._manager.has_failed(name):
+                problem = self._problem_of(name)
+                raise UsageError('the %s does not start%s. Correct that, and repeat this command'
+                                 % (name, ': ' + problem if problem else
+                                    '; see `%s`' % self._manager.log_command(name)))
+            time.sleep(.3)
+
+    @property
+    def _admin(self) -> Address:
+        return _local(self._options[ADMIN].bind)
+
+    def joining(self) -> Joining:
+        return Joining(self._bundle, self.changes, self._peers, self._admin,
+                       self._options[STORAGE].name, self._timeout)
+
+
+def _local(bind: Address) -> Address:
+    return LOOPBACK.get(bind[0], bind[0]), bind[1]
+
+
+def install(bundle: Bundle, mode: Mode, dry_run: bool, scratch: str) -> None:
+    """Run `neoctl install`."""
+    machine = Machine(bundle, mode, scratch)
+    pause = machine.pause()
+    if pause:
+        print('applications wait during the restart, because ' + pause, flush=True)
+    if preparation := machine.preparation():
+        print(('would ' if dry_run else '') + preparation, flush=True)
+    if dry_run:
+        machine.changes.apply(dry_run)
+        return
+    machine.prepare()
+    restarts.wait(lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
+                  mode.timeout or STOP_TIMEOUT, print)
+    assert bundle.host is not None
+    print('running on %s: %s' % (bundle.host, ', '.join(bundle.layout.nodes(bundle.host))),
+          flush=True)
+    joining = Machine(bundle, mode, scratch).joining()
+    if joining.finish():
+        joining.report()

@@ -1,0 +1,126 @@
+"""What the nodes that are already up reveal: their CA, their clocks and the cluster's state."""
+import os
+import socket
+import time
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from ...cluster.addresses import readable
+from ...cluster.formatting import duration
+from ...configuration.conf_syntax import UsageError
+from ...protocol.limits import CLOCK_TOLERANCE
+from ...protocol.packets import DescribeCluster
+from ...protocol.types import ClusterState, NodeKind
+from ...runtime.ask import NoAnswer, ask
+from ...runtime.network.host_addresses import Address
+from ...runtime.security.tls import Certificates
+from ..bundles.bundle import Bundle
+from ..bundles.layout import ADMIN, MASTER, STORAGE
+
+TIMEOUT = 5.0                   # seconds for each node
+CLOCK_NOTICE = 5.0              # seconds between two clocks that are worth a note
+
+
+def describe(admins: Iterable[Address], certificates: Certificates
+             ) -> DescribeCluster.Answer | None:
+    """Return the first description of a running cluster, or else any, or None without an answer."""
+    best = None
+    for address in admins:
+        try:
+            found: DescribeCluster.Answer = ask(address, DescribeCluster(), TIMEOUT, certificates)
+        except NoAnswer:
+            continue
+        if found.state == ClusterState.RUNNING and not found.reason:
+            return found
+        best = best or found
+    return best
+
+
+class Peers:
+    """Connects with the certificate at `paths` in a bundle, copied to a private `directory`."""
+
+    def __init__(self, bundle: Bundle, paths: dict[str, str], directory: str) -> None:
+        self._layout, self._host = bundle.layout, bundle.host
+        self.refusals: dict[Address, str] = {}
+        self.files = {key: os.path.join(directory, key) for key in paths}
+        for key, path in paths.items():
+            Path(self.files[key]).write_bytes(bundle.files[path])
+        self.certificates = Certificates(self.files['ca'], self.files['cert'], self.files['key'])
+
+    def greets(self, address: Address) -> bool:
+        """Return whether a node answers there, and both sides accept the other's certificate."""
+        self.refusals.pop(address, None)
+        session = self.certificates.session(address[0])
+        try:
+            with socket.create_connection(address, TIMEOUT) as connection:
+                reply = session.seal(b'')
+                while session.fault is None:
+                    connection.sendall(reply)
+                    data = connection.recv(1 << 16)
+                    if not data:
+                        return False
+                    opened, reply = session.open(data)
+                    if opened:
+                        return True
+        except OSError:
+            return False
+        self.refusals[address] = 'the node at %s does not fit this bundle (%s)' % (
+            readable(address), session.fault)
+        return False
+
+    def survey(self, hosts: list[str], is_first: bool) -> tuple[list[str], list[str]]:
+        """Return the hosts that are up, and notes on those with unfit certificates.  These refuse
+        only a first installation that fits nobody: a renewal must go on after others expired."""
+        absent = self.absent(hosts)
+        present, notes = [it for it in hosts if it not in absent], sorted(self.refusals.values())
+        if notes and is_first and not present:
+            raise UsageError('%s: install bundles of the same `neoctl init` everywhere, and check'
+                             ' the clocks' % notes[0])
+        return present, notes
+
+    def absent(self, hosts: list[str]) -> list[str]:
+        """Return the hosts whose storage does not answer."""
+        with ThreadPoolExecutor(16) as pool:
+            answers = pool.map(self.greets, [self._layout.address(it, STORAGE) for it in hosts])
+            return [host for host, answered in zip(hosts, answers) if not answered]
+
+    def describe(self, admin: Address | None = None) -> DescribeCluster.Answer | None:
+        """Ask this admin node, or else all of them, beginning with that of this machine."""
+        hosts = sorted(self._layout.hosts, key=lambda host: host != self._host)
+        admins = [admin] if admin else [self._layout.address(host, ADMIN) for host in hosts]
+        return describe(admins, self.certificates)
+
+    def has_master(self, host: str) -> bool:
+        """Return whether this host's master belongs to the cluster; raise UsageError if unknown."""
+        address = self._layout.address(host, MASTER)
+        found = self.describe()
+        if found is not None and found.state == ClusterState.RUNNING:
+            return address in [it.address for it in found.nodes if it.kind == NodeKind.MASTER]
+        raise UsageError('the bundle has no master for %s, and the cluster cannot confirm that it'
+                         ' was dropped: repeat this command when the cluster is running' % host)
+
+    def compare_clocks(self, hosts: list[str]) -> list[str]:
+        """Return notes on these hosts' clocks, or raise UsageError if one is far from ours."""
+        notes = []
+        for host in hosts:
+            before = time.time()
+            try:
+                theirs = ask(self._layout.address(host, ADMIN), DescribeCluster(), TIMEOUT,
+                             self.certificates).clock
+            except NoAnswer:
+                continue
+            notes += compare_clock(host, theirs, before, time.time()) if theirs else []
+        return notes
+
+
+def compare_clock(host: str, theirs: float, asked: float, answered: float) -> list[str]:
+    """Judge a time that a host has read between two readings of our clock."""
+    apart = max(asked - theirs, theirs - answered)
+    if apart <= CLOCK_NOTICE:
+        return []
+    text = ('the clocks of this machine and %s differ by %s: synchronize both, as with `timedatectl'
+            ' set-ntp true`' % (host, duration(int(apart))))
+    if apart > CLOCK_TOLERANCE:
+        raise UsageError(text)
+    return [text]

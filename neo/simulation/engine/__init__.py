@@ -1,0 +1,1 @@
+"""A storage engine in memory, for the simulation and the tests."""

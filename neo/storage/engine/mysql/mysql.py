@@ -1,0 +1,430 @@
+"""The engine on a server of MySQL or MariaDB: one database for each storage.
+
+Its own connection is the only one that may write there: a lock of the server sees to that.  When
+the server goes away, or an error leaves anything uncertain, the engine can't be used any more: the
+process ends, and the next one finds what was committed (docs/design/databases.md).
+"""
+import logging
+import time
+from hashlib import sha256
+from json import dumps
+
+import msgpack
+
+from ....protocol.limits import MiB
+from ....protocol.types import MAX_ID, Loaded
+from ..guard import guard
+from ..interface import SMALL, EngineError
+from ..rows import parts
+from ..sql import schema
+from ..sql.sql import SqlEngine
+from . import mysql_probe, mysql_snapshots, mysql_space
+from .mysql_dialect import COMMENT, MysqlDialect
+from .mysql_server import LOCK_TIMEOUT, PART, ROWS, Server, describe, parse
+from .mysql_settings import check_kind, check_settings
+from .recent import Recent
+
+LOGGER = logging.getLogger(__name__)
+ENGINES = 'InnoDB', 'RocksDB'
+SPACE_TABLES = mysql_space.TABLE, mysql_probe.TABLE     # they have nothing but space
+AVERAGE = 1024          # bytes of a record, before any was read
+# Fails with WRONG_VALUE if the last entry of the journal is gone, and else changes nothing.  Unlike
+# a query, it needs no round trip of its own, and keeps the statements behind it from running.
+IS_CURRENT = ('SET SESSION completion_type ='
+              ' IF(EXISTS(SELECT 1 FROM lock_journal WHERE number = %s), 0, 99)')
+WRONG_VALUE = 1231
+CHECK_INTERVAL = 0.1    # seconds: a restore or a failover takes longer, and most commits skip it
+REPLACED = ('%s lacks the last commit of this storage: it was restored while in use, or a proxy has'
+            ' switched to a server that lags')
+
+
+class MysqlEngine(SqlEngine):
+    """`database` is what mysql_server.parse takes; it exists, and is empty or ours.  `engine` is
+    one of ENGINES: by default that of the tables, or the first one for new tables."""
+
+    def __init__(self, database, engine=None, wait=0):
+        super().__init__()
+        self._average, self._fitted = AVERAGE, 100
+        self._recent = Recent()
+        self._check_at = 0.0
+        address = parse(database)
+        self._server = server = Server(address, wait, lambda: self.gets_on())
+        self.path, self.Error = server.name, server.Error
+        try:
+            check_kind(server, _is_there(server))
+            lock = _lock(server)
+            holder, = server.execute('SELECT IS_USED_LOCK(%s)', (lock,)).fetchone()
+            self._source = (*address[:-1], tuple(address.settings.items())), lock, holder
+            self._space = mysql_space.space_of(server, address, lambda: self.gets_on())
+            is_there = _is_there(server)
+            self._engine = engine = _engine_of(server, engine, is_there)
+            check_settings(server, engine)
+            self.longest_metadata = server.packet // 4 * 3 - 2 * MiB
+            if not is_there:
+                _create(server, engine)
+            _check_rights(server)
+            self._sql = MysqlDialect(engine).statements()
+            self._read_state()
+        except BaseException as error:
+            self.close()
+            if isinstance(error, (self.Error, OSError)):
+                raise server.explain(error) from error
+            raise
+
+    def close(self):
+        self._server.close()
+
+    @property
+    def description(self):
+        return '%s, %s' % (self._engine, self._server.description)
+
+    def snapshot_source(self):
+        return 'MySQL', *self._source
+
+    def snapshot_reads(self):
+        return mysql_snapshots.open_reads(*self._source)
+
+    def _failure(self, error):
+        """What to raise for an error after which nothing is certain."""
+        explained = (EngineError(REPLACED % self.path) if error.args[:1] == (WRONG_VALUE,)
+                     else self._server.explain(error))
+        self._failed = str(explained)
+        return explained
+
+    def _harmless(self, error):
+        return False
+
+    # -- statements -------------------------------------------------------------------------
+    def _execute(self, statement, values=()):
+        return self._server.execute(statement.text, statement.of(values))
+
+    def _write(self, statement, values):
+        self._server.write(statement.text, statement.of(values))
+
+    def _write_many(self, statement, rows):
+        """As few statements as possible."""
+        if statement.joined:
+            for start in range(0, len(rows), ROWS):
+                self._server.write(statement.joined, [dumps(rows[start:start + ROWS])])
+        else:
+            self._insert_many(statement, rows)
+
+    def _insert_many(self, statement, rows):
+        start = size = 0
+        for place, row in enumerate(rows):
+            length = sum([len(value) for value in row if type(value) is bytes])
+            if place - start == ROWS or size + length > PART and place > start:
+                self._write_together(statement, rows[start:place])
+                start, size = place, 0
+            size += length
+        if rows:
+            self._write_together(statement, rows[start:])
+
+    def _write_together(self, statement, rows):
+        self._server.write(
+            statement.head + ' ' + ', '.join([statement.row] * len(rows)),
+            [value for row in rows for value in row])
+
+    def _begin(self):
+        self._space.make_room()         # files grow long before the commit
+        self._server.write('BEGIN')
+        self._check_current()
+
+    def _check_current(self):
+        """Make the next round trip fail if the database went back in time."""
+        now = time.monotonic()
+        if now >= self._check_at and self._locks.number is not None:
+            self._check_at = now + CHECK_INTERVAL
+            self._server.write(IS_CURRENT, (self._locks.number,))
+
+    def _end(self):
+        self._server.execute('COMMIT')
+
+    def _replaced(self, pending, keys):
+        """With one question for many."""
+        known = [key for key in keys if key[0] <= pending.top]
+        return [row for part in parts(known) for row in self._execute(
+            self._sql.pended_larges, (dumps(part), pending.number)).fetchall()]
+
+    # -- large data -------------------------------------------------------------------------
+    def _add_large(self, data):
+        self._space.check(len(data))
+        self._last_large += 1
+        for start in range(0, len(data), PART):
+            self._write(self._sql.add_large, (
+                self._last_large, start // PART, data[start:start + PART]))
+        return self._last_large
+
+    def _large(self, key):
+        return b''.join([data for data, in self._execute(self._sql.large, (key,)).fetchall()])
+
+    # -- what is current ----------------------------------------------------------------------
+    def load(self, oid, before):
+        found = self._recent.get(oid, before)
+        if found is None:
+            found = super().load(oid, before)
+            if found is not None and found[1] is None:
+                self._recent.put(oid, found)
+        return found
+
+    def small(self, oids, before):
+        found, others = [], []
+        for oid in oids:
+            recent = self._recent.get(oid, before)
+            if recent is None:
+                others.append(oid)
+            else:
+                tid, next_tid, encoding, sum, data, data_tid = recent
+                if data is not None and data_tid is None and len(data) <= SMALL:
+                    found.append(Loaded(oid, tid, next_tid, encoding, sum, data))
+        if others:
+            for loaded in super().small(others, before):
+                found.append(loaded)
+                if loaded.next_tid is None:
+                    self._recent.put(loaded.oid, (*loaded[1:], None))
+        return found
+
+    def current(self, oid):
+        found = self._recent.get(oid, MAX_ID + 1)
+        return super().current(oid) if found is None else found[0]
+
+    def lock(self, ttid, first, tid, rows, metadata, records):
+        is_new, pended = ttid not in self._locks.locked, ttid in self._pending
+        super().lock(ttid, first, tid, rows, metadata, records)
+        if is_new:
+            if pended:
+                self._recent.clear()
+            for record in records:
+                self._remember(tid, record)
+
+    def _count(self, oids):
+        # So that a commit of what was used before is one round trip.
+        super()._count([oid for oid in oids if oid not in self._recent])
+
+    def _remember(self, tid, record):
+        oid, _base, imposed, encoding, sum, data, data_tid = record
+        if imposed is data_tid is None:
+            self._recent.put(oid, (tid, None, encoding, sum, data, None))
+        else:
+            self._recent.forget(oid)    # there may be several revisions of it
+
+    # -- ranges -----------------------------------------------------------------------------
+    # All rows of an answer come before the first one is looked at: so no more are asked for than
+    # will be needed, by the size of those before.
+    def _fitting(self, span, wanted, placement, max_rows, max_bytes):
+        # The server reads them to tell their sizes: as many as the last time, and some more.
+        look = min(max_rows, 2 * self._fitted + 10)
+        sizes = self._execute(
+            self._sql.transaction_sizes, (*span, wanted, placement.partitions, look)).fetchall()
+        self._fitted = 0
+        for size, in sizes:
+            self._fitted += 1
+            max_bytes -= size
+            if max_bytes <= 0:
+                break
+        return max(1, self._fitted) if max_bytes <= 0 or len(sizes) == look else max_rows
+
+    def records(self, start, after_oid, stop, placement, rows, max_rows, max_bytes, *more):
+        found, next = super().records(start, after_oid, stop, placement, rows,
+                                      self._enough(max_rows, max_bytes), max_bytes, *more)
+        self._learn(found)
+        return found, next
+
+    def objects(self, start, before, placement, rows, max_rows, max_bytes):
+        found, next = super().objects(start, before, placement, rows,
+                                      self._enough(max_rows, max_bytes), max_bytes)
+        self._learn(found)
+        return found, next
+
+    def _enough(self, max_rows, max_bytes):
+        return min(max_rows, max_bytes // self._average + 1)
+
+    def _learn(self, records):
+        if records:
+            size = sum([len(record.data or b'') for record in records]) // len(records)
+            self._average = max(1, (self._average + min(size, schema.INLINE)) // 2)
+
+    # -- space ------------------------------------------------------------------------------
+    wants_calls = True
+
+    def space(self):
+        """The server hears that somebody is here, too."""
+        self._check_current()
+        self._server.execute('DO 0')
+        self._space.maintain()
+        return super().space()
+
+    def _as_set(self, oids):
+        return tuple(oids)
+
+    def _remove_packed(self, gone, special, amount):
+        """Keep the other recent objects: with `keep-history`, packs are frequent."""
+        for oid, _ in gone:
+            if special.touches_current(oid):
+                self._recent.forget(oid)
+        return super()._remove_packed(gone, special, amount)
+
+    def _unused(self):
+        return 0
+
+    def shrink(self, amount):
+        return False
+
+    def _size(self):
+        size, = self._server.execute(
+            'SELECT CAST(SUM(data_length + index_length) AS SIGNED)'
+            ' FROM information_schema.tables WHERE table_schema = DATABASE()'
+            " AND table_name NOT IN ('%s', '%s')" % SPACE_TABLES).fetchone()
+        return size
+
+
+def _changing(name):
+    """A method after which other revisions may be the last ones."""
+    method = getattr(SqlEngine, name)
+
+    def changing(self, *args):
+        self._recent.clear()
+        return method(self, *args)
+    return changing
+
+
+for _name in ('clean', 'discard', 'drop', 'pack', 'prepare_lock', 'remove_records',
+              'replace_records', 'truncate'):
+    setattr(MysqlEngine, _name, _changing(_name))
+guard(MysqlEngine)
+
+
+# -- the database ---------------------------------------------------------------------------
+def _lock(server):
+    """Keep all others out, as long as the connection is there; return the lock's name."""
+    name, = server.execute('SELECT DATABASE()').fetchone()
+    name = 'neo:' + sha256(name.encode()).hexdigest()[:32]
+    longest = min(max(LOCK_TIMEOUT, server.wait), server.timeout // 2)
+
+    def lock(seconds):
+        return server.execute('SELECT GET_LOCK(%s, %s)', (name, seconds)).fetchone()[0] == 1
+    if lock(min(LOCK_TIMEOUT, longest)):
+        return name
+    used = '%s is used by another process' % server.name
+    if longest > LOCK_TIMEOUT:
+        LOGGER.warning('%s; waiting for up to %d s', used, longest - LOCK_TIMEOUT)
+        if lock(longest - LOCK_TIMEOUT):
+            return name
+    raise EngineError(used)
+
+
+def _check_rights(server):
+    """Better now than with the first commit."""
+    for statement in ('BEGIN', "INSERT INTO hidden (first, last, checksum) VALUES (-1, -1, '')",
+                      'UPDATE hidden SET last = -2 WHERE first = -1',
+                      'DELETE FROM hidden WHERE first = -1', 'ROLLBACK'):
+        server.execute(statement)
+
+
+def _check_rights_to_create(server):
+    for statement in ('DROP TABLE IF EXISTS neo_nothing',
+                      "CREATE TABLE neo_nothing (a INT PRIMARY KEY, b INT) COMMENT='%s'" % COMMENT,
+                      'CREATE INDEX neo_nothing_b ON neo_nothing (b)', 'DROP TABLE neo_nothing'):
+        server.execute(statement)
+
+
+def _tables(server):
+    """{name: comment}"""
+    return dict(server.execute('SELECT table_name, table_comment FROM information_schema.tables'
+                               ' WHERE table_schema = DATABASE()').fetchall())
+
+
+def _version_of(tables):
+    """That of our schema, None if they are not ours."""
+    comment = tables.get('config', '')
+    return int(comment.removeprefix(COMMENT)) if comment.startswith(COMMENT) else None
+
+
+def _is_there(server):
+    """False if the database is empty; raises EngineError if it can't be used."""
+    tables = _tables(server)
+    version = _version_of(tables)
+    if version is not None:
+        schema.check_version(server.name, version)
+        lacking = schema.TABLES.keys() - tables.keys()
+        if lacking:
+            raise EngineError('%s is incomplete: the table %s is missing'
+                              % (server.name, min(lacking)))
+        return True
+    for name, comment in sorted(tables.items()):
+        if name in SPACE_TABLES and comment == COMMENT:
+            continue
+        # A creation that was cut off has left some of ours, and nothing in them.
+        if not comment.startswith(COMMENT) or server.execute(
+                'SELECT 1 FROM `%s` LIMIT 1' % name).fetchone():
+            raise EngineError('%s has tables of another application, such as %s: give each storage'
+                              ' a database of its own' % (server.name, name))
+    return False
+
+
+def _engine_of(server, wanted, is_there):
+    """Of the tables, if they are there: its settings decide what a commit is worth."""
+    if not is_there:
+        return wanted or ENGINES[0]
+    found, = server.execute("SELECT engine FROM information_schema.tables WHERE table_schema ="
+                            " DATABASE() AND table_name = 'config'").fetchone()
+    engine = {name.lower(): name for name in ENGINES}.get(found.lower())
+    if engine is None or wanted not in (None, engine):
+        raise EngineError('%s has %s tables, not %s, and keeps them: to change the engine,'
+                          ' add a storage with an empty database'
+                          % (server.name, engine or found, wanted or ' or '.join(ENGINES)))
+    return engine
+
+
+def _drop(server, tables):
+    """The table that says whose they are goes last, and was made last."""
+    for name in sorted(tables, key='config'.__eq__):
+        server.execute('DROP TABLE IF EXISTS %s' % name)
+
+
+def _create(server, engine):
+    _drop(server, schema.TABLES)
+    for statement in MysqlDialect(engine).create():
+        server.execute(statement)
+
+
+# -- as an adapter, see __init__.py -----------------------------------------------------------
+def public(database):
+    address = parse(database)
+    return describe(address), address.password
+
+
+def open_engine(database, engine, wait, shared):
+    return MysqlEngine(database, engine, wait)
+
+
+def check(database, engine, wait):
+    def look(server):
+        is_there = _is_there(server)
+        check_kind(server, is_there)
+        check_settings(server, _engine_of(server, engine, is_there))
+        if not is_there:
+            _check_rights_to_create(server)
+            return None
+        _check_rights(server)
+        found = server.execute("SELECT value FROM config WHERE name = 'cluster'").fetchone()
+        return found and msgpack.unpackb(found[0])
+    return _with_server(database, wait, look)
+
+
+def reset(database):
+    def drop(server):
+        _lock(server)
+        if _version_of(_tables(server)) is not None or not _is_there(server):
+            _drop(server, [*schema.TABLES, *SPACE_TABLES])
+    _with_server(database, 0, drop)
+
+
+def _with_server(database, wait, function):
+    server = Server(parse(database), wait)
+    try:
+        return function(server)
+    except server.Error as error:
+        raise server.explain(error) from error
+    finally:
+        server.close()

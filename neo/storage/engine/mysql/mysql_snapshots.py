@@ -1,0 +1,69 @@
+"""Snapshot reads from the MySQL or MariaDB database of a running storage.
+
+Each statement is a transaction of its own: it sees the last commit, and takes no row locks.
+"""
+from collections.abc import Sequence
+from typing import Any
+
+from ....protocol.limits import LARGEST_READ
+from ....protocol.types import Encoding
+from ..interface import EngineError
+from ..snapshot_reads import Row, SnapshotReads
+from .mysql_dialect import BY_OID
+from .mysql_server import PART, Address, Server
+
+assert LARGEST_READ <= PART, 'ONE reads a single part'
+_LAST = f'{BY_OID} WHERE oid = %s AND tid < %%s ORDER BY oid DESC, tid DESC LIMIT 1'
+# Only the server with the storage's lock may answer: a proxy could choose one that lags.
+_VALID = (f'data_tid IS NULL AND encoding <= {max(Encoding):d} AND LENGTH(checksum) = 16'
+          ' AND IS_USED_LOCK(%s) = %s')
+# The data is NULL for what is omitted: an outer query would need a temporary table on disk.
+ONE = (f'SELECT oid, tid, encoding, checksum, IF({_VALID}, COALESCE(data, (SELECT large.data'
+       ' FROM large WHERE id = obj.large AND part = 0'
+       ' AND NOT EXISTS (SELECT 1 FROM large AS more WHERE more.id = obj.large AND more.part = 1)'
+       f" AND LENGTH(large.data) <= {LARGEST_READ})), NULL) FROM {_LAST % '%s'}")
+SMALL = ('SELECT oid, tid, encoding, checksum, data'
+         f" FROM (SELECT o, (SELECT tid FROM {_LAST % 'o'}) AS last"
+         " FROM JSON_TABLE(%s, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted) AS found"
+         f' STRAIGHT_JOIN {BY_OID} ON oid = o AND tid = last WHERE data IS NOT NULL AND {_VALID}')
+
+
+class MysqlSnapshots(SnapshotReads):
+    """`lock` is the name of the storage's lock, and `holder` the id of its connection."""
+
+    def __init__(self, address: Address, lock: str, holder: int) -> None:
+        self._address, self._lock = address, (lock, holder)
+        self._server: Server | None = Server(address)
+        self._is_closed = False
+
+    def one(self, oid: int, before: int) -> list[Row]:
+        rows = self._ask(ONE, (*self._lock, oid, before))
+        return rows if rows and rows[0][4] is not None else []
+
+    def small(self, oids: Sequence[int], before: int) -> list[Row]:
+        return self._ask(SMALL, (before, str(list(oids)), *self._lock))
+
+    def _ask(self, statement: str, values: tuple[Any, ...]) -> list[Row]:
+        """Connect again once if necessary: the server closes idle connections."""
+        if self._is_closed:
+            raise EngineError('the database is closed')
+        while True:
+            is_new = self._server is None
+            server = self._server = self._server or Server(self._address)
+            try:
+                return list(server.execute(statement, values))
+            except server.Error as error:
+                server.close()
+                self._server = None
+                if is_new:
+                    raise server.explain(error) from error
+
+    def close(self) -> None:
+        self._is_closed = True
+        if self._server is not None:
+            self._server.close()
+
+
+def open_reads(address: Sequence[Any], lock: str, holder: int) -> SnapshotReads:
+    *fields, settings = address
+    return MysqlSnapshots(Address._make([*fields, dict(settings)]), lock, holder)

@@ -1,0 +1,203 @@
+"""The files of an open SQLite database may be removed, replaced or overwritten: notice that, and
+save what can be saved (docs/design/databases.md).
+
+SQLite continues to write to files that have lost their names, and a restart would not find those
+commits.  The open file may be the last copy of the whole database, so it is saved before the
+process exits.
+"""
+import fcntl
+import glob
+import logging
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from operator import attrgetter
+
+from ....disk import fsync_path
+from ....protocol.limits import MiB
+
+LOGGER = logging.getLogger(__name__)
+RESCUED, OVERWRITTEN = '.rescued-', '.overwritten-'     # follow the path, and precede a time
+RESCUE_TIMEOUT = 3600       # seconds for the operator to make room for a rescued copy
+RESCUE_RETRY = 1.0
+RESCUE_MARGIN = 32 * MiB    # left free for others
+STEP = 8 * MiB
+_state = attrgetter('st_size', 'st_mtime_ns')
+
+
+def left_behind(path: str) -> list[str]:
+    return sorted(name for kind in (RESCUED, OVERWRITTEN)
+                  for name in glob.glob(glob.escape(path + kind) + '*[0-9]'))
+
+
+def lock_log(descriptor: int, mode: int) -> None:
+    """Lock a write-ahead log until it is closed; raise BlockingIOError if another process has."""
+    try:
+        fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise
+    except OSError:
+        pass                            # this file system has no such locks
+
+
+class OpenFile:
+    """The file that had this path when the database was opened."""
+
+    def __init__(self, path: str, mode: int) -> None:
+        self.path = path
+        self.descriptor = os.open(path, mode | os.O_CLOEXEC)
+        self.link = '/proc/%d/fd/%d' % (os.getpid(), self.descriptor)
+        self.seen = os.fstat(self.descriptor)
+
+    def at(self, path: str) -> os.stat_result | None:
+        """Return the status of this file, if `path` leads to it."""
+        try:
+            found = os.stat(path)
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        return found if os.path.samestat(found, self.seen) else None
+
+    def new_name(self) -> str | None:
+        """Return where it was moved.  NFS and FUSE give a removed file a hidden name for a time."""
+        with suppress(OSError):
+            name = os.readlink(self.link)
+            if not os.path.basename(name).startswith('.') and self.at(name):
+                return name
+        return None
+
+
+class Log(OpenFile):
+    """The write-ahead log.  A commit must not `stat` it: since Linux 6.13, the next write would get
+    a new timestamp, which can cost the fsync another write to the disk."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path, os.O_RDONLY)     # SQLite holds no locks on the log
+        self.written = self.size()
+        with suppress(BlockingIOError):
+            lock_log(self.descriptor, fcntl.LOCK_SH)    # a second storage must not rewrite it
+
+    def size(self) -> int:
+        return os.lseek(self.descriptor, 0, os.SEEK_END)
+
+    def is_in_place(self) -> bool:
+        try:
+            if os.readlink(self.link) == self.path:
+                return True
+        except OSError:                 # /proc is not mounted
+            pass
+        return self.at(self.path) is not None
+
+
+class Files:
+    """The database at `path`, and its write-ahead log if it `has_log`.  `version()` identifies the
+    contents of the file without its log."""
+
+    def __init__(self, path: str, has_log: bool, version: Callable[[], object]) -> None:
+        self._path, self._version = path, version
+        # Closing any other kind of descriptor would release SQLite's locks.
+        self._file = OpenFile(path, os.O_PATH)
+        self._log = Log(path + '-wal') if has_log else None
+        self._contents = version() if has_log else None
+
+    def close(self) -> None:
+        for file in filter(None, (self._file, self._log)):
+            os.close(file.descriptor)
+
+    def inodes(self) -> list[int]:
+        return [file.seen.st_ino for file in (self._file, self._log) if file is not None]
+
+    def written(self) -> None:
+        """Note what SQLite has written: with a log, only a checkpoint changes the file."""
+        file, log = self._file, self._log
+        if log is not None:
+            log.written, found = log.size(), os.fstat(file.descriptor)
+            if _state(found) != _state(file.seen):
+                file.seen, self._contents = found, self._version()
+
+    def are_intact(self) -> bool:
+        """Return whether a restart would find what is committed now."""
+        file, log = self._file.at(self._path), self._log
+        if file is None or log is None:
+            return file is not None
+        return log.is_in_place() and not self._is_overwritten(file, log)
+
+    def _is_overwritten(self, file: os.stat_result, log: Log) -> bool:
+        if log.size() < log.written or (
+                _state(file) != _state(self._file.seen) and (
+                    file.st_size != self._file.seen.st_size or self._version() != self._contents)):
+            return True
+        self._file.seen = file          # perhaps it was only touched
+        return False
+
+    def save(self, empty_log: Callable[[], None], gets_on: Callable[[], None]) -> str:
+        """Keep what is left of files that are not intact; return what happened and what to do.
+        `empty_log()` moves all commits into the open file."""
+        path, log = self._path, self._log
+        stamp = time.strftime('%Y%m%d-%H%M%S', time.gmtime())
+        found = self._file.at(path)
+        if found and log and self._is_overwritten(found, log):
+            # SQLite applies no log to a file that has moved, neither now nor at the next start.
+            aside = path + OVERWRITTEN + stamp
+            os.rename(path, aside)
+            if log.at(log.path):
+                os.rename(log.path, aside + '-wal')
+            return ('%s or its write-ahead log was overwritten while in use. The result may be'
+                    ' inconsistent, and was renamed to %s. Copy a database only while its storage'
+                    ' is stopped' % (path, aside))
+        # Also because a restart would apply this log to whichever file has the name by then.
+        empty_log()
+        if found:
+            return ('%s-wal was removed or replaced while in use. Its commits were saved in the'
+                    ' database: start the storage again' % path)
+        name = self._file.new_name()
+        what = 'moved' if name else 'removed or replaced'
+        if name is None:
+            name = path + RESCUED + stamp
+            self._rescue(name, gets_on)
+        return ('%s was %s while in use. All commits are in %s. To continue with them: stop the'
+                ' storage, delete %s-wal, and move that file to %s'
+                % (path, what, name, path, path))
+
+    def _rescue(self, name: str, gets_on: Callable[[], None]) -> None:
+        """Copy the file that has no name.  It ceases to exist with this process, so wait if the
+        copy cannot be made."""
+        deadline, is_logged = time.monotonic() + RESCUE_TIMEOUT, False
+        while True:
+            try:
+                return _copy(self._file.link, name, gets_on)
+            except OSError as error:
+                if time.monotonic() > deadline or not os.path.exists(self._file.link):
+                    raise
+                if not is_logged:
+                    is_logged = True
+                    LOGGER.error(
+                        '%s was removed or replaced while in use, and cannot be saved as %s: %s.'
+                        ' Retrying for %d minutes: correct that, or copy %s elsewhere. If nobody'
+                        ' needs the data: kill -9 %d', self._path, name, error,
+                        RESCUE_TIMEOUT // 60, self._file.link, os.getpid())
+            gets_on()
+            time.sleep(RESCUE_RETRY)
+
+
+def _copy(source: str, name: str, gets_on: Callable[[], None]) -> None:
+    """Copy durably, and completely or not at all."""
+    directory, partial = os.path.dirname(name), name + '.partial'
+    os.makedirs(directory, 0o700, exist_ok=True)
+    disk = os.statvfs(directory)
+    missing = os.path.getsize(source) + RESCUE_MARGIN - disk.f_bavail * disk.f_frsize
+    if missing > 0:
+        raise OSError('the disk needs %d MiB more free space' % (missing // MiB + 1))
+    try:
+        with open(source, 'rb') as old, open(
+                partial, 'wb', opener=lambda path, flags: os.open(path, flags, 0o600)) as new:
+            while data := old.read(STEP):
+                new.write(data)
+                new.flush()
+                os.fsync(new.fileno())
+                gets_on()
+        os.rename(partial, name)
+    finally:
+        with suppress(FileNotFoundError):
+            os.unlink(partial)
+    fsync_path(directory)

@@ -1,0 +1,85 @@
+"""Snapshot reads from the SQLite database of a running storage."""
+import os
+import sqlite3
+from collections.abc import Sequence
+from typing import Any
+from urllib.parse import quote
+
+from ....protocol.limits import LARGEST_READ
+from ....protocol.types import Encoding
+from ..interface import EngineError
+from ..snapshot_reads import Row, SnapshotReads
+from .sqlite_sharing import admitted
+
+SUFFIXES = '', '-wal', '-shm'
+# A reader cannot repair what it sees of the log's index in the middle of a commit.
+RACES = sqlite3.SQLITE_READONLY_RECOVERY, sqlite3.SQLITE_READONLY_CANTINIT
+ATTEMPTS = 5
+
+# The inner query descends the index once, however long the history is.  The outer one does so
+# again, and takes the key from there: the row's copy has no checksum, and no check reads it.
+_LAST = ('oid = {0} AND tid = (SELECT tid FROM obj WHERE oid = {0} AND tid < ?2'
+         ' ORDER BY tid DESC LIMIT 1)')
+# TYPEOF and LENGTH do not read the data.
+_VALID = ("data_tid IS NULL AND TYPEOF(oid) = 'integer' AND TYPEOF(tid) = 'integer' AND tid >= 0"
+          " AND TYPEOF(encoding) = 'integer' AND encoding BETWEEN 0 AND %d"
+          " AND TYPEOF(checksum) = 'blob' AND LENGTH(checksum) = 16" % max(Encoding))
+ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(obj.data, large.data) FROM obj'
+       f" LEFT JOIN large ON id = large WHERE {_LAST.format('?1')} AND {_VALID}"
+       " AND (TYPEOF(obj.data) = 'blob' OR obj.data IS NULL AND TYPEOF(large.data) = 'blob'"
+       f' AND LENGTH(large.data) <= {LARGEST_READ})')
+SMALL = ('SELECT oid, tid, encoding, checksum, data FROM JSON_EACH(?1) AS wanted CROSS JOIN obj'
+         f" ON {_LAST.format('wanted.value')} WHERE {_VALID} AND TYPEOF(data) = 'blob'")
+
+
+class SqliteSnapshots(SnapshotReads):
+    """The file and the index of the log are opened read-only, so this connection can neither
+    write, checkpoint nor recover."""
+
+    def __init__(self, path: str, cache_size: int) -> None:
+        self._path = path
+        self._connection = sqlite3.connect(
+            'file:%s?mode=ro&readonly_shm=1' % quote(path), uri=True, timeout=0,
+            isolation_level=None, check_same_thread=False)
+        self._execute = self._connection.cursor().execute
+        try:
+            self._retry('SELECT 1 FROM obj WHERE 0', ())
+            self._retry('PRAGMA cache_size = %d' % cache_size, ())
+        except BaseException:
+            self.close()
+            raise
+
+    def one(self, oid: int, before: int) -> list[Row]:
+        try:
+            return self._execute(ONE, (oid, before)).fetchall()
+        except sqlite3.Error:
+            return self._retry(ONE, (oid, before))
+
+    def small(self, oids: Sequence[int], before: int) -> list[Row]:
+        return self._retry(SMALL, (str(list(oids)), before))
+
+    def _retry(self, statement: str, values: tuple[Any, ...]) -> list[Row]:
+        attempts = ATTEMPTS
+        while True:
+            try:
+                return self._execute(statement, values).fetchall()
+            except sqlite3.Error as error:
+                attempts -= 1
+                if not attempts or getattr(error, 'sqlite_errorcode', None) not in RACES:
+                    raise EngineError('%s: %s' % (self._path, error)) from error
+
+    def close(self) -> None:
+        self._connection.close()
+
+
+def open_reads(path: str, cache_size: int, gate: str, inodes: Sequence[int]) -> SnapshotReads:
+    """Open the files that the storage has open, and no others of the same names."""
+    try:
+        with admitted(gate):
+            for suffix, inode in zip(SUFFIXES, inodes):
+                if not os.path.exists(path + suffix) or os.stat(path + suffix).st_ino != inode:
+                    raise EngineError('%s was removed or replaced while in use: restart the'
+                                      ' storage' % (path + suffix))
+            return SqliteSnapshots(path, cache_size)
+    except (sqlite3.Error, OSError) as error:
+        raise EngineError('%s cannot be opened for reading: %s' % (path, error)) from error

@@ -1,0 +1,1 @@
+"""Private database and S3 servers, for tests and benchmarks."""
