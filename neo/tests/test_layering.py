@@ -2,6 +2,7 @@
 import ast
 import re
 import sys
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 from random import Random
 
@@ -137,6 +138,33 @@ def test_it_would_be_noticed(tmp_path):
     assert not list(faults(path, 'neo.simulation.good'))
 
 
+def import_cycle(paths):
+    """Return one cycle among these modules, or [].  Imports in functions and for types count."""
+    graph = {}
+    for module, path in paths.items():
+        imported = {name if name in paths else name.rpartition('.')[0]
+                    for _, name in imports(path, module)}
+        graph[module] = imported - {module}
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError as error:
+        return error.args[1][::-1]
+    return []
+
+
+def test_no_import_cycles():
+    cycle = import_cycle({module: path for path, module in modules()
+                          if not within(module, ['neo.tests'])})
+    assert not cycle, ' imports '.join(cycle)
+
+
+def test_a_cycle_would_be_noticed(tmp_path):
+    part, whole = tmp_path / 'part.py', tmp_path / 'whole.py'
+    part.write_text('if TYPE_CHECKING:\n    from .whole import Whole\n')
+    whole.write_text('def make():\n    from . import part\n')
+    assert set(import_cycle({'neo.part': part, 'neo.whole': whole})) == {'neo.part', 'neo.whole'}
+
+
 def taken_from_the_node(tree, base=None):
     """What is taken from a node, (line, name), beyond what all nodes have.  Who is called as a
     handler, `(master, peer, packet, request id)`, may take parts, and so what it defines."""
@@ -217,5 +245,5 @@ def test_pages_name_modules_that_exist():
     root = ROOT.parent
     named = {(page.name, path) for page in (root / 'docs').rglob('*.md')
              for path in re.findall(r'`(neo/[\w/]+\.py)`', page.read_text())}
-    assert ('architecture.md', 'neo/cluster/balancing/balance.py') in named
+    assert ('architecture.md', 'neo/cluster/nodes/turn.py') in named
     assert not [it for it in sorted(named) if not (root / it[1]).is_file()]

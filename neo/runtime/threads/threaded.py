@@ -1,7 +1,7 @@
 """One client core, driven by the threads of an application (docs/architecture.md, "A node").
 
 A thread that asks for something takes the lock, calls the core and sends what it yields.  How it
-waits for the answer, and reads for the others meanwhile, is in `reader_thread.py`; the thread that
+waits for the answer, and reads for the others meanwhile, is in `polling.py`; the thread that
 reads when nobody else does is in `background_thread.py`.
 
 The lock has rules of its own (`guarded.py`), as the process is not ours.

@@ -72,7 +72,7 @@ def test_neo_2_2_reads_the_bundles(cluster: None, tmp_path: Path) -> None:
                    check=True)
     subprocess.run([sys.executable, '-c', '''if 1:
         from neo.scripts import neoctl, options
-        from neo.setup.bundles.bundle import read_bundle
+        from neo.scripts.setup.bundle import read_bundle
         assert neoctl.__version__.startswith('2.2')
         files = read_bundle('neo-cluster/%s.tar').files
         assert not any('aws' in path for path in files)
