@@ -5,19 +5,15 @@ Storages check each other at every recovery, but a storage cannot check itself. 
 memory only, on purpose: a cluster that was stopped as a whole may be restored to any older state.
 """
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
-from ..cluster.nodes.node import Node, Peer, handles
+from ..cluster.nodes.node import Node, Peer
 from ..cluster.table import timelines
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol import limits
 from ..protocol.packets import TidsAcknowledged
-from ..protocol.types import NodeKind, RowTid
+from ..protocol.types import RowTid
 from .members import Members
 from .status import SERVING
-
-if TYPE_CHECKING:
-    from .node import Master
 
 SHARE = 'share acknowledged'    # timer
 TIMELINES = 4                   # kept by a master that does not know which one is current
@@ -86,12 +82,3 @@ def _merge(known: Tids, tids: Iterable[RowTid]) -> None:
     for partition, tid in tids:
         if tid > known.get(partition, 0) and partition < limits.MAX_PARTITIONS:
             known[partition] = tid
-
-
-@handles(TidsAcknowledged, sender=NodeKind.MASTER)
-def tids_acknowledged(master: 'Master', peer: Peer, packet: TidsAcknowledged,
-                      request_id: int) -> None:
-    if packet.serving and peer is master.voter.leader:
-        master.acknowledged.begin(packet.history, packet.tids)
-    elif master.serving is None:
-        master.acknowledged.learn(packet.history, packet.tids)

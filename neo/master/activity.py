@@ -7,21 +7,17 @@ from __future__ import annotations
 
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING
 
 from ..cluster.monitoring.activity import INTERVAL, NONE, added, all_added
 from ..cluster.monitoring.conflicts import ConflictTable
 from ..cluster.monitoring.vitals import vitals_of
 from ..cluster.nodes.context import Context
-from ..cluster.nodes.node import Node, Peer, handles
+from ..cluster.nodes.node import Node, Peer
 from ..protocol.limits import CONFLICTS_KEPT, CONFLICT_HOURS, MAX_NAME, MAX_NODES, SLOW_OF_ALL
 from ..protocol.packets import (ConflictsMet, DescribeActivity, DescribeConflicts, DescribeVitals,
                                 Error, TellActivity, TellVitals)
 from ..protocol.types import NodeKind, SlowOperation, StorageActivity, Vitals
 from .members import Members
-
-if TYPE_CHECKING:
-    from .node import Master
 
 PAUSE = 1.0                     # seconds between two questions, however many admin nodes ask
 HOUR = 3600.0
@@ -100,12 +96,6 @@ class Question(Context):
         self._asked_by.has_no_answer(peer)
 
 
-@handles(DescribeActivity, sender=NodeKind.ADMIN)
-def describe_activity(master: Master, peer: Peer, packet: DescribeActivity,
-                      request_id: int) -> None:
-    master.answer(peer, request_id, master.activity.describe())
-
-
 class AllVitals(Context):
     """Also the context of each TellVitals."""
 
@@ -139,11 +129,6 @@ class AllVitals(Context):
 
     def lost(self, node: Node, peer: Peer) -> None:
         self._waiting.discard(peer)
-
-
-@handles(DescribeVitals, sender=NodeKind.ADMIN)
-def describe_vitals(master: Master, peer: Peer, packet: DescribeVitals, request_id: int) -> None:
-    master.answer(peer, request_id, master.vitals.describe())
 
 
 class ConflictHistory:
@@ -182,14 +167,3 @@ class ConflictHistory:
 
 def _hour_of(time: float) -> float:
     return time - time % HOUR
-
-
-@handles(ConflictsMet, sender=NodeKind.CLIENT)
-def conflicts_met(master: Master, peer: Peer, packet: ConflictsMet, request_id: int) -> None:
-    master.conflicts.add(master.now, packet)
-
-
-@handles(DescribeConflicts, sender=NodeKind.ADMIN)
-def describe_conflicts(master: Master, peer: Peer, packet: DescribeConflicts,
-                       request_id: int) -> None:
-    master.answer(peer, request_id, master.conflicts.describe(master.now, packet.since))

@@ -1,22 +1,19 @@
 """The last backup and the last check: backup tools report them, and storages keep them for later
 primaries (docs/design/backups.md)."""
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ..cluster.formatting import printable
-from ..cluster.ids import tid_text, time_of, utc
+from ..cluster.ids import time_of, utc
 from ..cluster.nodes.context import Gathering
-from ..cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ..cluster.nodes.node import Node, Peer, Refused
 from ..cluster.table.timelines import is_removed
 from ..protocol.limits import CLOCK_TOLERANCE, FOLLOWER_LAG, MAX_NAME
-from ..protocol.packets import BackupKept, KeepBackup, ReportBackup, ReportBackupCheck
-from ..protocol.types import MAX_TID, Backup, BackupAge, ClusterState, ErrorCode, NodeKind
-from .imports import Imports, TimelineNote, answer_when_durable
+from ..protocol.packets import KeepBackup, ReportBackup
+from ..protocol.types import MAX_TID, Backup, BackupAge, ErrorCode, NodeKind
+from .imports import Imports, TimelineNote
 from .members import Members
 from .notes import Notes, Record
 from .tables import Tables
-
-if TYPE_CHECKING:
-    from .node import Master
 
 TIMELINE, FAILED_CHECK = 'backup timeline', 'failed backup check'       # notes
 MAX_FAILURES = 8                # directories; their descriptions have to fit in one Text
@@ -114,24 +111,3 @@ class Backups:
                                for peer in self._members.obedient()
                                if peer.kind == NodeKind.STORAGE and peer.knows(KeepBackup)},
                   written)
-
-
-@handles(ReportBackup, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def report_backup(master: 'Master', peer: Peer, packet: ReportBackup, request_id: int) -> None:
-    last = master.serving.transactions.last_told
-    if packet.tid > last:
-        raise refused('the backup ends after the last transaction, %s', tid_text(last))
-    backup = Backup(packet.tid, max(0.0, float(master.now - packet.age)))
-    master.backups.report(peer, request_id, backup)
-    master.serving.holds.backed_up(peer, backup)
-
-
-@handles(ReportBackupCheck, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def report_check(master: 'Master', peer: Peer, packet: ReportBackupCheck, request_id: int) -> None:
-    master.backups.checked(packet.directory, packet.passed)
-    answer_when_durable(master, peer, request_id, ReportBackupCheck.Answer())
-
-
-@handles(BackupKept, sender=NodeKind.STORAGE)
-def backup_kept(master: 'Master', peer: Peer, packet: BackupKept, request_id: int) -> None:
-    master.backups.learn(packet.backup)

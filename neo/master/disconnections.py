@@ -2,17 +2,14 @@
 continues without the lost node."""
 import logging
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from ..cluster.nodes.node import Peer
 from ..protocol.types import ClusterState, NodeKind
 from .serving import commands
-
-if TYPE_CHECKING:
-    from .node import Master
+from .serving.parts import MasterWithServing
 
 
-def lost(master: 'Master', peer: Peer, reason: str) -> None:
+def lost(master: MasterWithServing, peer: Peer, reason: str) -> None:
     members, serving = master.members, master.serving
     if peer.kind == NodeKind.MASTER:
         if not master.links.lost(peer, reason):
@@ -38,7 +35,7 @@ def lost(master: 'Master', peer: Peer, reason: str) -> None:
         master.stopping.progress()
 
 
-def _storage_lost(master: 'Master', peer: Peer) -> None:
+def _storage_lost(master: MasterWithServing, peer: Peer) -> None:
     needed = peer.id in master.tables.readers()
     if master.phase == ClusterState.RECOVERING and not (needed and master.tables.pending):
         master.consider()
@@ -46,7 +43,8 @@ def _storage_lost(master: 'Master', peer: Peer) -> None:
         master.leave_behind(peer)
 
 
-def can_leave_behind(master: 'Master', peer: Peer, among: Collection[str] | None = None) -> bool:
+def can_leave_behind(master: MasterWithServing, peer: Peer,
+                     among: Collection[str] | None = None) -> bool:
     """Return whether the other storages (only those in `among`, if given) have all its data."""
     others = {id for id, other in master.members.storages.items()
               if other is not peer and (among is None or id in among)}
@@ -55,7 +53,7 @@ def can_leave_behind(master: 'Master', peer: Peer, among: Collection[str] | None
                 and master.tables.newest.operational(others))
 
 
-def leave_behind(master: 'Master', peer: Peer) -> None:
+def leave_behind(master: MasterWithServing, peer: Peer) -> None:
     """Continue without this storage if possible, otherwise recover."""
     name = master.members.describe(peer.id)
     cells = master.tables.newest.cells_of([peer.id])

@@ -1,16 +1,10 @@
 """How far transactions were imported, and whether a migration is unfinished
 (docs/design/backups.md, "The age of the last backup")."""
-from typing import TYPE_CHECKING
 
-from ..cluster.nodes.node import Peer, handles
 from ..cluster.table.timelines import since
-from ..protocol.packets import ReportMigration
-from ..protocol.types import MAX_TID, ClusterState, NodeKind
+from ..protocol.types import MAX_TID
 from .notes import Notes
 from .tables import Tables
-
-if TYPE_CHECKING:
-    from .node import Master
 
 IMPORTED, MIGRATION, BEFORE_COMMITS = 'imported', 'migration', 'imported before commits'    # notes
 
@@ -78,21 +72,3 @@ class Imports:
 
     def _end_of_migrated(self) -> int:
         return self._before_commits.remaining() or self.last.remaining()
-
-
-def answer_when_durable(master: 'Master', peer: Peer, request_id: int, answer: object) -> None:
-    """Answer once the storages have synced the notes that they were sent."""
-    def synced() -> None:
-        if peer.connection in master.peers:
-            master.answer(peer, request_id, answer)
-    master.serving.oids.flush(synced)
-
-
-@handles(ReportMigration, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def report_migration(master: 'Master', peer: Peer, packet: ReportMigration,
-                     request_id: int) -> None:
-    if packet.finished:
-        master.imports.end_migration()
-    else:
-        master.imports.begin_migration()
-    answer_when_durable(master, peer, request_id, ReportMigration.Answer())

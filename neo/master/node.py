@@ -18,21 +18,21 @@
     stopping                              the end
 
 A part is given what it needs when it is made.  Where something concerns several, the master sees to
-it: here, and in the handlers of packets.
+it: here, and in the handlers of packets, which know the master through base.py.
 """
 from functools import partial
 from typing import cast
 
 from ..cluster.ids import tid_text
 from ..cluster.monitoring import vitals
-from ..cluster.nodes.node import Node, handler_table
+from ..cluster.nodes.node import handler_table
 from ..cluster.nodes.quorum import agree, half
 from ..cluster.placement import Placement
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import NO_POLICIES, ClusterState, NodeKind
-from . import (acknowledged, activity, admission, backups, disconnections, imports, notes,
-               outdating, roster, sent_alerts, site_watchers)
+from . import admission, disconnections, site_watchers
+from . import handlers as master_handlers
 from .acknowledged import SHARE, Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
 from .announcements import Announcements
@@ -41,7 +41,7 @@ from .backups import Backups
 from .cluster import Cluster
 from .imports import Imports
 from .invalidations import Invalidations
-from .leading import candidate, changes, confirmation, hand_over, membership, voter
+from .leading import handlers as leading_handlers
 from .leading.candidate import PATIENCE, Candidate
 from .leading.election import CANVASS, Election
 from .leading.hand_over import HAND_OVER, HandOver
@@ -57,21 +57,25 @@ from .roster import Roster
 from .sent_alerts import SentAlerts
 from .serving import commands
 from .serving.buckets import blob_store, deletion_requests
-from .serving.commit import commits, outcomes
-from .serving.copies import maintenance, replication, retiring
-from .serving.history import automatic_packs, collecting, holds, packing, pruning, truncation
-from .serving.parts import Serving
-from .serving.reachability import reachability, reports
-from .serving.settings import facts, placeholders, policies
-from .serving.sites import seeding, standby, switchover, takeover
+from .serving.commit import handlers as commit_handlers
+from .serving.copies import handlers as copies_handlers
+from .serving.history import handlers as history_handlers
+from .serving.history import truncation
+from .serving.parts import MasterWithServing, Serving
+from .serving.reachability import handlers as reachability_handlers
+from .serving.reachability import reports
+from .serving.settings import handlers as settings_handlers
+from .serving.settings import facts, placeholders
+from .serving.sites import handlers as sites_handlers
+from .serving.sites import seeding
 from .silent_storages import Suspicion
-from .starting import forcing
+from .starting import handlers as starting_handlers
 from .starting.creation import Creation
 from .starting.forcing import Forcing
 from .starting.recovery import GRACE, Recovery
 from .starting.start_requests import StartRequests
 from .starting.verification import Verification
-from .status import PRIMARY, REMIND, SERVING, Status
+from .status import REMIND, SERVING, Status
 from .stopping import STOP, Stopping
 from .storages import Storages
 from .tables import PENDING, Tables
@@ -83,7 +87,7 @@ STAND = 'stand'                 # timer
 SAVE = 'save reports'           # timer
 
 
-class Master(Node):
+class Master(MasterWithServing):
     """`partitions`, `replicas`, `autostart`, `run`, `needs_run` and `policies` count for a new
     cluster only (starting/creation.py).  `masters` are the configured addresses of all, unless this
     is the only one; they replace a stored list only if it `resets_masters`.
@@ -282,24 +286,6 @@ class Master(Node):
             self.announcements.condition_changed(peer)
 
     # -- what it does ---------------------------------------------------------------------------
-    @property
-    def term(self):
-        return self.candidate.term
-
-    @property
-    def leads(self):
-        """Has it asked for a term, as the last one as far as it knows?"""
-        return self.candidate.leads
-
-    @property
-    def serves(self):
-        return self.phase in PRIMARY
-
-    @property
-    def reason(self):
-        """Why the cluster does not run."""
-        return self.status.reason
-
     def is_busy(self):
         """Are commits in progress?"""
         return self.serving is not None and self.serving.transactions.are_under_way
@@ -392,7 +378,7 @@ class Master(Node):
         else:
             self.announcements.table_changed()
             self.storages.clear_full_flags()
-            self.handle_late(commits.finish, self.serving.transactions.take_parked())
+            self.handle_late(commit_handlers.finish, self.serving.transactions.take_parked())
             self.serving.table_changed()
 
     def disobeyed(self, peer, reason):
@@ -485,7 +471,8 @@ class Master(Node):
         """Every storage that is needed is ready."""
         self.conflicts.begin(self.now)
         members, tables = self.members, self.tables
-        self.serving = serving = Serving(self, last_told, last_given, next_oid)
+        self.serving = serving = Serving(self, last_told, last_given, next_oid,
+                                         commit_handlers.finish, commands.add)
         self.status.change(RUNNING)
         self.creation.compare(tables.in_force)
         for peer in [*tables.holders(), *members.admins.values()]:
@@ -525,11 +512,7 @@ class Master(Node):
         self.hand_over.end_term()
 
     handlers = handler_table(
-        collecting, deletion_requests,
-        changes, membership,
-        acknowledged, roster, sent_alerts, site_watchers,
-        activity, backups, candidate, commits, confirmation, facts, replication, standby,
-        forcing, hand_over, commands, outcomes, outdating, packing, reachability,
-        automatic_packs, blob_store, holds, maintenance, placeholders, pruning,
-        seeding, takeover, switchover,
-        imports, notes, policies, reports, retiring, truncation, vitals, voter)
+        master_handlers, site_watchers, vitals, leading_handlers, starting_handlers, commands,
+        blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
+        reachability_handlers, reports, settings_handlers, facts, placeholders,
+        sites_handlers, seeding)

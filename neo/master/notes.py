@@ -1,16 +1,12 @@
 """Progress that the primary leaves with the storages for its successors
 (docs/design/policies.md)."""
-from typing import TYPE_CHECKING
 
-from ..cluster.nodes.node import Node, Peer, handles
+from ..cluster.nodes.node import Node, Peer
 from ..cluster.nodes.notes import merged
 from ..protocol.packets import KeepNotes
 from ..protocol.types import Note, NodeKind
 from .leading.candidate import Candidate
 from .members import Members
-
-if TYPE_CHECKING:
-    from .node import Master
 
 Record = tuple[tuple[str, ...], tuple[int, ...]]        # texts and numbers
 
@@ -53,11 +49,3 @@ class Notes:
     def send_to(self, storage: Peer) -> None:
         if self._notes:
             self._node.send(storage, KeepNotes(tuple(self._notes.values())))
-
-
-@handles(KeepNotes, sender=NodeKind.STORAGE)
-def notes_kept(master: 'Master', peer: Peer, packet: KeepNotes, request_id: int) -> None:
-    master.notes.learn(packet.notes)
-    master.roster.load(master.notes)
-    master.sent_alerts.load(master.notes)
-    master.announcements.places_changed()

@@ -11,38 +11,13 @@
 Whatever the reason, they are not read until they have caught up, and the table that marks them is
 committed before any node relies on it.
 """
-import logging
-from typing import TYPE_CHECKING
-
-from ..cluster.nodes.node import Node, Peer, Refused, handles
-from ..protocol.packets import DiskFull, Finish
-from ..protocol.types import ClusterState, ErrorCode, NodeKind
+from ..cluster.nodes.node import Node, Refused
+from ..protocol.packets import Finish
+from ..protocol.types import ClusterState, ErrorCode
 from .members import Members
 from .tables import Cell, Tables
 
-if TYPE_CHECKING:
-    from .node import Master
 
-
-# -- full -----------------------------------------------------------------------------------------
-@handles(DiskFull, sender=NodeKind.STORAGE)
-def disk_is_full(master: 'Master', peer: Peer, packet: DiskFull, request_id: int) -> None:
-    """Mark its cells out of date, except the only copies: for those it refuses writes."""
-    if master.phase != ClusterState.RUNNING:
-        return                          # stale; the next refused write repeats the report
-    table, storages = master.tables.newest, master.members.storages
-    cells = [(row, id) for row, id in table.cells_of([peer.id])
-             if any(other in storages for other in table.readable[row] if other != id)]
-    if cells:
-        peer.data.full = True
-        master.log('the disk of %s is full: continuing without it; its copies are out of date (%d'
-                   ' partitions)', master.members.describe(peer.id), len(cells),
-                   level=logging.WARNING)
-        # It stays connected, and must know what it lacks before more is acknowledged.
-        master.tables.outdate(cells, concerned=[peer.id])
-
-
-# -- late -----------------------------------------------------------------------------------------
 def do_without(node: Node, members: Members, tables: Tables, packet: Finish,
                missing: dict[Cell, str]) -> None:
     """Mark as out of date the cells that became readable after the transaction began: they need not

@@ -2,19 +2,16 @@
 (docs/design/operators.md).  This serves only reports; no decision depends on it."""
 import re
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from ..cluster.addresses import is_wildcard
 from ..cluster.ids import node_id, node_order, number_of
-from ..cluster.nodes.node import Node, Peer, handles, refused
+from ..cluster.nodes.node import Node, Peer
 from ..protocol.limits import MAX_ABSENT_ADMINS, MAX_MACHINE, NOTE_TEXTS
-from ..protocol.packets import ForgetAdmin, Identify
+from ..protocol.packets import Identify
 from ..protocol.types import Address, ClusterState, NodeInfo, NodeKind
 from .members import Members
 from .notes import Notes, Record
-
-if TYPE_CHECKING:
-    from .node import Master
 
 NOTE = 'roster'
 TEXTS = 5                       # of a record in the note
@@ -187,18 +184,3 @@ class Roster:
         self._places |= admins
         for place in displaced:
             self._places[self._free_id()] = place
-
-
-@handles(ForgetAdmin, sender=ADMIN)
-def forget_admin(master: 'Master', peer: Peer, packet: ForgetAdmin, request_id: int) -> None:
-    master.status.check_runs()
-    id = packet.node
-    if id in master.members.admins:
-        raise refused('%s is running: stop it first', id)
-    if id not in master.roster.absent():
-        raise refused('there is no admin node %s: see neoctl print node', id)
-    master.log('%s is forgotten (ordered by %s)', id, peer.id)
-    master.roster.forget(id)
-    master.announcements.places_changed()
-    master.save_reports()
-    master.answer(peer, request_id, ForgetAdmin.Answer('%s is no longer listed' % id))

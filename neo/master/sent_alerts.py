@@ -1,17 +1,13 @@
 """Which alerts the admin nodes have delivered, so that they send each only once, and remember it
 after a restart (docs/design/operators.md)."""
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from ..cluster.ids import node_order
 from ..cluster.monitoring.sent_alerts import merged
-from ..cluster.nodes.node import Node, Peer, handles
+from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import AlertsKnown, AlertsSent
-from ..protocol.types import NodeKind, SentAlert
+from ..protocol.types import SentAlert
 from .notes import Notes
-
-if TYPE_CHECKING:
-    from .node import Master
 
 NOTE = 'alerts'
 
@@ -62,8 +58,3 @@ class SentAlerts:
             SentAlert(destination, subject, kind, text, time, times, bool(is_open), bool(needs))
             for (subject, kind, text), (destination, time, times, is_open, needs)
             in notes.records(NOTE, 3, 5)])
-
-
-@handles(AlertsSent, sender=NodeKind.ADMIN)
-def alerts_sent(master: 'Master', peer: Peer, packet: AlertsSent, request_id: int) -> None:
-    master.sent_alerts.report(peer, packet)

@@ -2,19 +2,16 @@
 
 A watcher is not a member of the cluster: it gets no id, no tables and no invalidations, and nothing
 ever waits for it."""
-from typing import TYPE_CHECKING
 
 from ..cluster.nodes import roles
 from ..cluster.nodes.node import Peer, Refused, handles, make_room
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import DescribeRole, Identify
 from ..protocol.types import ClusterState, ErrorCode, NodeKind
-
-if TYPE_CHECKING:
-    from .node import Master
+from .serving.parts import MasterWithServing
 
 
-def accept(master: 'Master', peer: Peer, request_id: int) -> None:
+def accept(master: MasterWithServing, peer: Peer, request_id: int) -> None:
     """Accept a watcher in any phase, so that it need not reconnect until there is a primary."""
     watchers = [it for it in master.peers.values() if it.role in roles.WATCHERS]
     if len(watchers) >= MAX_CLIENTS and not make_room(master, watchers, peer):
@@ -26,7 +23,8 @@ def accept(master: 'Master', peer: Peer, request_id: int) -> None:
 
 
 @handles(DescribeRole, sender=NodeKind.CLIENT)
-def describe_role(master: 'Master', peer: Peer, packet: DescribeRole, request_id: int) -> None:
+def describe_role(master: MasterWithServing, peer: Peer, packet: DescribeRole,
+                  request_id: int) -> None:
     if master.phase != ClusterState.RUNNING:
         raise Refused(ErrorCode.NOT_READY, master.redirection.text()
                       if master.voter.primary is not None else master.reason or 'it is not running')

@@ -1,24 +1,18 @@
 """This master requests a term: a node that promises it accepts no other master as primary
 (docs/design/masters.md)."""
 
-from typing import TYPE_CHECKING
-
 from ...cluster.nodes.context import Context
-from ...cluster.nodes.node import Node, Peer, handles
+from ...cluster.nodes.node import Node, Peer
 from ...protocol import limits
 from ...protocol.packets import Error, RequestTerm
-from ...protocol.types import MAX_TERM, MOST_TERMS_AHEAD, ClusterState, NodeKind
+from ...protocol.types import MAX_TERM, MOST_TERMS_AHEAD, ClusterState
 from ..members import Members
 from ..status import PRIMARY
 from ..tables import Tables
 from .state import State
 from .voter import Voter
 
-if TYPE_CHECKING:
-    from ..node import Master
-
 RECOVERING = ClusterState.RECOVERING
-MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
 PATIENCE = 'patience'           # timer: the campaign times out
 
 
@@ -138,34 +132,3 @@ class Candidate:
         self.ballot = None
         self._tables.abandon()
         self._members.end_term()
-
-
-@handles(RequestTerm.Answer, sender=(STORAGE, MASTER))
-def promised(master: 'Master', peer: Peer, answer: RequestTerm.Answer, ballot: Ballot) -> None:
-    if ballot is not master.candidate.ballot:
-        return                          # another term has been asked for meanwhile
-    data, term = peer.data, answer.promised
-    if answer.granted:
-        data.grant = answer
-        if peer.kind == STORAGE:
-            data.clock_offset = answer.clock - master.now
-        if master.tables.pending or master.phase != RECOVERING:
-            master.admit_newcomer(peer)
-        else:
-            master.recovery.consider()
-        return
-    fault = master.candidate.why_not_follow(term)
-    if fault is not None:
-        master.drop(peer, fault)
-        return
-    data.term = term
-    if master.phase == RECOVERING and not master.fellows:
-        master.stand()
-    elif master.phase == RECOVERING:
-        master.log('%s has promised term %d to another master',
-                   master.members.describe(peer.id), term)
-        master.recover()                # the other one may be alive
-    elif master.fellows:
-        master.begin_again('%s has promised term %d' % (master.members.describe(peer.id), term))
-    else:
-        master.log('%s does not participate: it has promised the later term %d', peer, term)

@@ -9,17 +9,17 @@ Each request takes the next step, and neoctl repeats it.  So the primary keeps n
 successor can continue.
 """
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...cluster.addresses import is_loopback, is_wildcard, readable
 from ...cluster.ids import node_order
 from ...cluster.nodes.context import Gathering
 from ...cluster.nodes.master_list import words
-from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ...cluster.nodes.node import Node, Peer, Refused, refused
 from ...cluster.nodes.quorum import agree, majority
 from ...protocol.limits import MAX_MASTERS, MUTE_TIMEOUT
 from ...protocol.packets import ChangeMasters, DescribeMaster, ListConfiguredMasters
-from ...protocol.types import Address, ErrorCode, Listed, NodeKind, as_reason
+from ...protocol.types import Address, ErrorCode, Listed, as_reason
 from ...protocol.versions import NEO_2_2
 from ..announcements import ordered
 from ..members import Members
@@ -29,9 +29,6 @@ from ..tables import Tables
 from .hand_over import HandOver
 from .links import Links
 from .state import State
-
-if TYPE_CHECKING:
-    from ..node import Master
 
 SURVEY = 'survey %d %d'         # timer, for a connection and a request
 NAMED = 5                       # nodes that a warning names
@@ -294,9 +291,3 @@ def _survey(node: Node, members: Members, timer: str, addresses: list[Address],
 
 def _text(listed: list[Listed]) -> str:
     return ', '.join(['%s (%s)' % (it.id, readable(it.address)) for it in listed])
-
-
-@handles(ChangeMasters, sender=NodeKind.ADMIN)
-def change_masters(master: 'Master', peer: Peer, packet: ChangeMasters, request_id: int) -> None:
-    Change(master, master.status, master.state, master.members, master.tables, master.links,
-           master.hand_over, lambda: master.serving.commands, peer, packet, request_id).step()

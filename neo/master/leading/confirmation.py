@@ -4,18 +4,13 @@ its knowledge, and this master would then miss the latest commits.
 If half of the voters state, after the request arrived, that they have promised no higher term, no
 other master had a majority before it.
 """
-from typing import TYPE_CHECKING
 
 from ...cluster.nodes.context import Context
-from ...cluster.nodes.node import Node, Peer, handles
+from ...cluster.nodes.node import Node, Peer
 from ...cluster.nodes.quorum import agree, half
 from ...protocol.packets import ConfirmTerm, Error
-from ...protocol.types import NodeKind
 from ..members import Members
 from ..tables import Tables, Then
-
-if TYPE_CHECKING:
-    from ..node import Master
 
 
 class ConfirmationRound(Context):
@@ -80,13 +75,3 @@ class Confirmation:
         if self._round is not None:
             self._round.then = []
         self._round, self._waiting = None, []
-
-
-@handles(ConfirmTerm.Answer, sender=(NodeKind.STORAGE, NodeKind.MASTER))
-def said(master: 'Master', peer: Peer, answer: ConfirmTerm.Answer,
-         round: ConfirmationRound) -> None:
-    if not answer.confirmed:
-        if master.leads:
-            master.begin_again('%s has promised a higher term' % master.members.describe(peer.id))
-    elif master.serving is not None:
-        master.serving.confirmation.confirm(round, peer.id)

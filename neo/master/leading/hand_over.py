@@ -7,22 +7,19 @@ lead, or an operator wants another one to lead (docs/design/masters.md).
                 if it was asked to, and otherwise follows the new primary
 """
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...cluster.ids import node_order
 from ...cluster.nodes.context import Context, Gathering
-from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ...cluster.nodes.node import Node, Peer, Refused, refused
 from ...cluster.nodes.quorum import agree, majority
 from ...protocol.limits import STOP_GRACE
 from ...protocol.packets import Error, HoldFinish, SetPrimary, TakeOver
-from ...protocol.types import ClusterState, ErrorCode, NodeKind
+from ...protocol.types import ClusterState, ErrorCode
 from ..announcements import ordered
 from ..members import Members
 from ..tables import Tables
 from .redirection import Redirection
-
-if TYPE_CHECKING:
-    from ..node import Master
 
 RUNNING = ClusterState.RUNNING
 HAND_OVER = 'hand over'         # timer
@@ -212,16 +209,3 @@ class HandOver(Context):
         """Exit if that was requested, now that another primary's table is committed."""
         if self._ends:
             self._node.exit(0, 'stopped: %s' % self._redirection.text())
-
-
-@handles(SetPrimary, sender=NodeKind.ADMIN)
-def set_primary(master: 'Master', peer: Peer, packet: SetPrimary, request_id: int) -> None:
-    master.status.check_runs()
-    id = packet.master
-    if id != master.id and id not in master.members.masters():
-        raise refused('there is no master %s', id)
-    if packet.leads == (id == master.id) and not master.hand_over.begun:
-        master.answer(peer, request_id, SetPrimary.Answer(
-            '%s is %s' % (id, 'already the primary' if packet.leads else 'not the primary')))
-    else:
-        master.hand_over.order(peer, request_id, id if packet.leads else None)

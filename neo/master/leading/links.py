@@ -1,7 +1,7 @@
 """Connections between masters: each one connects to every other one.
 
 A master sends its requests (for a vote, or to store a table) on its outgoing connection.  Requests
-on incoming connections are served by voter.py.
+on incoming connections are served by handlers.py.
 """
 import logging
 from collections.abc import Callable, Iterable

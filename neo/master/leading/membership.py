@@ -4,21 +4,17 @@ the configured one (docs/design/masters.md, "Changing the masters").
 The list says which masters talk to each other and may lead.  It gives nobody a vote.
 """
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from ...cluster.addresses import readable
 from ...cluster.nodes.master_list import addresses_in, newest, list_of, words
-from ...cluster.nodes.node import Node, Peer, handles
-from ...protocol.packets import DescribeMaster, MasterListKnown
-from ...protocol.types import NO_LIST, NodeKind, MasterList
+from ...cluster.nodes.node import Node, Peer
+from ...protocol.packets import MasterListKnown
+from ...protocol.types import NO_LIST, MasterList
 from ..cluster import Cluster
 from ..members import Members
 from ..tables import Tables
 from .peer_masters import PeerMaster
 from .state import State
-
-if TYPE_CHECKING:
-    from ..node import Master
 
 REVIEW = 'review masters'       # timer
 
@@ -109,19 +105,3 @@ class Membership:
 
 def _is_valid(agreed: MasterList) -> bool:
     return len(agreed.listed) == len(addresses_in(agreed)) == len({it.id for it in agreed.listed})
-
-
-@handles(MasterListKnown, sender=(NodeKind.MASTER, NodeKind.STORAGE))
-def list_known(master: 'Master', peer: Peer, packet: MasterListKnown, request_id: int) -> None:
-    leader = master.voter.primary
-    master.membership.hear(packet.cluster_id, packet.agreed, is_led=not (
-        leader is None or leader.silent or peer.data is leader.data))
-
-
-@handles(DescribeMaster, sender=NodeKind.MASTER)
-def describe_master(master: 'Master', peer: Peer, packet: DescribeMaster, request_id: int) -> None:
-    fellows, state = master.fellows, master.state
-    master.answer(peer, request_id, DescribeMaster.Answer(
-        state.identity, state.is_durable, fellows.own, master.membership.cluster_id, fellows.agreed,
-        fellows.listed, bool(fellows.why_waits()),
-        tuple([id for id, it in master.members.reached().items() if not it.silent])))

@@ -4,7 +4,7 @@ A command that changes the cluster is validated completely against the newest ta
 with a reason before anything changes.  It is answered when its table is committed.
 """
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...cluster.balancing import balance
 from ...cluster.balancing.moves import moves_text
@@ -25,16 +25,14 @@ from ..imports import Imports
 from .checks import departing_cells
 from .checks.comparison import Task
 from .copies.retiring import dismiss
-
-if TYPE_CHECKING:
-    from ..node import Master
+from .parts import MasterWithServing
 
 ADMIN = NodeKind.ADMIN
 
 
 # -- the cluster as a whole -------------------------------------------------------------------
 @handles(SetClusterState, sender=ADMIN)
-def set_cluster_state(master: 'Master', peer: Peer, packet: SetClusterState,
+def set_cluster_state(master: MasterWithServing, peer: Peer, packet: SetClusterState,
                       request_id: int) -> None:
     state = ClusterState(packet.state)
     if state == ClusterState.RUNNING:
@@ -53,7 +51,7 @@ def set_cluster_state(master: 'Master', peer: Peer, packet: SetClusterState,
                       ' STOPPING_BACKUP, not to %s', state.name)
 
 
-def start(master: 'Master', peer: Peer, packet: SetClusterState, request_id: int) -> None:
+def start(master: MasterWithServing, peer: Peer, packet: SetClusterState, request_id: int) -> None:
     if master.phase == ClusterState.STOPPING:
         raise refused('the cluster is stopping')
     if master.phase == ClusterState.RUNNING:
@@ -70,7 +68,8 @@ def start(master: 'Master', peer: Peer, packet: SetClusterState, request_id: int
 
 
 @handles(DescribeIds, sender=ADMIN)
-def describe_ids(master: 'Master', peer: Peer, packet: DescribeIds, request_id: int) -> None:
+def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
+                 request_id: int) -> None:
     serving = master.serving
     master.answer(peer, request_id, DescribeIds.Answer(
         master.cluster.id,
@@ -103,7 +102,7 @@ def job_problems(backups: Backups, imports: Imports,
 
 
 @handles(Check, sender=ADMIN)
-def check(master: 'Master', peer: Peer, packet: Check, request_id: int) -> None:
+def check(master: MasterWithServing, peer: Peer, packet: Check, request_id: int) -> None:
     master.status.check_runs()
     if packet.min_tid > packet.max_tid:
         raise refused('the first TID is above the last one')
@@ -154,7 +153,7 @@ def checked(table: PartitionTable, asked: CheckedRow) -> tuple[Collection[int], 
 
 # -- which storages, and what they have ---------------------------------------------------------
 @handles(AddStorages, sender=ADMIN)
-def add(master: 'Master', peer: Peer, packet: AddStorages, request_id: int) -> None:
+def add(master: MasterWithServing, peer: Peer, packet: AddStorages, request_id: int) -> None:
     master.status.check_runs()
     storages = master.storages
     waiting = [id for id in storages.all() if not storages.belongs(id)]
@@ -185,7 +184,7 @@ def add(master: 'Master', peer: Peer, packet: AddStorages, request_id: int) -> N
 
 
 @handles(Tweak, sender=ADMIN)
-def tweak(master: 'Master', peer: Peer, packet: Tweak, request_id: int) -> None:
+def tweak(master: MasterWithServing, peer: Peer, packet: Tweak, request_id: int) -> None:
     master.status.check_runs()
     for id in packet.leaving:
         master.storages.check(id)
@@ -225,7 +224,7 @@ def tweak(master: 'Master', peer: Peer, packet: Tweak, request_id: int) -> None:
 
 
 @handles(DropStorage, sender=ADMIN)
-def drop(master: 'Master', peer: Peer, packet: DropStorage, request_id: int) -> None:
+def drop(master: MasterWithServing, peer: Peer, packet: DropStorage, request_id: int) -> None:
     master.status.check_runs()
     id = packet.node
     master.storages.check(id)
@@ -254,7 +253,8 @@ def drop(master: 'Master', peer: Peer, packet: DropStorage, request_id: int) -> 
 
 
 @handles(SetReplicas, sender=ADMIN)
-def set_replicas(master: 'Master', peer: Peer, packet: SetReplicas, request_id: int) -> None:
+def set_replicas(master: MasterWithServing, peer: Peer, packet: SetReplicas,
+                 request_id: int) -> None:
     master.status.check_runs()
     replicas, before = packet.replicas, master.tables.newest
     count = len(master.storages.staying(before.leaving))
@@ -275,7 +275,7 @@ def set_replicas(master: 'Master', peer: Peer, packet: SetReplicas, request_id: 
 
 
 @handles(Shrink, sender=ADMIN)
-def shrink(master: 'Master', peer: Peer, packet: Shrink, request_id: int) -> None:
+def shrink(master: MasterWithServing, peer: Peer, packet: Shrink, request_id: int) -> None:
     master.status.check_runs()
     storages = [storage for id, storage in master.members.storages.items()
                 if master.storages.is_ready(id)]
@@ -291,7 +291,7 @@ def shrink(master: 'Master', peer: Peer, packet: Shrink, request_id: int) -> Non
 
 
 @handles(KillNode, sender=ADMIN)
-def kill(master: 'Master', peer: Peer, packet: KillNode, request_id: int) -> None:
+def kill(master: MasterWithServing, peer: Peer, packet: KillNode, request_id: int) -> None:
     id = packet.node
     node = master.members.joined.get(id)
     if id == master.id:

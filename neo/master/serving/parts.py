@@ -1,20 +1,19 @@
 """What exists only while the cluster is served."""
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from ...cluster.nodes.node import Peer
+from ...protocol.packets import AddStorages, Finish
 from ...protocol.types import ClusterState, NodeKind, TableKey
+from ..base import MasterBase
 from ..leading.confirmation import Confirmation
 from ..leading.election import settle_voters
 from ..past_cells import BEFORE_ALL
-from . import commands
 from .buckets.blob_deletion import BlobDeletion
 from .checks.checking import CHECK, Checking
 from .checks.continuous import ContinuousCheck
 from .checks.departing_cells import Departures
 from .checks.findings import MEND, Findings
 from .checks.turns import Turns
-from .commit import commits
 from .commit.blocking_clients import IDLE, BlockingClients
 from .commit.commits import Commits
 from .commit.oids import Oids
@@ -41,21 +40,23 @@ from .sites.standby import Standby
 from .sites.switchover import Switching
 from .sites.takeover import Sites
 
-if TYPE_CHECKING:
-    from ..node import Master
-
 
 class Serving:
     """The parts of one term, connected to those of the master that creates it.  `last_told` is the
-    highest acknowledged tid, and `last_given` the highest one that was chosen."""
+    highest acknowledged tid, and `last_given` the highest one that was chosen.  `finish` and
+    `add_storages` are the handlers with which parked requests are retried."""
 
     pruning: Pruning
     replication: Replication                # needed by parts that are created earlier
 
-    def __init__(self, master: 'Master', last_told: int, last_given: int, next_oid: int) -> None:
+    def __init__(self, master: MasterBase, last_told: int, last_given: int, next_oid: int,
+                 finish: Callable[['MasterWithServing', Peer, Finish, int], None],
+                 add_storages: Callable[['MasterWithServing', Peer, AddStorages, int], None],
+                 ) -> None:
         node, members, tables = master, master.members, master.tables
         storages, announcements = master.storages, master.announcements
         self._master, self._is_over = master, False
+        self._add_storages = add_storages
         self.history = tables.history
 
         # Commits.
@@ -106,7 +107,7 @@ class Serving:
                                    self.truncation, self.commands, self.holds)
         self.sites = Sites(node, master.cluster.id, members, tables, transactions, self.standby,
                            self.commands, self.holds,
-                           lambda: master.handle_late(commits.finish, transactions.take_parked()))
+                           lambda: master.handle_late(finish, transactions.take_parked()))
         self.switching = Switching(node, master.cluster.name, members, tables, transactions,
                                    self.packing, self.holds, self.standby, self.sites)
 
@@ -141,7 +142,7 @@ class Serving:
 
     def _reachability_changed(self) -> None:
         self.replication.resume()
-        self._master.handle_late(commands.add, self.commands.take_parked())
+        self._master.handle_late(self._add_storages, self.commands.take_parked())
         self.retiring.advance()
         self.rebuilding.review_soon()
 
@@ -235,3 +236,9 @@ class Serving:
         self.switching.give_up()
         for part in self.policies:
             part.give_up()
+
+
+class MasterWithServing(MasterBase):
+    """The master as its packet handlers see it."""
+
+    serving: Serving                        # None unless the cluster is served

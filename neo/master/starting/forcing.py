@@ -10,31 +10,24 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 from operator import itemgetter
-from typing import TYPE_CHECKING
 
 from ...cluster.formatting import rows_text
 from ...cluster.ids import tid_text
-from ...cluster.nodes.node import Node, Peer, Refused, handles
+from ...cluster.nodes.node import Node, Refused
 from ...cluster.placement import Placement
 from ...cluster.table.facts import packed_so_far
 from ...cluster.table.partition_table import READABLE, PartitionTable
 from ...cluster.table.timelines import as_of_now
 from ...protocol.limits import MAX_NODES
-from ...protocol.packets import ForceStart, PlanForcedStart
-from ...protocol.types import (MAX_TID, CellState, ClusterState, Cut, Dispute, ErrorCode, NodeKind,
-                               RecordPosition, Table)
+from ...protocol.types import MAX_TID, CellState, Cut, Dispute, ErrorCode, RecordPosition, Table
 from ..acknowledged import Acknowledged, Tids
-from ..announcements import ordered
 from ..leading.state import State
 from ..members import Members
 from ..tables import Tables
 from . import in_doubt
 from .in_doubt import Grant, States
 from .obstacles import waiting_for
-from .start_requests import ForcedStart, StartRequests
-
-if TYPE_CHECKING:
-    from ..node import Master
+from .start_requests import StartRequests
 
 Row = dict[str, CellState]      # id of a storage -> its cell
 Copies = dict[str, int]        # id of a storage -> tid up to which it has everything of a partition
@@ -42,37 +35,6 @@ Copies = dict[str, int]        # id of a storage -> tid up to which it has every
 # primaries, nor a ttid two transactions.
 TERMS_AHEAD = 256
 SHOWN = 3                       # lost records that a message names
-
-
-@handles(ForceStart, PlanForcedStart, sender=NodeKind.ADMIN)
-def force(master: Master, peer: Peer, packet: ForceStart | PlanForcedStart,
-          request_id: int) -> None:
-    is_question = type(packet) is PlanForcedStart
-    reason = ''
-    if master.phase != ClusterState.RECOVERING or master.tables.pending:
-        reason = 'there is nothing to force: the cluster is %s' % (
-            master.phase.name if master.phase != ClusterState.RECOVERING else 'about to start')
-    elif master.tables.newest is None:
-        reason = 'there is no cluster yet: create one with `neoctl start`'
-    elif master.voter.is_led():
-        reason = ('another master is about to start the cluster: check `neoctl print summary`, then'
-                  ' repeat the command')
-    elif master.start_requests.forced is not None:
-        reason = 'another forced start is in progress'
-    elif is_question and master.election.elsewhere:
-        reason = master.reason
-    if reason:
-        raise Refused(ErrorCode.NOT_READY, reason)
-    if not is_question:
-        master.stand(TERMS_AHEAD + master.rnd.randrange(TERMS_AHEAD))
-    elif not master.leads:              # storages report their state only with a promise
-        master.stand()
-    if not master.leads:
-        raise Refused(ErrorCode.NOT_READY, master.reason)
-    master.start_requests.forced = ForcedStart(peer, request_id, is_question)
-    if not is_question:
-        ordered(master, peer, 'starting the cluster with the connected storages')
-    master.consider()
 
 
 class Forcing:

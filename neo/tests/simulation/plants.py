@@ -9,7 +9,7 @@ from neo.cluster.nodes.events import Send
 from neo.cluster.nodes.node import handles
 from neo.master.node import Master
 from neo.master.serving.checks.checking import Checking
-from neo.master.serving.commit import commits
+from neo.master.serving.commit import handlers as commit_handlers
 from neo.master.serving.commit.tids import Finishing, Transactions
 from neo.master.starting.in_doubt import Locked
 from neo.master.starting.verification import Verification
@@ -474,7 +474,7 @@ def finish_at_once(master, peer, packet, request_id):
     """Though a table is on its way."""
     pending, master.tables.pending = master.tables.pending, []
     try:
-        commits.finish(master, peer, packet, request_id)
+        commit_handlers.finish(master, peer, packet, request_id)
     finally:
         master.tables.pending = pending
 

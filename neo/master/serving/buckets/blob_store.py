@@ -1,5 +1,4 @@
 """The command that sets where new blobs go (docs/blobs-in-s3.md)."""
-from typing import TYPE_CHECKING
 
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.table.blob_settings import bucket_of, location_of, store_text, why_invalid
@@ -8,10 +7,8 @@ from ....protocol.limits import MAX_BUCKETS
 from ....protocol.packets import SetBlobStore
 from ....protocol.types import MAX_ID, BlobSettings, ErrorCode, NodeKind
 from ...announcements import ordered
+from ..parts import MasterWithServing
 from ..settings.policies import check_releases
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 
 def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, str]:
@@ -39,7 +36,8 @@ def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, 
 
 
 @handles(SetBlobStore, sender=NodeKind.ADMIN)
-def set_blob_store(master: 'Master', peer: Peer, packet: SetBlobStore, request_id: int) -> None:
+def set_blob_store(master: MasterWithServing, peer: Peer, packet: SetBlobStore,
+                   request_id: int) -> None:
     master.status.check_runs()
     table = master.tables.newest
     if table.read_only:

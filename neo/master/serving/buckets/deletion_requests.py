@@ -1,5 +1,4 @@
 """What operators, workers and standbys request about deletion in buckets."""
-from typing import TYPE_CHECKING
 
 from ....cluster.formatting import printable
 from ....cluster.nodes.node import Peer, Refused, handles, refused
@@ -11,10 +10,8 @@ from ....protocol.limits import MAX_NAME, MAX_STANDBYS
 from ....protocol.packets import CommitRound, PinStandby, SetDeletion
 from ....protocol.types import BlobSettings, ClusterState, ErrorCode, NodeKind
 from ...announcements import ordered
+from ..parts import MasterWithServing
 from ..settings.policies import check_releases
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 
 def _changed(settings: BlobSettings, packet: SetDeletion) -> tuple[BlobSettings, str]:
@@ -43,7 +40,8 @@ def _changed(settings: BlobSettings, packet: SetDeletion) -> tuple[BlobSettings,
 
 
 @handles(SetDeletion, sender=NodeKind.ADMIN)
-def set_deletion(master: 'Master', peer: Peer, packet: SetDeletion, request_id: int) -> None:
+def set_deletion(master: MasterWithServing, peer: Peer, packet: SetDeletion,
+                 request_id: int) -> None:
     master.status.check_runs()
     table = master.tables.newest
     if table.read_only:
@@ -60,7 +58,8 @@ def set_deletion(master: 'Master', peer: Peer, packet: SetDeletion, request_id: 
 
 
 @handles(CommitRound, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def commit_round(master: 'Master', peer: Peer, packet: CommitRound, request_id: int) -> None:
+def commit_round(master: MasterWithServing, peer: Peer, packet: CommitRound,
+                 request_id: int) -> None:
     if not may_send_commands(peer.role):
         raise refused('deleting from a bucket requires the certificate of an admin node')
     master.serving.commands.write(peer, request_id, master.serving.deletion.commit(packet),
@@ -68,7 +67,7 @@ def commit_round(master: 'Master', peer: Peer, packet: CommitRound, request_id: 
 
 
 @handles(PinStandby, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def pin_standby(master: 'Master', peer: Peer, packet: PinStandby, request_id: int) -> None:
+def pin_standby(master: MasterWithServing, peer: Peer, packet: PinStandby, request_id: int) -> None:
     table, id = master.tables.newest, packet.standby.cluster_id
     settings = table.policies.blobs
     if not settings.buckets or any([it.cluster_id == id for it in

@@ -1,127 +1,25 @@
-"""What a running primary does for clients: it allocates ids, and finishes transactions."""
+"""The rules for finishing a transaction, and what the primary does once it has ended."""
 import logging
 from collections.abc import Callable
-from functools import partial
-from typing import TYPE_CHECKING
 
-from ....cluster.ids import highest_oid, tid_text, without_chunks
-from ....cluster.nodes.node import Node, Peer, Refused, handles
-from ....cluster.nodes.roles import may_send_commands
+from ....cluster.ids import tid_text, without_chunks
+from ....cluster.nodes.node import Node, Peer, Refused
 from ....cluster.placement import Placement
-from ....cluster.table.sites import is_paused
 from ....cluster.table.timelines import binding
-from ....protocol.limits import CLOCK_TOLERANCE, MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
-from ....protocol.packets import (ClientIsSilent, Error, Finish, Lock, MayBeAhead, Sync, TakeOids,
-                                  TakeTtids, Unlock)
-from ....protocol.types import CHUNKS, MAX_TID, MOST_AHEAD, ClusterState, ErrorCode, NodeKind
-from ... import outdating
+from ....protocol.limits import CLOCK_TOLERANCE
+from ....protocol.packets import Error, Finish, Unlock
+from ....protocol.types import CHUNKS, MAX_TID, MOST_AHEAD, ErrorCode
 from ...invalidations import Invalidations
 from ...members import Members
-from ...status import SERVING
 from ...storages import Storages
 from ...tables import Cell, Tables
 from .outcomes import Outcomes
 from .tids import Clock, Finishing, Transactions
 
-if TYPE_CHECKING:
-    from ...node import Master
 
-CLIENT = NodeKind.CLIENT
-RUNNING = ClusterState.RUNNING
-
-
-# -- ids ------------------------------------------------------------------------------------
 def check_count(count: int, most: int, what: str) -> None:
     if not 0 < count <= most:
         raise Refused(ErrorCode.REFUSED, 'cannot handle %d %s in one request' % (count, what))
-
-
-@handles(TakeTtids, sender=CLIENT, phase=RUNNING)
-def take_ttids(master: 'Master', peer: Peer, packet: TakeTtids, request_id: int) -> None:
-    check_count(packet.count, MAX_TTIDS_AHEAD, 'ttids')
-    if master.hand_over.begun:
-        raise Refused(ErrorCode.NOT_READY, 'another master takes over')
-    transactions = master.serving.transactions
-    if not transactions.are_left(packet.count):
-        raise Refused(ErrorCode.REFUSED, 'this primary has no ttids left: restart it')
-    placement = master.tables.in_force.placement
-    first, width = transactions.take_ttids(
-        packet.count, placement.partitions if placement.run > 1 else 1)
-    peer.data.take(first, packet.count, width)
-    master.answer(peer, request_id, TakeTtids.Answer(first, packet.count, width))
-
-
-@handles(TakeOids, sender=CLIENT, phase=RUNNING)
-def take_oids(master: 'Master', peer: Peer, packet: TakeOids, request_id: int) -> None:
-    check_count(packet.count, MAX_OIDS_AHEAD, 'oids')
-    master.serving.oids.ask(peer, request_id, packet.count)
-
-
-@handles(Sync, sender=CLIENT, phase=SERVING)
-def sync(master: 'Master', peer: Peer, packet: Sync, request_id: int) -> None:
-    serving = master.serving
-
-    def confirmed() -> None:
-        if peer.connection in master.peers:
-            master.answer(peer, request_id, Sync.Answer(serving.standby.last_shown))
-    serving.confirmation.ask(confirmed)
-
-
-# -- the end of a transaction -----------------------------------------------------------------
-@handles(Finish, sender=CLIENT, phase=SERVING)
-def finish(master: 'Master', peer: Peer, packet: Finish, request_id: int) -> None:
-    serving, tables = master.serving, master.tables
-    transactions, ttid = serving.transactions, packet.ttid
-    slot = peer.data.slot(ttid)
-    if slot not in peer.data.ttids:
-        raise Refused(ErrorCode.RETRY, 'transaction %#x was not begun by this client on this'
-                      ' primary, or has ended' % ttid)
-    if ttid in transactions.parked:
-        raise Refused(ErrorCode.REFUSED, 'transaction %#x is already being finished' % ttid)
-    if packet.imposed:
-        check_count(len(packet.imposed), MAX_IMPORTED, 'transactions')
-    if tables.pending or serving.sites.holds_commits:
-        # The required votes are known only once the cells of lost storages are out of date.
-        transactions.park(peer, packet, request_id)
-        return
-    may_be_ahead = peer.data.may_be_ahead
-    highest = check_oids(packet, highest_oid(serving.oids.next, may_be_ahead))
-    if packet.imposed:
-        check_imposed(master, tables, transactions, serving.clock, packet, may_be_ahead)
-        serving.holds.imported()
-    table = tables.in_force
-    if table.read_only and not is_paused(table):
-        serving.standby.check_writer(peer)
-        highest = max(highest, highest_chunk(packet))
-    tables.check_routing(packet.table, peer.data.taken)
-    written, touched = rows(packet, table.placement)
-    storages, missing = votes(master.members, master.storages, tables, packet, touched)
-    if missing:
-        outdating.do_without(master, master.members, tables, packet, missing)
-        transactions.park(peer, packet, request_id)
-        return
-    previous = transactions.last
-    try:
-        transaction = transactions.finish(
-            ttid, packet.oids, packet.imposed, storages, peer, request_id,
-            serving.clock.time(), table.placement)
-    except OverflowError as error:
-        raise Refused(ErrorCode.REFUSED, str(error))
-    del peer.data.ttids[slot]
-    serving.oids.seen(highest)
-    first, last = transaction.changes[0][0], transaction.tid
-    if packet.imposed:
-        master.backups.importing(previous, first, last)     # the Lock makes its note durable
-    if serving.collecting.watches:
-        serving.collecting.committing(peer, packet, last)
-    if table.out_of_date:
-        voted = {storage.id for storage in storages}
-        serving.replication.missed(written, voted, packet.table, first, last)
-    lock = Lock(ttid, first, last, tuple(sorted(written)))
-    transaction.asked, transaction.rows = master.now, lock.rows
-    transaction.missed_by = partial(serving.replication.missed_by, written, first, last)
-    for storage in storages:
-        master.ask(storage, lock, transaction)
 
 
 def check_oids(packet: Finish, most: int) -> int:
@@ -172,11 +70,6 @@ def check_imposed(node: Node, tables: Tables, transactions: Transactions, clock:
     if ahead > CLOCK_TOLERANCE and ahead > 2 * clock.ahead(transactions.last):
         node.log('importing transactions that are %.0f s ahead of the clock, up to %s: new tids'
                  ' continue from there', ahead, tid_text(last), level=logging.WARNING)
-
-
-@handles(MayBeAhead, sender=CLIENT)
-def import_may_be_ahead(master: 'Master', peer: Peer, packet: MayBeAhead, request_id: int) -> None:
-    peer.data.may_be_ahead = may_send_commands(peer.role)
 
 
 def votes(members: Members, storages: Storages, tables: Tables, packet: Finish,
@@ -254,15 +147,3 @@ class Commits:
         if client.connection in self._node.peers:
             self._node.refuse(client, transaction.request_id, ErrorCode.RETRY, error.message)
         self._outcomes.known(transaction.ttid, None)
-
-
-# -- clients that keep others waiting -----------------------------------------------------------
-@handles(ClientIsSilent, sender=NodeKind.STORAGE)
-def client_is_silent(master: 'Master', peer: Peer, packet: ClientIsSilent, request_id: int) -> None:
-    client = master.members.clients.get(packet.client)
-    if client is None:
-        return                          # it has gone meanwhile
-    if master.serving.reachability.separates(client, peer):
-        master.drop(client, 'it holds locks on %s, and the two cannot reach each other' % peer.id)
-    else:
-        master.drop(client, 'it blocks other transactions, and does not answer')

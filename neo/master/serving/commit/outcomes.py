@@ -1,18 +1,10 @@
 """The outcome of a transaction, for clients that have lost the answer to *finish*."""
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from ....cluster.ids import term_of
-from ....cluster.nodes.node import Node, Peer, Refused, handles
-from ....cluster.nodes.roles import READER
+from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import Error, WhatBecameOf
-from ....protocol.types import ErrorCode, NodeKind
-from ....protocol.versions import NEO_2_1
 from ...round import Poll
-from ...status import SERVING
 from ...tables import Tables
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 
 class Outcomes:
@@ -51,24 +43,3 @@ class Outcomes:
                 node.refuse(peer, request_id, errors[0].error, errors[0].message)
             # Otherwise the outcome is unknown, and the client's connection closes too.
         Poll(node, tables, dict.fromkeys(tables.present(), WhatBecameOf(ttid)), done)
-
-
-@handles(WhatBecameOf, sender=NodeKind.CLIENT, phase=SERVING)
-def what_became_of(master: 'Master', peer: Peer, packet: WhatBecameOf, request_id: int) -> None:
-    ttid = packet.ttid
-    outcomes = master.serving.outcomes
-    if term_of(ttid) > master.term:
-        raise Refused(ErrorCode.REFUSED, 'ttid %#x is from a future term' % ttid)
-    if ttid in master.serving.transactions.by_ttid:
-        outcomes.wait(ttid, peer, request_id)
-        return
-    # A *finish* that is still on its way, on a connection that its client has given up, must not
-    # contradict this answer.  The client keeps its identity when it reconnects.
-    for client in master.members.clients.values():
-        if (slot := client.data.slot(ttid)) in client.data.ttids:
-            # A client of NEO 2.0 changes its identity, but not its host.
-            if client.data.identity != peer.data.identity and (
-                    peer.version >= NEO_2_1 or peer.role == READER or client.host != peer.host):
-                raise Refused(ErrorCode.REFUSED, 'transaction %#x belongs to another client' % ttid)
-            del client.data.ttids[slot]
-    outcomes.ask_storages(ttid, peer, request_id)

@@ -11,24 +11,20 @@
 For a cell that existed before, *finish* shows whether the transaction was written to it.
 """
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING
 
 from ....cluster.balancing.balance import settled
-from ....cluster.nodes.node import Node, Peer, handles
+from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol import limits
-from ....protocol.packets import Fill, Filled, FillProgress
+from ....protocol.packets import Fill, FillProgress
 from ....protocol.types import Filling as Progress
-from ....protocol.types import NodeKind, TableKey
+from ....protocol.types import TableKey
 from ...tables import Tables
 from ..checks.checking import Checking
 from ..checks.departing_cells import Departures
 from ..commit.oids import Oids
 from ..commit.tids import Transactions
 from .kept_cells import KeptCells
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 FILL = 'fill'                   # timer
 # A new cell starts replicating once all open transactions write to it, or after this many seconds.
@@ -253,19 +249,6 @@ class Replication:
                 self._tables.write(table)
             elif kept_cells.unread:
                 self._checking.read(kept_cells.unread)
-
-
-@handles(Filled, sender=NodeKind.STORAGE)
-def rows_are_filled(master: 'Master', peer: Peer, packet: Filled, request_id: int) -> None:
-    if master.serving is not None:      # otherwise the cluster does not serve any more
-        master.serving.replication.filled(peer, packet.rows, packet.upto)
-
-
-@handles(FillProgress, sender=NodeKind.STORAGE)
-def rows_are_being_filled(master: 'Master', peer: Peer, packet: FillProgress,
-                          request_id: int) -> None:
-    if master.serving is not None:
-        master.serving.replication.advanced(peer, packet)
 
 
 def left(done: int, seconds: float) -> int | None:

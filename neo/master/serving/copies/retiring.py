@@ -11,29 +11,23 @@ The table holds all the state, so the next primary resumes where this one stoppe
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from ....cluster.balancing import balance
 from ....cluster.balancing.balance import lacking
 from ....cluster.balancing.moves import moves_text
 from ....cluster.formatting import rows_text
-from ....cluster.ids import node_order
-from ....cluster.nodes.node import Node, Peer, handles, refused
+from ....cluster.nodes.node import Node, Peer, refused
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.packets import Leave, Retire
-from ....protocol.types import ClusterState, NodeKind
+from ....protocol.types import ClusterState
 from ....protocol.versions import NEO_2_1
 from ...announcements import Announcements, ordered
 from ...members import Members
 from ...storages import Storages
 from ...tables import Tables
-from ..checks.departing_cells import taken
 from ..settings.pending_commands import PendingCommands
 from .kept_cells import KeptCells
 from .last_copies import LastCopies
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 
 class DroppedStorages:
@@ -187,30 +181,3 @@ def future_text(table: PartitionTable, id: str) -> str:
     return ('%s is moving its %s to other storages' if id in table.drained else
             '%s leaves the cluster once other storages have copies of its %s') % (
                 id, rows_text(rows))
-
-
-@handles(Retire, sender=NodeKind.ADMIN)
-def retire(master: 'Master', peer: Peer, packet: Retire, request_id: int) -> None:
-    master.status.check_runs()
-    ids = sorted(set(packet.nodes), key=node_order)
-    for id in ids:
-        master.storages.check(id)
-    if packet.cancel:
-        keep(master, peer, ids, request_id)
-    else:
-        master.serving.retiring.order(peer, request_id, ids, packet.drained)
-
-
-def keep(master: 'Master', peer: Peer, ids: list[str], request_id: int) -> None:
-    """Cancel the drop or drain of these storages."""
-    serving, before = master.serving, master.tables.newest
-    for id in ids:
-        if id not in before.leaving:
-            raise refused('%s is neither drained nor being dropped', id)
-    wanted = balance.kept(before, ids)
-    table = serving.kept_cells.keep(before, wanted)
-    serving.departures.kept(taken(wanted, table))
-    stay = '%s stay%s in the cluster' % (', '.join(ids), 's' * (len(ids) == 1))
-    ordered(master, peer, '%s', stay)
-    serving.commands.write(peer, request_id, table, Retire.Answer(
-        stay + '. To spread the partitions evenly: neoctl tweak', table.leaving))

@@ -6,24 +6,21 @@
     start      an ordinary pack up to the lowest of these tids, without garbage collection
 """
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ....cluster.formatting import duration
 from ....cluster.ids import tid_at, tid_text, time_of, utc
 from ....cluster.nodes.context import Gathering
-from ....cluster.nodes.node import Node, Peer, handles, refused
+from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES, period_words
 from ....protocol.limits import PackCadence
 from ....protocol.packets import MeasureGrowth, PlanHistory
-from ....protocol.types import MAX_ID, Figure, NodeKind, PolicyStatus
+from ....protocol.types import MAX_ID, Figure, PolicyStatus
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .hold_limits import LimitedHolds
 from .holds import Hold, Holds
 from .packing import Packing
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 POLICY = POLICIES[KEEP_HISTORY]
 TICK = 'automatic packs'        # timer
@@ -213,11 +210,3 @@ class AutomaticPacks:
 
 def _lowest(holds: list[Hold], below: int) -> Hold | None:
     return min([it for it in holds if it.tid < below], key=lambda it: it.tid, default=None)
-
-
-@handles(PlanHistory, sender=NodeKind.ADMIN)
-def plan_history(master: 'Master', peer: Peer, packet: PlanHistory, request_id: int) -> None:
-    master.status.check_runs()
-    if not POLICY.allows(packet.seconds):
-        raise refused('%s', POLICY.refusal('%ss' % packet.seconds))
-    master.answer(peer, request_id, master.serving.automatic_packs.plan(packet.seconds))

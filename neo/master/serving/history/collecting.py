@@ -2,27 +2,24 @@
 and on which admin node (docs/design/policies.md)."""
 import logging
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ....cluster.formatting import printable, size_text
 from ....cluster.ids import utc
 from ....cluster.nodes.context import Context
-from ....cluster.nodes.node import Node, Peer, handles
+from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.collecting import WORKER, nothing_removed, obstacle
 from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES, period_words
 from ....protocol.limits import MAX_MESSAGE, CollectLimits
 from ....protocol.packets import Collect, CollectProgress, Error, Finish, OrderPack, StopCollecting
-from ....protocol.types import (CHUNKS, MAX_ID, MAX_TIME, ClusterState, Collected, Figure, NodeKind,
-                                Outcome, PolicyStatus, as_reason)
+from ....protocol.types import (CHUNKS, MAX_ID, MAX_TIME, ClusterState, Collected, Figure, Outcome,
+                                PolicyStatus, as_reason)
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .collection_schedule import PATIENT_FAILURES, ChunkSchedule, Schedule
 from .holds import Holds
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 COLLECT = 'collect'             # timer
 POLL = 2.0                      # seconds between two looks while a run is overdue
@@ -293,11 +290,3 @@ class Collecting:
                self._chunks.failures) >= PATIENT_FAILURES:
             return 'collections keep failing: see `neoctl print summary` and the admin node\'s log'
         return ''
-
-
-@handles(CollectProgress, sender=NodeKind.ADMIN)
-def collect_progress(master: 'Master', peer: Peer, packet: CollectProgress,
-                     request_id: int) -> None:
-    if master.serving is not None:
-        master.serving.collecting.progressed(peer, packet)
-        master.serving.deletion.progressed(peer, packet)

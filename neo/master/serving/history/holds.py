@@ -6,27 +6,22 @@ and standbys report theirs.  Clients are asked for their snapshots just before a
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ....cluster.ids import standby_key, tid_at
 from ....cluster.nodes.context import Gathering
-from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import READER
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
-from ....protocol.packets import HoldHistory, Identify, OldestSnapshot, ReleaseHold
-from ....protocol.types import MAX_TID, Backup, ErrorCode, HoldKind, NodeKind
-from ...announcements import ordered
+from ....protocol.packets import HoldHistory, Identify, OldestSnapshot
+from ....protocol.types import MAX_TID, Backup, ErrorCode, HoldKind
 from ...backups import Backups
 from ...members import Members
 from ...notes import Notes
-from ...status import SERVING
 from ...tables import Tables
 from ..commit.tids import Clock, Transactions
 from .remembered_copies import Progress, RememberedCopies
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 RELEASED = 'released backup'    # note: its tid and time
 AWAY = 16                       # holds of disconnected clients that are kept apart
@@ -278,20 +273,3 @@ class Asking(Gathering):
         if type(answer) is OldestSnapshot.Answer:
             self._on_answer(peer, answer)
         super().answered(node, peer, answer)
-
-
-@handles(HoldHistory, sender=NodeKind.CLIENT, phase=SERVING)
-def hold_history(master: 'Master', peer: Peer, packet: HoldHistory, request_id: int) -> None:
-    master.serving.holds.hold(peer, packet)
-    if not master.serving.holds.awaits_standby():       # so none has taken over
-        master.serving.sites.allow_commits()
-    master.answer(peer, request_id, HoldHistory.Answer())
-
-
-@handles(ReleaseHold, sender=NodeKind.ADMIN)
-def release_hold(master: 'Master', peer: Peer, packet: ReleaseHold, request_id: int) -> None:
-    master.status.check_runs()
-    text = ('%s no longer holds packs back, unless it is brought up to date again'
-            % master.serving.holds.release(packet.holder))
-    ordered(master, peer, '%s', text)
-    master.answer(peer, request_id, ReleaseHold.Answer(text))

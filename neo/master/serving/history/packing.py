@@ -8,29 +8,24 @@
 The table holds all the state, so the next primary resumes where this one stopped.
 """
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import Protocol
 
-from ....cluster.ids import node_order, tid_text
-from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.ids import tid_text
+from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.table.collecting import WORKER
 from ....cluster.table.facts import packed_so_far
-from ....cluster.table.partition_table import PartitionTable, read_only_text
-from ....cluster.table.timelines import binding, is_removed
+from ....cluster.table.partition_table import PartitionTable
 from ....protocol import limits
-from ....protocol.packets import OrderPack, PackAdvanced, PackProgress, SetPackGc
-from ....protocol.types import MAX_ID, NO_PACK, ClusterState, ErrorCode, NodeKind, Pack, TableKey
+from ....protocol.packets import OrderPack, PackAdvanced, PackProgress
+from ....protocol.types import MAX_ID, NO_PACK, ErrorCode, Pack, TableKey
 from ....protocol.types import Packing as Progress
-from ....protocol.versions import NEO_2_1, NEO_2_2
+from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
 from ...members import Members
 from ...past_cells import BEFORE_ALL
 from ...tables import Tables
 from ..commit.blocking_clients import BlockingClients
 from ..commit.tids import Transactions
-
-if TYPE_CHECKING:
-    from ...node import Master
-    from .pruning import Pruning
 
 DONE = 1000                     # thousandths
 COLLECTS = 'packs remove unreferenced objects'
@@ -39,12 +34,22 @@ CLAIM = 10.0                    # seconds in which a waiting command is repeated
 PACK = 'pack'                   # timer
 
 
+class Pruner(Protocol):
+    """What a pack needs to know about the removal of metadata (pruning.py)."""
+
+    def raised(self, table: PartitionTable) -> PartitionTable: ...
+
+    def is_behind(self, table: PartitionTable) -> bool: ...
+
+    def is_over(self) -> bool: ...
+
+
 class Packing:
     """Runs the packs of one term.  `is_replicating()` returns whether replication advances."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  blocking: BlockingClients, is_replicating: Callable[[], bool],
-                 pruning: Callable[[], 'Pruning']) -> None:
+                 pruning: Callable[[], Pruner]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking = transactions, blocking
         self._is_replicating, self._pruning = is_replicating, pruning
@@ -240,62 +245,3 @@ class Packing:
 
 def _removed(progress: tuple[Progress, ...]) -> int:
     return min(MAX_ID, sum(it.removed for it in progress))      # whatever storages say
-
-
-@handles(OrderPack, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def order_pack(master: 'Master', peer: Peer, packet: OrderPack, request_id: int) -> None:
-    last_told = master.serving.transactions.last_told
-    if master.tables.newest.read_only:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
-    if packet.tid and master.tables.newest.restoring:
-        raise refused('a restore has not finished, and could not resume after a pack. Repeat it,'
-                      ' with more disk space if it needs that, or abandon it with neoctl truncate')
-    if peer.version < NEO_2_1 and not master.tables.newest.collects:
-        # It orders this before it deletes what it has found.
-        raise refused('packs keep garbage here (neoctl set pack-gc false), and this client is of an'
-                      ' older release, which collects it: upgrade it, or use neoctl pack')
-    if packet.tid > last_told:
-        raise Refused(ErrorCode.REFUSED, 'cannot pack up to %s: the last transaction is %s' % (
-            tid_text(packet.tid), tid_text(last_told)))
-    # Reimported transactions have the tids of removed ones.  Since NEO 2.1, clients discard what
-    # they found before a truncation; for an older client, the timeline is unknown.
-    cuts = binding(master.tables.cuts) if peer.version >= NEO_2_1 else master.tables.cuts
-    if packet.collected > last_told or is_removed(cuts, packet.collected):
-        raise refused('the cluster was reverted to an earlier state after the pack began')
-    if master.truncations:
-        raise Refused(ErrorCode.NOT_READY, 'the cluster is being truncated')
-    master.serving.collecting.pack_ordered(peer, packet)
-    master.serving.packing.order(peer, request_id, packet)
-
-
-@handles(SetPackGc, sender=(NodeKind.ADMIN, NodeKind.CLIENT))
-def set_pack_gc(master: 'Master', peer: Peer, packet: SetPackGc, request_id: int) -> None:
-    master.status.check_runs()
-    table, collects = master.tables.newest, packet.collects
-    if collects and peer.kind == NodeKind.CLIENT:
-        raise refused('only an operator can enable garbage collection: neoctl set pack-gc true')
-    answer = SetPackGc.Answer(COLLECTS if collects else KEEPS)
-    if collects == table.collects:
-        master.answer(peer, request_id, answer)
-        return
-    there = {**master.members.joined, **master.members.reached()}
-    former = sorted([] if collects else [
-        id for id, other in there.items() if other.version < NEO_2_1], key=node_order)
-    if former:
-        raise refused('%s %s of an older release, which would continue to collect garbage: upgrade'
-                      ' all nodes and clients first', ', '.join(former),
-                      'is' if len(former) == 1 else 'are')
-    ordered(master, peer, '%s', answer.message)
-    # Once this is answered, no client requests garbage collection.
-    master.serving.commands.write(peer, request_id, table.with_collection(collects), answer,
-                                told=None if collects else master.members.clients)
-
-
-@handles(PackProgress, sender=NodeKind.STORAGE)
-def pack_advanced(master: 'Master', peer: Peer, packet: PackProgress, request_id: int) -> None:
-    if master.serving is not None:      # otherwise the cluster does not serve any more
-        master.serving.packing.advanced(peer, packet)
-        master.serving.turns.pack_advanced()
-        master.serving.pruning.advance()
-        if master.serving.packing.is_over():
-            master.serving.checking.resume()

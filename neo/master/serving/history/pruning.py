@@ -13,23 +13,18 @@ The storages keep the candidates, so a round can be abandoned at any point.
 """
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ....cluster.nodes.context import Gathering
-from ....cluster.nodes.node import Node, Peer, handles
+from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.limits import PRUNED_AT_ONCE
-from ....protocol.packets import (FindRecorded, ListEmptied, Prune, PrunedUpTo, PruningWanted,
-                                  SurveyPruning)
-from ....protocol.types import NodeKind
+from ....protocol.packets import FindRecorded, ListEmptied, Prune, PrunedUpTo, SurveyPruning
 from ...members import Members
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .holds import Holds
 from .packing import Packing
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 PRUNE = 'prune'                 # timer
 RETRY = .5                      # seconds after a round has failed
@@ -179,9 +174,3 @@ class Pruning:
             if peer.connection in self._node.peers:
                 self._node.send(peer, PrunedUpTo(self._step, end))
         self._propose(end)
-
-
-@handles(PruningWanted, sender=NodeKind.STORAGE)
-def pruning_wanted(master: 'Master', peer: Peer, packet: PruningWanted, request_id: int) -> None:
-    if master.serving is not None:      # otherwise the cluster does not serve any more
-        master.serving.pruning.want()

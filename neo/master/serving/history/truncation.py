@@ -7,23 +7,19 @@
                (starting/verification.py)
 """
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ....cluster.ids import tid_text
-from ....cluster.nodes.context import Gathering
-from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.table.partition_table import PartitionTable, read_only_text
 from ....cluster.table.timelines import PACKED, binding
 from ....protocol.packets import FindLast, FindTransactions, Truncate
-from ....protocol.types import NO_PACK, Cut, ErrorCode, NodeKind, Span
+from ....protocol.types import NO_PACK, Cut, ErrorCode, Span
 from ...announcements import ordered
 from ...members import Members
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .packing import Packing
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 
 class Order(NamedTuple):
@@ -117,22 +113,6 @@ class Truncation:
                             ' master took over before the truncation was committed. Repeat the'
                             ' command')
         self._orders.clear()
-
-
-@handles(Truncate, sender=NodeKind.ADMIN)
-def truncate(master: 'Master', peer: Peer, packet: Truncate, request_id: int) -> None:
-    master.status.check_runs()
-    master.serving.truncation.check(packet.tid)
-
-    def found(master: Node, answers: dict[Peer, Any]) -> None:
-        # The answers may be from another term, but are still true.
-        master.handle_late(order, [(peer, answers.values(), request_id)])
-
-    def order(master: 'Master', peer: Peer, answers: Collection[Any], request_id: int) -> None:
-        master.status.check_runs()
-        master.serving.truncation.order(peer, request_id, packet.tid, answers)
-    Gathering(master, {storage: last_before(storage, packet.tid)
-                       for storage in master.tables.present() if packet.tid}, found)
 
 
 def last_before(storage: Peer, tid: int) -> FindLast | FindTransactions:

@@ -10,22 +10,19 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ....cluster.addresses import readable
-from ....cluster.nodes.node import Node, Peer, handles
+from ....cluster.nodes.node import Node, Peer
 from ....cluster.nodes.roles import READER
 from ....protocol import limits
 from ....protocol.packets import CannotReach, ClientRedirected
-from ....protocol.types import ClusterState, NodeKind, Reach
+from ....protocol.types import Reach
 from ...announcements import Announcements
 from ...members import Members
 from ...storages import Storages
 from ...tables import Tables
 from .address_checks import AddressChecks, is_quiet
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 REACH = 'reach'                 # timer
 NAMED = 3                       # nodes that a report names; the others are counted
@@ -353,16 +350,3 @@ def _client_text(client: Peer) -> str:
 def _some(names: list[str]) -> str:
     more = len(names) - NAMED
     return ', '.join([name[:70] for name in names[:NAMED]]) + (' and %d more' % more) * (more > 0)
-
-
-@handles(CannotReach, sender=NodeKind.CLIENT)
-def cannot_reach(master: 'Master', peer: Peer, packet: CannotReach, request_id: int) -> None:
-    if master.serving is not None:
-        master.serving.reachability.complain(peer, packet)
-
-
-@handles(ClientRedirected, sender=NodeKind.MASTER)
-def client_redirected(master: 'Master', peer: Peer, packet: ClientRedirected,
-                      request_id: int) -> None:
-    if master.phase == ClusterState.RUNNING:
-        master.serving.reachability.redirected(peer, packet)

@@ -1,6 +1,5 @@
 """What clients report about themselves and storages, and storages about clients."""
 import logging
-from typing import TYPE_CHECKING
 
 from ....cluster.nodes.node import Peer, handles
 from ....protocol.limits import MAX_MESSAGE
@@ -9,26 +8,25 @@ from ....protocol.packets import (ConditionChanged, CopiedFrom, DiskUseChanged, 
 from ....protocol.types import NodeKind
 from ...past_cells import BEFORE_ALL
 from ...status import SERVING
-
-if TYPE_CHECKING:
-    from ...node import Master
+from ..parts import MasterWithServing
 
 CLIENT = NodeKind.CLIENT
 PLACES = 1000                   # corrupt revisions that are remembered per storage
 
 
 @handles(TableTaken, sender=CLIENT, phase=SERVING)
-def table_taken(master: 'Master', peer: Peer, packet: TableTaken, request_id: int) -> None:
+def table_taken(master: MasterWithServing, peer: Peer, packet: TableTaken, request_id: int) -> None:
     master.serving.taken(peer, packet.key)
 
 
 @handles(UndosTaken, sender=CLIENT, phase=SERVING)
-def undos_taken(master: 'Master', peer: Peer, packet: UndosTaken, request_id: int) -> None:
+def undos_taken(master: MasterWithServing, peer: Peer, packet: UndosTaken, request_id: int) -> None:
     master.serving.taken(peer, BEFORE_ALL, packet.key)
 
 
 @handles(FoundBroken, sender=CLIENT)
-def found_broken(master: 'Master', peer: Peer, packet: FoundBroken, request_id: int) -> None:
+def found_broken(master: MasterWithServing, peer: Peer, packet: FoundBroken,
+                 request_id: int) -> None:
     storage = master.members.storages.get(packet.storage)
     if storage is None:
         return                          # it has gone meanwhile
@@ -46,7 +44,7 @@ def found_broken(master: 'Master', peer: Peer, packet: FoundBroken, request_id: 
 
 
 @handles(ConditionChanged, sender=NodeKind.STORAGE)
-def condition_changed(master: 'Master', peer: Peer, packet: ConditionChanged,
+def condition_changed(master: MasterWithServing, peer: Peer, packet: ConditionChanged,
                       request_id: int) -> None:
     # Also if this master does not lead yet: the report is not repeated when it does.
     peer.data.condition, peer.data.disk = packet.condition, packet.disk
@@ -60,12 +58,14 @@ def condition_changed(master: 'Master', peer: Peer, packet: ConditionChanged,
 
 
 @handles(DiskUseChanged, sender=NodeKind.STORAGE)
-def disk_use_changed(master: 'Master', peer: Peer, packet: DiskUseChanged, request_id: int) -> None:
+def disk_use_changed(master: MasterWithServing, peer: Peer, packet: DiskUseChanged,
+                     request_id: int) -> None:
     peer.data.space = packet.space
 
 
 @handles(ProtectionTold, sender=(NodeKind.ADMIN, NodeKind.MASTER))
-def protection_told(master: 'Master', peer: Peer, packet: ProtectionTold, request_id: int) -> None:
+def protection_told(master: MasterWithServing, peer: Peer, packet: ProtectionTold,
+                    request_id: int) -> None:
     peer.data.protection = packet.protection
     peer.data.condition = packet.condition[:MAX_MESSAGE]
     if peer.kind == NodeKind.MASTER:
@@ -75,7 +75,7 @@ def protection_told(master: 'Master', peer: Peer, packet: ProtectionTold, reques
 
 
 @handles(CopiedFrom, sender=NodeKind.STORAGE)
-def copied_from(master: 'Master', peer: Peer, packet: CopiedFrom, request_id: int) -> None:
+def copied_from(master: MasterWithServing, peer: Peer, packet: CopiedFrom, request_id: int) -> None:
     found: dict[int, dict[str, list[int]]] = {}
     for row, id, *span in packet.origins:
         found.setdefault(row, {})[id] = span
@@ -83,7 +83,7 @@ def copied_from(master: 'Master', peer: Peer, packet: CopiedFrom, request_id: in
 
 
 @handles(TransactionBlocks, sender=NodeKind.STORAGE)
-def transaction_blocks(master: 'Master', peer: Peer, packet: TransactionBlocks,
+def transaction_blocks(master: MasterWithServing, peer: Peer, packet: TransactionBlocks,
                        request_id: int) -> None:
     client = master.members.clients.get(packet.client)
     if client is not None and master.serving is not None:       # otherwise it has gone meanwhile

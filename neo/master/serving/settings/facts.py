@@ -1,8 +1,6 @@
 """How a primary reports and adopts the facts of a timeline (docs/design/history.md)."""
 
-from typing import TYPE_CHECKING
-
-from ....cluster.ids import highest_oid, node_order, tid_text
+from ....cluster.ids import highest_oid, tid_text
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.blob_settings import suspend_deletion
@@ -12,28 +10,26 @@ from ....protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, NextOid, 
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
 from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
-from ...members import Members
 from ...tables import Tables
-from .policies import check_releases
-
-if TYPE_CHECKING:
-    from ...node import Master
+from ..parts import MasterWithServing
+from .policies import check_may_lack_metadata, check_releases
 
 CHECKPOINT = 'restore'          # a note
 
 
 @handles(NextOid, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def next_oid(master: 'Master', peer: Peer, packet: NextOid, request_id: int) -> None:
+def next_oid(master: MasterWithServing, peer: Peer, packet: NextOid, request_id: int) -> None:
     master.answer(peer, request_id, NextOid.Answer(master.serving.oids.next))
 
 
 @handles(IsPacking, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def is_packing(master: 'Master', peer: Peer, packet: IsPacking, request_id: int) -> None:
+def is_packing(master: MasterWithServing, peer: Peer, packet: IsPacking, request_id: int) -> None:
     master.answer(peer, request_id, IsPacking.Answer(not master.serving.packing.is_over()))
 
 
 @handles(AdoptPolicies, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def adopt_policies(master: 'Master', peer: Peer, packet: AdoptPolicies, request_id: int) -> None:
+def adopt_policies(master: MasterWithServing, peer: Peer, packet: AdoptPolicies,
+                   request_id: int) -> None:
     table, policies = master.tables.newest, packet.policies
     if not may_send_commands(peer.role):
         raise refused('changing policies requires an operator certificate')
@@ -60,7 +56,7 @@ def adopt_policies(master: 'Master', peer: Peer, packet: AdoptPolicies, request_
 
 
 @handles(AdoptFacts, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: int) -> None:
+def adopt_facts(master: MasterWithServing, peer: Peer, packet: AdoptFacts, request_id: int) -> None:
     if packet.restoring is not None:
         _mark_restore(master, peer, packet.restoring, request_id)
         return
@@ -102,21 +98,13 @@ def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: in
 
 
 @handles(NoteRestore, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def note_restore(master: 'Master', peer: Peer, packet: NoteRestore, request_id: int) -> None:
+def note_restore(master: MasterWithServing, peer: Peer, packet: NoteRestore,
+                 request_id: int) -> None:
     restoring = master.tables.newest.restoring
     if restoring and packet.numbers:
         master.notes.put(CHECKPOINT, *packet.numbers)
     master.answer(peer, request_id, NoteRestore.Answer(
         master.notes.get(CHECKPOINT) if restoring else ()))
-
-
-def check_may_lack_metadata(members: Members) -> None:
-    """Raise Refused if a connected node or client would misread a pruned history."""
-    older = sorted([id for id, peer in {**members.joined, **members.reached()}.items()
-                    if peer.kind != NodeKind.ADMIN and peer.version < NEO_2_2], key=node_order)
-    if older:
-        raise refused('a history from which packs have removed transaction metadata needs NEO 2.2:'
-                      ' upgrade %s', ', '.join(older))
 
 
 def _check_writable(tables: Tables, is_truncating: bool) -> None:
@@ -126,7 +114,7 @@ def _check_writable(tables: Tables, is_truncating: bool) -> None:
         raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
 
 
-def _adopt_pruning(master: 'Master', peer: Peer, pruned: int, request_id: int) -> None:
+def _adopt_pruning(master: MasterWithServing, peer: Peer, pruned: int, request_id: int) -> None:
     table = master.tables.newest
     _check_writable(master.tables, bool(master.truncations))
     if pruned <= table.pruned:
@@ -142,7 +130,7 @@ def _adopt_pruning(master: 'Master', peer: Peer, pruned: int, request_id: int) -
     master.serving.commands.write(peer, request_id, table.with_pruned(pruned), AdoptFacts.Answer())
 
 
-def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int) -> None:
+def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, request_id: int) -> None:
     table = master.tables.newest
     _check_writable(master.tables, bool(master.truncations))
     policies = (suspend_deletion(for_restore(table.policies), 'a restore') if restoring

@@ -1,5 +1,4 @@
 """The mark of a copy whose blobs are empty placeholders (docs/design/backups.md, "One state")."""
-from typing import TYPE_CHECKING
 
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.table.partition_table import read_only_text
@@ -7,14 +6,12 @@ from ....cluster.table.policies import PLACEHOLDERS
 from ....protocol.packets import MarkPlaceholders
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
 from ...announcements import ordered
+from ..parts import MasterWithServing
 from .policies import check_releases
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 
 @handles(MarkPlaceholders, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def mark_placeholders(master: 'Master', peer: Peer, packet: MarkPlaceholders,
+def mark_placeholders(master: MasterWithServing, peer: Peer, packet: MarkPlaceholders,
                       request_id: int) -> None:
     table = master.tables.newest
     if table.read_only:

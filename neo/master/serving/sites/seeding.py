@@ -1,5 +1,4 @@
 """The last step of `neobackup --restore --standby`: the restored cluster becomes a standby."""
-from typing import TYPE_CHECKING
 
 from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Peer, Refused, handles, refused
@@ -9,14 +8,13 @@ from ....cluster.table.policies import are_valid
 from ....protocol.packets import FinishSeeding
 from ....protocol.types import ClusterState, ErrorCode, NodeKind, Pack
 from ...announcements import ordered
+from ..parts import MasterWithServing
 from ..settings.policies import check_releases
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 
 @handles(FinishSeeding, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def finish_seeding(master: 'Master', peer: Peer, packet: FinishSeeding, request_id: int) -> None:
+def finish_seeding(master: MasterWithServing, peer: Peer, packet: FinishSeeding,
+                   request_id: int) -> None:
     serving, table, upstream = master.serving, master.tables.newest, packet.upstream
     if not may_send_commands(peer.role):
         raise refused('seeding a standby requires an operator certificate')

@@ -1,17 +1,16 @@
 """A standby cluster: which client may write, what applications see, and how replication starts and
 stops (docs/design/standby.md).  A client, the follower, does the replication."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ....cluster.ids import node_order, tid_text, time_of
-from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.sites import is_paused, without_fence
 from ....protocol.limits import FOLLOWER_WAIT
-from ....protocol.packets import Follow, PlanFollowing, SetClusterState, SetUpstream
-from ....protocol.types import (NO_PACK, ClusterState, ErrorCode, Lag, NodeKind, Pack, Site,
-                                as_reason)
+from ....protocol.packets import PlanFollowing, SetClusterState, SetUpstream
+from ....protocol.types import NO_PACK, ErrorCode, Lag, NodeKind, Pack, Site, as_reason
 from ....protocol.versions import NEO_2_1, NEO_2_2
 from ...announcements import ordered
 from ...members import Members
@@ -20,11 +19,8 @@ from ..commit.tids import Transactions
 from ..history.holds import Holds
 from ..history.packing import Packing
 from ..history.truncation import Order, Truncation
-from ..settings.facts import check_may_lack_metadata
 from ..settings.pending_commands import PendingCommands
-
-if TYPE_CHECKING:
-    from ...node import Master
+from ..settings.policies import check_may_lack_metadata
 
 START = 'start following'       # timer
 FRESH = 2.0                     # seconds for which it is believed that nothing is missing
@@ -307,24 +303,3 @@ class Standby:
             if peer is not self._appointed:
                 self._node.part(peer, 'a later consistent state of the upstream cluster is now'
                                 ' available')
-
-
-@handles(Follow, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def follow(master: 'Master', peer: Peer, packet: Follow, request_id: int) -> None:
-    if not may_send_commands(peer.role):
-        raise refused('replicating from another cluster requires an admin node certificate')
-    serving = master.serving
-    master.answer(peer, request_id, Follow.Answer(
-        serving.standby.appoint(peer, packet.lag), serving.transactions.last_told,
-        serving.standby.is_dry_run))
-
-
-@handles(PlanFollowing, sender=NodeKind.ADMIN)
-def plan_following(master: 'Master', peer: Peer, packet: PlanFollowing, request_id: int) -> None:
-    master.status.check_runs()
-    master.serving.standby.start(peer, request_id, dry_run=True)
-
-
-@handles(SetUpstream, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def set_upstream(master: 'Master', peer: Peer, packet: SetUpstream, request_id: int) -> None:
-    master.serving.standby.change(peer, request_id, packet)

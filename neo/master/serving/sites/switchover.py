@@ -8,16 +8,14 @@
     follow     the old site sees that epoch (sites.py), and becomes the standby
 """
 import logging
-from typing import TYPE_CHECKING
 
 from ....cluster.ids import node_order
-from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
-from ....cluster.nodes.roles import may_send_commands
+from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.table.facts import Facts
 from ....cluster.table.sites import (IMPORTING, SiteRole, is_granted, is_paused, role_of,
                                      without_fence)
 from ....protocol.limits import SWITCH_LAG, SWITCH_PAUSE, SWITCH_PREPARE
-from ....protocol.packets import DescribeSite, RelaySite, Switchover
+from ....protocol.packets import Switchover
 from ....protocol.types import (Attempt, ClusterState, ErrorCode, NodeKind, Offer, Pack, SiteReport,
                                 SiteStatus, as_reason)
 from ...announcements import ordered
@@ -28,9 +26,6 @@ from ..history.holds import Holds
 from ..history.packing import Packing
 from .standby import Standby
 from .takeover import Sites
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 SWITCH = 'switchover'           # timer
 UNHEARD = ('no admin node of cluster %s reaches the other site: a switchover needs both sites'
@@ -292,26 +287,3 @@ class Switching:
             and (table.upstream.cluster_id, table.whole) == (other.cluster_id, None)
             and table.upstream.history in (offer.history, other.history)
             and table.site.epoch == other.site.epoch and not self._sites.older_servers())
-
-
-@handles(Switchover, sender=NodeKind.ADMIN)
-def switchover(master: 'Master', peer: Peer, packet: Switchover, request_id: int) -> None:
-    master.status.check_runs()
-    master.serving.switching.order(peer, request_id, packet)
-
-
-@handles(DescribeSite, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def describe_site(master: 'Master', peer: Peer, packet: DescribeSite, request_id: int) -> None:
-    master.answer(peer, request_id, DescribeSite.Answer(master.serving.switching.report()))
-
-
-@handles(RelaySite, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def relay_site(master: 'Master', peer: Peer, packet: RelaySite, request_id: int) -> None:
-    if not may_send_commands(peer.role):
-        raise refused('reporting on the other site requires an admin node certificate')
-    serving = master.serving
-    serving.sites.learn(packet.report, packet.not_following)
-    serving.switching.advance()
-    if peer.connection in master.peers:
-        master.answer(peer, request_id, RelaySite.Answer(
-            serving.sites.should_follow(), serving.switching.is_urgent()))

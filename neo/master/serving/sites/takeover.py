@@ -2,18 +2,16 @@
 and fencing (docs/design/standby.md).  The admin nodes fetch the other site's reports."""
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from ....cluster.ids import node_order, time_of
-from ....cluster.nodes.node import Node, Peer, handles, refused
-from ....cluster.nodes.roles import PASSIVE_WATCHER
+from ....cluster.nodes.node import Node, Peer, refused
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import (SiteRole, are_related, claim_in, is_paused, outranks, role_of,
                                      supersedes, without_fence)
 from ....cluster.table.timelines import since
 from ....protocol.limits import MAX_EPOCH_STEP, RESTART_CHECK, RESTART_IDLE, SITE_FRESH
-from ....protocol.packets import ReportTakeover, Takeover
-from ....protocol.types import Claim, ClusterState, NodeKind, Site, SiteReport, as_reason
+from ....protocol.packets import Takeover
+from ....protocol.types import Claim, NodeKind, Site, SiteReport, as_reason
 from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
 from ...members import Members
@@ -22,9 +20,6 @@ from ..commit.tids import Transactions
 from ..history.holds import Holds
 from ..settings.pending_commands import PendingCommands
 from .standby import Standby
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 CHECK = 'other site'            # timer
 
@@ -210,15 +205,3 @@ class Sites:
                 not cut.tid for cut in since(table.cuts, table.upstream.ended)):
             raise refused('this cluster was emptied after it was a standby of cluster %s: it is no'
                           ' longer a copy that could take over', table.upstream.cluster)
-
-
-@handles(Takeover, sender=NodeKind.ADMIN)
-def takeover(master: 'Master', peer: Peer, packet: Takeover, request_id: int) -> None:
-    master.status.check_runs()
-    master.serving.sites.take_over(peer, request_id, packet.dry_run)
-
-
-@handles(ReportTakeover, sender=NodeKind.CLIENT)
-def report_takeover(master: 'Master', peer: Peer, packet: ReportTakeover, request_id: int) -> None:
-    if master.phase == ClusterState.RUNNING and peer.role != PASSIVE_WATCHER:
-        master.serving.sites.consider(packet.claim)

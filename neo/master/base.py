@@ -1,0 +1,123 @@
+"""What packet handlers and `Serving` may use of the master.  Parts do not import this module: each
+is given what it needs when node.py creates it."""
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+
+from ..cluster.nodes.node import Node, Peer
+from ..protocol.limits import Amounts
+from .acknowledged import Acknowledged
+from .activity import Activity, AllVitals, ConflictHistory
+from .announcements import Announcements
+from .backups import Backups
+from .cluster import Cluster
+from .imports import Imports
+from .invalidations import Invalidations
+from .leading.candidate import Candidate
+from .leading.election import Election
+from .leading.hand_over import HandOver
+from .leading.links import Links
+from .leading.membership import Membership
+from .leading.peer_masters import PeerMasters
+from .leading.redirection import Redirection
+from .leading.state import State
+from .leading.voter import Voter
+from .members import Members
+from .notes import Notes
+from .roster import Roster
+from .sent_alerts import SentAlerts
+from .serving.history.truncation import Order
+from .starting.creation import Creation
+from .starting.recovery import Recovery
+from .starting.start_requests import StartRequests
+from .status import PRIMARY, Status
+from .stopping import Stopping
+from .storages import Storages
+from .tables import Tables
+
+
+class MasterBase(Node, ABC):
+    """The parts that outlast a term, and the changes of phase that a handler may cause."""
+
+    amounts: Amounts
+    idle_timeout: float
+    vote_timeout: float
+    verifies_addresses: bool
+
+    # What it knows.
+    state: State
+    cluster: Cluster
+    fellows: PeerMasters
+    members: Members
+    status: Status
+    tables: Tables
+    membership: Membership
+    storages: Storages
+    roster: Roster
+    sent_alerts: SentAlerts
+    announcements: Announcements
+    invalidations: Invalidations
+    activity: Activity
+    conflicts: ConflictHistory
+    acknowledged: Acknowledged
+    vitals: AllVitals
+    notes: Notes
+    imports: Imports
+    backups: Backups
+    truncations: list[Order]
+
+    # How a term starts and ends.
+    voter: Voter
+    candidate: Candidate
+    start_requests: StartRequests
+    creation: Creation
+    recovery: Recovery
+    redirection: Redirection
+    links: Links
+    election: Election
+    hand_over: HandOver
+    stopping: Stopping
+
+    @property
+    def term(self) -> int:
+        return self.candidate.term
+
+    @property
+    def leads(self) -> bool:
+        """Has it asked for a term, as the last one as far as it knows?"""
+        return self.candidate.leads
+
+    @property
+    def serves(self) -> bool:
+        return self.phase in PRIMARY
+
+    @property
+    def reason(self) -> str:
+        """Why the cluster does not run."""
+        return self.status.reason
+
+    @abstractmethod
+    def save_reports(self) -> None: ...
+
+    @abstractmethod
+    def admit_newcomer(self, peer: Peer) -> None: ...
+
+    @abstractmethod
+    def leave_behind(self, peer: Peer) -> None: ...
+
+    @abstractmethod
+    def consider(self) -> None: ...
+
+    @abstractmethod
+    def begin_again(self, reason: str, recover: Callable[[], None] | None = None) -> None: ...
+
+    @abstractmethod
+    def recover(self) -> None: ...
+
+    @abstractmethod
+    def stand(self, ahead: int = 1) -> None: ...
+
+    @abstractmethod
+    def step_down(self, reason: str) -> None: ...
+
+    @abstractmethod
+    def unled(self, reason: str) -> None: ...

@@ -1,0 +1,139 @@
+"""Packet handlers for packs, garbage collection, holds and truncation."""
+from collections.abc import Collection
+from typing import Any
+
+from ....cluster.ids import node_order, tid_text
+from ....cluster.nodes.context import Gathering
+from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.table.partition_table import read_only_text
+from ....cluster.table.timelines import binding, is_removed
+from ....protocol.packets import (CollectProgress, HoldHistory, OrderPack, PackProgress,
+                                  PlanHistory, PruningWanted, ReleaseHold, SetPackGc, Truncate)
+from ....protocol.types import ClusterState, ErrorCode, NodeKind
+from ....protocol.versions import NEO_2_1
+from ...announcements import ordered
+from ...status import SERVING
+from ..parts import MasterWithServing
+from .automatic_packs import POLICY
+from .packing import COLLECTS, KEEPS
+from .truncation import last_before
+
+
+@handles(PlanHistory, sender=NodeKind.ADMIN)
+def plan_history(master: MasterWithServing, peer: Peer, packet: PlanHistory,
+                 request_id: int) -> None:
+    master.status.check_runs()
+    if not POLICY.allows(packet.seconds):
+        raise refused('%s', POLICY.refusal('%ss' % packet.seconds))
+    master.answer(peer, request_id, master.serving.automatic_packs.plan(packet.seconds))
+
+
+@handles(CollectProgress, sender=NodeKind.ADMIN)
+def collect_progress(master: MasterWithServing, peer: Peer, packet: CollectProgress,
+                     request_id: int) -> None:
+    if master.serving is not None:
+        master.serving.collecting.progressed(peer, packet)
+        master.serving.deletion.progressed(peer, packet)
+
+
+@handles(HoldHistory, sender=NodeKind.CLIENT, phase=SERVING)
+def hold_history(master: MasterWithServing, peer: Peer, packet: HoldHistory,
+                 request_id: int) -> None:
+    master.serving.holds.hold(peer, packet)
+    if not master.serving.holds.awaits_standby():       # so none has taken over
+        master.serving.sites.allow_commits()
+    master.answer(peer, request_id, HoldHistory.Answer())
+
+
+@handles(ReleaseHold, sender=NodeKind.ADMIN)
+def release_hold(master: MasterWithServing, peer: Peer, packet: ReleaseHold,
+                 request_id: int) -> None:
+    master.status.check_runs()
+    text = ('%s no longer holds packs back, unless it is brought up to date again'
+            % master.serving.holds.release(packet.holder))
+    ordered(master, peer, '%s', text)
+    master.answer(peer, request_id, ReleaseHold.Answer(text))
+
+
+@handles(OrderPack, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def order_pack(master: MasterWithServing, peer: Peer, packet: OrderPack, request_id: int) -> None:
+    last_told = master.serving.transactions.last_told
+    if master.tables.newest.read_only:
+        raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
+    if packet.tid and master.tables.newest.restoring:
+        raise refused('a restore has not finished, and could not resume after a pack. Repeat it,'
+                      ' with more disk space if it needs that, or abandon it with neoctl truncate')
+    if peer.version < NEO_2_1 and not master.tables.newest.collects:
+        # It orders this before it deletes what it has found.
+        raise refused('packs keep garbage here (neoctl set pack-gc false), and this client is of an'
+                      ' older release, which collects it: upgrade it, or use neoctl pack')
+    if packet.tid > last_told:
+        raise Refused(ErrorCode.REFUSED, 'cannot pack up to %s: the last transaction is %s' % (
+            tid_text(packet.tid), tid_text(last_told)))
+    # Reimported transactions have the tids of removed ones.  Since NEO 2.1, clients discard what
+    # they found before a truncation; for an older client, the timeline is unknown.
+    cuts = binding(master.tables.cuts) if peer.version >= NEO_2_1 else master.tables.cuts
+    if packet.collected > last_told or is_removed(cuts, packet.collected):
+        raise refused('the cluster was reverted to an earlier state after the pack began')
+    if master.truncations:
+        raise Refused(ErrorCode.NOT_READY, 'the cluster is being truncated')
+    master.serving.collecting.pack_ordered(peer, packet)
+    master.serving.packing.order(peer, request_id, packet)
+
+
+@handles(SetPackGc, sender=(NodeKind.ADMIN, NodeKind.CLIENT))
+def set_pack_gc(master: MasterWithServing, peer: Peer, packet: SetPackGc, request_id: int) -> None:
+    master.status.check_runs()
+    table, collects = master.tables.newest, packet.collects
+    if collects and peer.kind == NodeKind.CLIENT:
+        raise refused('only an operator can enable garbage collection: neoctl set pack-gc true')
+    answer = SetPackGc.Answer(COLLECTS if collects else KEEPS)
+    if collects == table.collects:
+        master.answer(peer, request_id, answer)
+        return
+    there = {**master.members.joined, **master.members.reached()}
+    former = sorted([] if collects else [
+        id for id, other in there.items() if other.version < NEO_2_1], key=node_order)
+    if former:
+        raise refused('%s %s of an older release, which would continue to collect garbage: upgrade'
+                      ' all nodes and clients first', ', '.join(former),
+                      'is' if len(former) == 1 else 'are')
+    ordered(master, peer, '%s', answer.message)
+    # Once this is answered, no client requests garbage collection.
+    master.serving.commands.write(peer, request_id, table.with_collection(collects), answer,
+                                told=None if collects else master.members.clients)
+
+
+@handles(PackProgress, sender=NodeKind.STORAGE)
+def pack_advanced(master: MasterWithServing, peer: Peer, packet: PackProgress,
+                  request_id: int) -> None:
+    if master.serving is not None:      # otherwise the cluster does not serve any more
+        master.serving.packing.advanced(peer, packet)
+        master.serving.turns.pack_advanced()
+        master.serving.pruning.advance()
+        if master.serving.packing.is_over():
+            master.serving.checking.resume()
+
+
+@handles(PruningWanted, sender=NodeKind.STORAGE)
+def pruning_wanted(master: MasterWithServing, peer: Peer, packet: PruningWanted,
+                   request_id: int) -> None:
+    if master.serving is not None:      # otherwise the cluster does not serve any more
+        master.serving.pruning.want()
+
+
+@handles(Truncate, sender=NodeKind.ADMIN)
+def truncate(master: MasterWithServing, peer: Peer, packet: Truncate, request_id: int) -> None:
+    master.status.check_runs()
+    master.serving.truncation.check(packet.tid)
+
+    def found(master: Node, answers: dict[Peer, Any]) -> None:
+        # The answers may be from another term, but are still true.
+        master.handle_late(order, [(peer, answers.values(), request_id)])
+
+    def order(master: MasterWithServing, peer: Peer, answers: Collection[Any],
+              request_id: int) -> None:
+        master.status.check_runs()
+        master.serving.truncation.order(peer, request_id, packet.tid, answers)
+    Gathering(master, {storage: last_before(storage, packet.tid)
+                       for storage in master.tables.present() if packet.tid}, found)
