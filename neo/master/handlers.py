@@ -101,8 +101,8 @@ def disk_is_full(master: MasterWithServing, peer: Peer, packet: DiskFull, reques
     if master.phase != ClusterState.RUNNING:
         return                          # stale; the next refused write repeats the report
     table, storages = master.tables.newest, master.members.storages
-    cells = [(row, id) for row, id in table.cells_of([peer.id])
-             if any(other in storages for other in table.readable[row] if other != id)]
+    cells = [(partition, id) for partition, id in table.cells_of([peer.id])
+             if any(other in storages for other in table.readable[partition] if other != id)]
     if cells:
         peer.data.full = True
         master.log('the disk of %s is full: continuing without it; its copies are out of date (%d'

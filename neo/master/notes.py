@@ -29,8 +29,8 @@ class Notes:
                                                 zip(*[iter(note.numbers)] * numbers)))
 
     def put_records(self, name: str, records: list[Record]) -> None:
-        self.put(name, *[it for _, numbers in records for it in numbers],
-                 texts=tuple([it for texts, _ in records for it in texts]))
+        self.put(name, *[number for _, numbers in records for number in numbers],
+                 texts=tuple([text for texts, _ in records for text in texts]))
 
     def put(self, name: str, *numbers: int, texts: tuple[str, ...] = ()) -> None:
         term, previous = self._candidate.term, self._notes.get(name)
@@ -44,7 +44,8 @@ class Notes:
 
     def learn(self, notes: tuple[Note, ...]) -> None:
         """Adopt the notes of earlier terms, unless newer versions are known."""
-        self._notes = merged(self._notes, [it for it in notes if it.term < self._candidate.term])
+        earlier = [note for note in notes if note.term < self._candidate.term]
+        self._notes = merged(self._notes, earlier)
 
     def send_to(self, storage: Peer) -> None:
         if self._notes:

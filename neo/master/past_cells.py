@@ -22,28 +22,28 @@ class PastCells:
     def changed(self, former: PartitionTable, table: PartitionTable) -> None:
         for known, before, now in ((self._unreadable, former.readable, table.readable),
                                    (self._absent, former.writable, table.writable)):
-            for row, (old, new) in enumerate(zip(before, now)):
+            for partition, (old, new) in enumerate(zip(before, now)):
                 if old != new:
-                    known.update(((row, id), former.key) for id in new if id not in old)
-        for row, (there, cells) in enumerate(zip(former.rows, table.rows)):
+                    known.update(((partition, id), former.key) for id in new if id not in old)
+        for partition, (there, cells) in enumerate(zip(former.rows, table.rows)):
             if there != cells:
-                self._new.update((row, id) for id in cells if id not in there)
-                self._new.difference_update((row, id) for id in there.keys() | cells.keys()
-                                            if id in table.readable[row] or id not in cells)
+                self._new.update((partition, id) for id in cells if id not in there)
+                self._new.difference_update((partition, id) for id in there.keys() | cells.keys()
+                                            if id in table.readable[partition] or id not in cells)
 
-    def was_given(self, row: int, storage: str, key: TableKey) -> bool:
+    def was_given(self, partition: int, storage: str, key: TableKey) -> bool:
         """Return whether this writable cell received all writes routed since table `key`."""
-        return self._absent.get((row, storage), BEFORE_ALL) < key
+        return self._absent.get((partition, storage), BEFORE_ALL) < key
 
-    def was_readable(self, row: int, storage: str, key: TableKey) -> bool:
+    def was_readable(self, partition: int, storage: str, key: TableKey) -> bool:
         """Return whether this readable cell was readable in table `key` and all later ones."""
-        return self._unreadable.get((row, storage), BEFORE_ALL) < key
+        return self._unreadable.get((partition, storage), BEFORE_ALL) < key
 
-    def is_copied(self, row: int, storage: str) -> bool:
+    def is_copied(self, partition: int, storage: str) -> bool:
         """Return whether this cell is known to have been replicated since it was last absent."""
-        cell = row, storage
+        cell = partition, storage
         return self._unreadable.get(cell, BEFORE_ALL) < self._absent.get(cell, BEFORE_ALL)
 
-    def is_new(self, row: int, storage: str) -> bool:
+    def is_new(self, partition: int, storage: str) -> bool:
         """Return whether this cell has never been readable, and so has no data of its own."""
-        return (row, storage) in self._new
+        return (partition, storage) in self._new

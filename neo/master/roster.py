@@ -90,8 +90,8 @@ class Roster:
         """Return which of these admin nodes has come back as `new`: one on the same machine with
         its name or address, or else one with its name that had a machine to itself, as a container
         has."""
-        others = {it for id, place in self._places.items() if not _is_admin(id)
-                  for it in (place.label, place.host)}
+        others = {name for id, place in self._places.items() if not _is_admin(id)
+                  for name in (place.label, place.host)}
         machine = self._machine(new)
 
         def likeness(id: str) -> int:
@@ -112,11 +112,12 @@ class Roster:
             return admin.label
         others = [place for id, place in self._places.items() if not _is_admin(id)]
         is_here = _is_local(admin.source)
-        if (is_here or not _is_local(admin.host)) and any(it.host == admin.host for it in others):
+        is_comparable = is_here or not _is_local(admin.host)
+        if is_comparable and any(other.host == admin.host for other in others):
             return admin.host
         if is_here:
             return str(self._node.address[0]) if admin.source else admin.host
-        hosts = [it.host for it in others if it.source == admin.source]
+        hosts = [other.host for other in others if other.source == admin.source]
         return hosts[0] if hosts else admin.source if _is_local(admin.host) else admin.host
 
     def _settled(self, admin: Place) -> Place:

@@ -23,7 +23,7 @@ class SentAlerts:
 
     def report(self, peer: Peer, packet: AlertsSent) -> None:
         self._destinations[peer] = packet.destination
-        self._merge([it for it in packet.alerts if it.destination == packet.destination])
+        self._merge([alert for alert in packet.alerts if alert.destination == packet.destination])
 
     def lost(self, peer: Peer) -> None:
         if self._destinations.pop(peer, None) is not None:
@@ -41,17 +41,18 @@ class SentAlerts:
         for peer in sorted(self._destinations, key=lambda peer: node_order(peer.id)):
             destination = self._destinations[peer]
             rank = ranks[destination] = ranks.get(destination, -1) + 1
-            packet = AlertsKnown(rank, tuple([it for it in self._alerts
-                                              if it.destination == destination]))
+            packet = AlertsKnown(rank, tuple([alert for alert in self._alerts
+                                              if alert.destination == destination]))
             if packet != self._announced.get(peer):
                 self._announced[peer] = packet
                 self._node.send(peer, packet)
 
     def save(self, notes: Notes) -> None:
         notes.put_records(NOTE, [
-            ((it.subject, it.kind, it.text),
-             (it.destination, it.time, it.times, int(it.is_open), int(it.needs_check)))
-            for it in self._alerts])
+            ((alert.subject, alert.kind, alert.text),
+             (alert.destination, alert.time, alert.times,
+              int(alert.is_open), int(alert.needs_check)))
+            for alert in self._alerts])
 
     def load(self, notes: Notes) -> None:
         self._merge([

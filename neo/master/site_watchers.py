@@ -13,7 +13,7 @@ from .serving.parts import MasterWithServing
 
 def accept(master: MasterWithServing, peer: Peer, request_id: int) -> None:
     """Accept a watcher in any phase, so that it need not reconnect until there is a primary."""
-    watchers = [it for it in master.peers.values() if it.role in roles.WATCHERS]
+    watchers = [other for other in master.peers.values() if other.role in roles.WATCHERS]
     if len(watchers) >= MAX_CLIENTS and not make_room(master, watchers, peer):
         raise Refused(ErrorCode.NOT_READY, '%d applications are watching, which is the limit'
                       % MAX_CLIENTS)

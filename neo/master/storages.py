@@ -65,5 +65,5 @@ class Storages:
     def lacks(self, peer: Peer) -> tuple[int, ...]:
         """Return the partitions in which this storage has corrupt records."""
         # The report may predate the table, so its partition numbers are not trusted.
-        rows = self._tables.newest.partitions
-        return tuple([row for row in peer.data.lacks if row < rows])
+        count = self._tables.newest.partitions
+        return tuple([partition for partition in peer.data.lacks if partition < count])

@@ -116,9 +116,9 @@ class Candidate:
 
     def has_failed(self) -> bool:
         """Return whether the campaign is still not won; a candidate does not wait forever."""
-        return (self.leads and self._node.phase == RECOVERING and not self._tables.pending
-                and (not self.is_elected()
-                     or bool(self._members.fellows.why_not_lead(self._tables.newest))))
+        is_campaigning = self.leads and self._node.phase == RECOVERING and not self._tables.pending
+        return is_campaigning and (
+            not self.is_elected() or bool(self._members.fellows.why_not_lead(self._tables.newest)))
 
     def retract(self) -> None:
         """Take back the votes of a new master for itself, before it ends a campaign that has led to

@@ -83,7 +83,8 @@ class Change:
     def _answer(self, text: str, done: bool = False, warnings: tuple[str, ...] = ()) -> None:
         if self._peer.connection in self._node.peers:
             self._node.answer(self._peer, self._request_id, ChangeMasters.Answer(
-                as_reason(text), done, tuple([as_reason(it) for it in warnings if it])))
+                as_reason(text), done,
+                tuple([as_reason(warning) for warning in warnings if warning])))
 
     def _write(self, table: Any, text: str) -> None:
         ordered(self._node, self._peer, '%s', text)
@@ -110,7 +111,7 @@ class Change:
         self._check_newcomer(address, newcomer)
         members, table = self._members, self._tables.newest
         id = members.id_for_new_master(newcomer.identity)
-        staying = [it for it in listed if it.address != self._drop]
+        staying = [master for master in listed if master.address != self._drop]
         if len(staying) < len(listed):
             self._check_quorum(self._voters_at(self._drop) - {id}, {id} if newcomer.durable else ())
         if self._is_dry:
@@ -119,7 +120,7 @@ class Change:
         if id in members.known:
             members.set_address(id, address)
         # A master that has moved with its state file keeps its id and its vote.
-        others = [it for it in listed if it.id != id]
+        others = [master for master in listed if master.id != id]
         self._write(table.next().relisted([*others, Listed(id, address)]),
                     '%s (%s) is added to the masters' % (id, readable(address)))
 
@@ -134,14 +135,14 @@ class Change:
         if is_wildcard(address.host) or not address.port:
             raise refused('nobody can connect to %s: give the address by which other nodes reach'
                           ' the new master', readable(address))
-        for it in listed:
-            if is_wildcard(it.address.host):
+        for master in listed:
+            if is_wildcard(master.address.host):
                 raise refused('%s announces %s, to which nobody can connect: restart it with'
-                              ' --advertise first', it.id, readable(it.address))
-            if is_loopback(it.address.host) != is_loopback(address.host):
+                              ' --advertise first', master.id, readable(master.address))
+            if is_loopback(master.address.host) != is_loopback(address.host):
                 raise refused('%s is at %s, and the new master at %s: other machines cannot reach a'
-                              ' loopback address, so change that one first', it.id,
-                              readable(it.address), readable(address))
+                              ' loopback address, so change that one first', master.id,
+                              readable(master.address), readable(address))
 
     def _check_newcomer(self, address: Address, newcomer: DescribeMaster.Answer) -> None:
         node, where = self._node, readable(address)
@@ -179,8 +180,8 @@ class Change:
     # -- dropping -------------------------------------------------------------------------------
     def _unlist(self, address: Address, listed: list[Listed]) -> None:
         node, table = self._node, self._tables.newest
-        staying = [it for it in listed if it.address != address]
-        id = next(it.id for it in listed if it.address == address)
+        staying = [master for master in listed if master.address != address]
+        id = next(master.id for master in listed if master.address == address)
         if not staying:
             raise refused('%s is the only master. To move it: neoctl add master ADDRESS --replace'
                           ' %s', id, id)
@@ -218,7 +219,7 @@ class Change:
                  if fellow.grant is not None and not fellow.peer.silent]
         if not peers:
             raise refused('%s is the only running master: first start %s', node.id,
-                          ' or '.join([it.id for it in staying]))
+                          ' or '.join([master.id for master in staying]))
         if self._reached is None:
             Gathering(node, dict.fromkeys(peers, DescribeMaster()), self._described)
             return
@@ -247,10 +248,11 @@ class Change:
     # -- a dry run ------------------------------------------------------------------------------
     def _answer_dry_run(self, listed: list[Listed], durable: dict[str, bool]) -> None:
         voters = self._tables.newest.masters
-        stateless = [it.id for it in listed if not durable.get(it.id, it.id in voters)]
+        stateless = [master.id for master in listed
+                     if not durable.get(master.id, master.id in voters)]
         lacking = '' if len(listed) == 1 or not stateless else (
             'no state file, and so no vote: %s. Restart each with --state' % ', '.join(stateless))
-        addresses = [it.address for it in listed]
+        addresses = [master.address for master in listed]
         forgets = '' if self._drop is None or self._voters_at(self._drop) & {*voters} else (
             'the master at %s has no state file, and will forget that it was dropped: make sure'
             ' that it is not started again' % readable(self._drop))
@@ -290,4 +292,4 @@ def _survey(node: Node, members: Members, timer: str, addresses: list[Address],
 
 
 def _text(listed: list[Listed]) -> str:
-    return ', '.join(['%s (%s)' % (it.id, readable(it.address)) for it in listed])
+    return ', '.join(['%s (%s)' % (master.id, readable(master.address)) for master in listed])

@@ -95,7 +95,7 @@ def describe_master(master: MasterWithServing, peer: Peer, packet: DescribeMaste
     master.answer(peer, request_id, DescribeMaster.Answer(
         state.identity, state.is_durable, fellows.own, master.membership.cluster_id, fellows.agreed,
         fellows.listed, bool(fellows.why_waits()),
-        tuple([id for id, it in master.members.reached().items() if not it.silent])))
+        tuple([id for id, other in master.members.reached().items() if not other.silent])))
 
 
 @handles(CompareMasters, sender=MASTER)

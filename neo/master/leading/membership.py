@@ -104,4 +104,5 @@ class Membership:
 
 
 def _is_valid(agreed: MasterList) -> bool:
-    return len(agreed.listed) == len(addresses_in(agreed)) == len({it.id for it in agreed.listed})
+    listed = agreed.listed
+    return len(listed) == len(addresses_in(agreed)) == len({master.id for master in listed})

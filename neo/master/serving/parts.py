@@ -165,19 +165,19 @@ class Serving:
         self.blocking.poll(self.kept_cells.waits_for(), self.packing.waits_for(),
                            self.packing.taken_by, self._master.tables.in_force.key)
 
-    def taken(self, peer: Peer, rows: TableKey, undos: TableKey = BEFORE_ALL) -> None:
-        """Record that this client routes no transaction with a table older than `rows`, and no undo
-        with one older than `undos`.  An uncommitted table routes nothing."""
+    def taken(self, peer: Peer, routing: TableKey, undos: TableKey = BEFORE_ALL) -> None:
+        """Record that this client routes no transaction with a table older than `routing`, and no
+        undo with one older than `undos`.  An uncommitted table routes nothing."""
         newest = self._master.tables.in_force.key
-        peer.data.taken = max(peer.data.taken, min(rows, newest))
+        peer.data.taken = max(peer.data.taken, min(routing, newest))
         self.packing.taken(peer, min(undos, newest))
         self.replication.taken()
         self.packing.advance()
 
-    def _has_nothing_older(self, peer: Peer, rows: TableKey, undos: TableKey) -> None:
+    def _has_nothing_older(self, peer: Peer, routing: TableKey, undos: TableKey) -> None:
         """Apply a client's report, which does not cover its transactions parked here."""
         if not self.transactions.are_parked(peer):
-            self.taken(peer, rows, undos)
+            self.taken(peer, routing, undos)
 
     def table_changed(self) -> None:
         self.confirmation.renew()

@@ -38,20 +38,20 @@ def waiting_for(members: Members, tables: Tables, states: dict[str, Any]) -> str
                 % members.describe(id)
     for ttid, said in in_doubt.contradictions(states):
         return 'transaction %s has conflicting tids (%s): see docs/troubleshooting.md' % (
-            tid_text(ttid), ', '.join('%s says %s' % (members.describe(id), tid_text(it.tid))
-                                      for id, it in said.items()))
+            tid_text(ttid), ', '.join('%s says %s' % (members.describe(id), tid_text(locked.tid))
+                                      for id, locked in said.items()))
     return None
 
 
 def missing_text(members: Members, missing: list[in_doubt.Missing]) -> str:
     """Describe the transactions that no connected copy has, and which storages know of them."""
     describe = members.describe
-    if not all(it.knows for it in missing):
+    if not all(gap.knows for gap in missing):
         return _back_in_time_text(members, missing)
     texts = ['transaction %s in partition %d, known by %s (%s)' % (
-        tid_text(it.tid), it.row, ', '.join(map(describe, it.knows)),
+        tid_text(gap.tid), gap.row, ', '.join(map(describe, gap.knows)),
         ', '.join('%s has the partition up to %s' % (describe(id), tid_text(tid))
-                  for id, tid in it.holders)) for it in missing[:SHOWN]]
+                  for id, tid in gap.holders)) for gap in missing[:SHOWN]]
     if len(missing) > SHOWN:
         texts.append('and likewise in %d more partitions' % (len(missing) - SHOWN))
     return 'committed data is missing from every copy that is connected: ' + '; '.join(texts)
@@ -59,11 +59,11 @@ def missing_text(members: Members, missing: list[in_doubt.Missing]) -> str:
 
 def _back_in_time_text(members: Members, missing: list[in_doubt.Missing]) -> str:
     """Name the storages that lack commits which only the masters remember."""
-    ids = sorted({id for it in missing for id, _ in it.holders}, key=node_order)
+    ids = sorted({id for gap in missing for id, _ in gap.holders}, key=node_order)
     names = ', '.join(map(members.describe, ids[:SHOWN]))
     if len(ids) > SHOWN:
         names += ' and %d more' % (len(ids) - SHOWN)
     return ('a database went back in time: %s %s acknowledged transactions up to %s. Restore the'
             ' newest database, or see what is lost with `neoctl start --force -n`' % (
                 names, 'lacks' if len(ids) == 1 else 'lack',
-                tid_text(max(it.tid for it in missing))))
+                tid_text(max(gap.tid for gap in missing))))

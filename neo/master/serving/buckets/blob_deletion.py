@@ -55,7 +55,8 @@ class Round(Context):
         result = answer.result
         self._ended(self, result._replace(
             failure=printable(result.failure)[:MAX_MESSAGE],
-            **{it: printable(getattr(result, it))[:MAX_NAME] for it in ('owner', 'pin', 'holder')}))
+            **{field: printable(getattr(result, field))[:MAX_NAME]
+               for field in ('owner', 'pin', 'holder')}))
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         self.fail(printable(error.message)[:MAX_MESSAGE])
@@ -93,10 +94,11 @@ class BlobDeletion:
             self._seen = seen
             for prefix in self._prefixes.values():
                 prefix.due, prefix.pause = min(prefix.due, now + min(period, SETTLING)), 0.0
-            self._prefixes = {it.id: self._prefixes.get(it.id) or Prefix(now + min(period, IDLE))
-                              for it in settings.buckets}
-            self._confirmed = {it.cluster_id: self._confirmed.get(it.cluster_id, ())
-                               for it in settings.standbys}
+            first_due = now + min(period, IDLE)
+            self._prefixes = {bucket.id: self._prefixes.get(bucket.id) or Prefix(first_due)
+                              for bucket in settings.buckets}
+            self._confirmed = {standby.cluster_id: self._confirmed.get(standby.cluster_id, ())
+                               for standby in settings.standbys}
         if table.last_pack != self._packed:
             self._packed = table.last_pack
             for prefix in self._prefixes.values():
@@ -121,7 +123,7 @@ class BlobDeletion:
                 or table.policies.blobs != round.settings):
             raise refused('this round of deletion was stopped')
         settings, id = round.settings, round.bucket
-        rounds = tuple([it for it in settings.rounds if it.bucket != id])
+        rounds = tuple([other for other in settings.rounds if other.bucket != id])
         if not packet.forgets:
             earlier = rounds_of(settings, id)[:EARLIER_ROUNDS]
             settings = settings._replace(rounds=(*rounds, BucketRound(id, packet.key, earlier)))
@@ -129,7 +131,7 @@ class BlobDeletion:
             raise refused('the current bucket cannot be forgotten')
         else:
             self._node.log('no blob is left in %s: the cluster no longer uses it', self._url(round))
-            buckets = tuple([it for it in settings.buckets if it.id != id])
+            buckets = tuple([other for other in settings.buckets if other.id != id])
             settings = settings._replace(rounds=rounds, buckets=buckets,
                                          standbys=settings.standbys if buckets else (),
                                          suspended=settings.suspended if buckets else '')
@@ -205,7 +207,8 @@ class BlobDeletion:
     def _begin(self) -> float:
         """Begin a round if one is due.  Return the time of the next step."""
         node, table = self._node, self._tables.newest
-        due, bucket = min([(it.due, id) for id, it in self._prefixes.items()], default=(inf, b''))
+        schedule = [(prefix.due, id) for id, prefix in self._prefixes.items()]
+        due, bucket = min(schedule, default=(inf, b''))
         if due > node.now:
             return due
         if self._tables.pending or node.phase != ClusterState.RUNNING or not self._admins():
@@ -235,12 +238,14 @@ class BlobDeletion:
         """Pass each one on only once: a standby that is seeded again resets its pin."""
         found = []
         for standby, rounds in self._confirmed.items():
-            found += [ConfirmedRound(standby, it.id) for it in rounds if it.bucket == bucket][:1]
-            self._confirmed[standby] = tuple([it for it in rounds if it.bucket != bucket])
+            found += [ConfirmedRound(standby, round.id) for round in rounds
+                      if round.bucket == bucket][:1]
+            self._confirmed[standby] = tuple([round for round in rounds if round.bucket != bucket])
         return tuple(found)
 
     def _laggards(self, round: Round) -> list[Peer]:
-        return [it for it in self._members.clients.values() if it.data.taken < round.table]
+        return [client for client in self._members.clients.values()
+                if client.data.taken < round.table]
 
     def _is_older_open(self, round: Round) -> bool:
         """Return whether a transaction of an earlier generation can still get a tid.  Those of a
@@ -258,7 +263,7 @@ class BlobDeletion:
         if not self._prefixes:
             return None
         activity = problem = ''
-        due = min([it.due for it in self._prefixes.values()])
+        due = min([prefix.due for prefix in self._prefixes.values()])
         if round is not None and round.admin is not None:
             activity = 'a round runs on %s since %s%s' % (round.admin.id, utc(round.began),
                                                           round.text and ': ' + round.text)

@@ -19,7 +19,7 @@ def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, 
         if known is None:
             buckets = (*buckets, bucket)
         elif known != bucket:
-            buckets = tuple([bucket if it is known else it for it in buckets])
+            buckets = tuple([bucket if other is known else other for other in buckets])
             moved = '. Blobs that were in %s are now read from the new location' % (
                 location_of(known))
     above = before.above if bucket is None or packet.above is None else packet.above

@@ -31,11 +31,11 @@ def _changed(settings: BlobSettings, packet: SetDeletion) -> tuple[BlobSettings,
                      else 'deletion resumes; it was suspended since ' + settings.suspended)
         settings = settings._replace(
             suspended=(settings.suspended or '`neoctl blobs suspend`') if packet.suspends else '')
-    for it in settings.standbys:
-        if pin_of(it.cluster_id) == packet.unpin:
-            texts.append('standby %s is no longer pinned' % it.cluster)
+    for standby in settings.standbys:
+        if pin_of(standby.cluster_id) == packet.unpin:
+            texts.append('standby %s is no longer pinned' % standby.cluster)
             settings = settings._replace(
-                standbys=tuple([other for other in settings.standbys if other is not it]))
+                standbys=tuple([other for other in settings.standbys if other is not standby]))
     return settings, '; '.join(texts)
 
 
@@ -70,7 +70,7 @@ def commit_round(master: MasterWithServing, peer: Peer, packet: CommitRound,
 def pin_standby(master: MasterWithServing, peer: Peer, packet: PinStandby, request_id: int) -> None:
     table, id = master.tables.newest, packet.standby.cluster_id
     settings = table.policies.blobs
-    if not settings.buckets or any([it.cluster_id == id for it in
+    if not settings.buckets or any([pinned.cluster_id == id for pinned in
                                     master.tables.in_force.policies.blobs.standbys]):
         master.serving.deletion.confirmed(id, packet.confirmed)
         master.answer(peer, request_id, PinStandby.Answer())

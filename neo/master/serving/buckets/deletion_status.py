@@ -83,15 +83,16 @@ def _result_problem(url: str, result: Swept, grace: int) -> str:
 
 def _figures(prefixes: list[Prefix], is_suspended: bool) -> tuple[Figure, ...]:
     figures = {'deletion_suspended': int(is_suspended),
-               'round_failures': max([it.failures for it in prefixes])}
-    if any([it.result for it in prefixes]):
-        owned = [it.result for it in prefixes if it.result and not it.result.owner]
+               'round_failures': max([prefix.failures for prefix in prefixes])}
+    if any([prefix.result for prefix in prefixes]):
+        owned = [prefix.result for prefix in prefixes if prefix.result and not prefix.result.owner]
         figures |= {
-            'last_round_timestamp_seconds': int(max([it.time for it in prefixes])),
+            'last_round_timestamp_seconds': int(max([prefix.time for prefix in prefixes])),
             'owned_prefixes': len(owned),
-            'blocked_seconds': max([it.blocked for it in owned], default=0),
-            **{name: sum([getattr(it, name) for it in owned])
+            'blocked_seconds': max([result.blocked for result in owned], default=0),
+            **{name: sum([getattr(result, name) for result in owned])
                for name in ('objects', 'bytes', 'condemned_bytes')},
-            **{name + '_objects': sum([getattr(it, name) for it in owned])
+            **{name + '_objects': sum([getattr(result, name) for result in owned])
                for name in ('condemned', 'deleted', 'pinned', 'missing')}}
-    return tuple([Figure('bucket_' + name, None, min(it, MAX_ID)) for name, it in figures.items()])
+    return tuple([Figure('bucket_' + name, None, min(value, MAX_ID))
+                  for name, value in figures.items()])

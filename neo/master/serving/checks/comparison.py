@@ -24,9 +24,9 @@ class Task:
 
     __slots__ = 'row', 'reference', 'start', 'last', 'ordered', 'by_policy', 'attempts'
 
-    def __init__(self, row: int, reference: str | None = None, start: int = 0, last: int = MAX_TID,
-                 ordered: bool = True, by_policy: bool = False) -> None:
-        self.row, self.reference = row, reference
+    def __init__(self, partition: int, reference: str | None = None, start: int = 0,
+                 last: int = MAX_TID, ordered: bool = True, by_policy: bool = False) -> None:
+        self.row, self.reference = partition, reference
         self.start, self.last, self.ordered = start, last, ordered
         self.by_policy, self.attempts = by_policy, 0
 
@@ -35,9 +35,9 @@ class Task:
         return self.start == 0 and self.last >= MAX_TID
 
 
-def readable_peers(members: Members, tables: Tables, row: int) -> dict[str, Peer]:
+def readable_peers(members: Members, tables: Tables, partition: int) -> dict[str, Peer]:
     storages = members.storages
-    return {id: storages[id] for id in tables.in_force.readable[row] if id in storages}
+    return {id: storages[id] for id in tables.in_force.readable[partition] if id in storages}
 
 
 class Comparison:
@@ -90,11 +90,12 @@ class Comparison:
     def _align(self, answers: Answers) -> None:
         """Make all digests end where the shortest does, then judge the range."""
         answers = self._answers = self._answers | answers
-        self.stop = min([it.next for it in answers.values()], key=lambda it: it.place)
-        further = [id for id, it in answers.items() if it.next.place > self.stop.place]
+        positions = [answer.next for answer in answers.values()]
+        self.stop = min(positions, key=lambda position: position.place)
+        further = [id for id, answer in answers.items() if answer.next.place > self.stop.place]
         if further:
             self._ask(further)
-        elif len({it.digest for it in answers.values()}) > 1 and self._needs_entries():
+        elif len({answer.digest for answer in answers.values()}) > 1 and self._needs_entries():
             Entries(self._requests, self.peers,
                     ListEntries(self.task.row, self.metadata, self.start, self.stop), answers,
                     lambda: self._tables.newest.pruned, self._storages()).ask(self._listed)
@@ -111,7 +112,7 @@ class Comparison:
         return self.metadata and pruned > 0 and self.start.tid <= pruned and self._can_list()
 
     def _can_list(self) -> bool:
-        return not all(it.broken for it in self._answers.values()) and all(
+        return not all(answer.broken for answer in self._answers.values()) and all(
             peer.knows(ListEntries) for peer in self._storages())
 
     def _listed(self, entries: Entries) -> None:
@@ -125,7 +126,7 @@ class Comparison:
     def _judge(self, entries: Entries | None) -> None:
         wrong = verdict(self._answers, self.task.reference if self._is_known() else None,
                         self._origins(), (self.start.tid, self.stop.tid))
-        mending = {id for id, it in self._answers.items() if it.broken and it.mends}
+        mending = {id for id, answer in self._answers.items() if answer.broken and answer.mends}
         if mending and self._mended < TOO_MANY:
             self.mended |= mending
             # Even if undecidable: a repair removes what a pack has removed elsewhere.
@@ -163,17 +164,21 @@ class RepairingComparison(Comparison):
     _explained = False                  # the log names a difference between the copies
 
     def _needs_entries(self) -> bool:
-        return super()._needs_entries() or (len(self.peers) > 2 or not self._explained) and not any(
-            it.broken for it in self._answers.values()) and self._can_list()
+        if super()._needs_entries():
+            return True
+        would_help = len(self.peers) > 2 or not self._explained
+        return (would_help
+                and not any(answer.broken for answer in self._answers.values())
+                and self._can_list())
 
     def _judge(self, entries: Entries | None) -> None:
-        corrupt = {id for id, it in self._answers.items() if it.broken}
+        corrupt = {id for id, answer in self._answers.items() if answer.broken}
         if corrupt:
             self.mended |= corrupt
             if corrupt - self.broken and self._waits():
                 return
             self.broken |= corrupt
-        elif len({it.digest for it in self._answers.values()}) > 1:
+        elif len({answer.digest for answer in self._answers.values()}) > 1:
             if entries is not None and len(self.peers) > 2:
                 self._fetch(entries.outvoted(self._origins()))
             # Also without a fetch: a storage may be about to finish a pack after a repair.
@@ -202,5 +207,5 @@ class RepairingComparison(Comparison):
                                ' records from them', self.task.row, id, len(places))
             self._until = None
             self._node.send(self.peers[id], Outvoted(
-                tuple([RecordPosition(*it) for it in places[:OUTVOTED_AT_ONCE]])))
+                tuple([RecordPosition(*place) for place in places[:OUTVOTED_AT_ONCE]])))
         self._outvoted = left

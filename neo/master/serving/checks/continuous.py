@@ -39,8 +39,10 @@ class ContinuousCheck:
         self._period = POLICIES[CHECK_EVERY].active(tables.in_force.policies)
         self.last = Pass.of(notes.get(LAST_NOTE), self._partitions)
         self.running = Pass.of(notes.get(RUNNING_NOTE), self._partitions)
-        for it in filter(None, (self.last, self.running)):      # clocks differ between masters
-            it.began, it.ended = min(it.began, int(node.now)), min(it.ended, int(node.now))
+        # Clocks differ between masters.
+        for check_pass in filter(None, (self.last, self.running)):
+            check_pass.began = min(check_pass.began, int(node.now))
+            check_pass.ended = min(check_pass.ended, int(node.now))
         self._sweep: Sweep | None = None
         self._cells: Cells | None = None    # for which it was made
         # Partitions of which this primary has compared all copies since the pass began.
@@ -119,34 +121,35 @@ class ContinuousCheck:
     def _has_changed(self, sweep: Sweep) -> bool:
         """Return whether the sweep was made for other cells, and no range is half finished."""
         return self._cells != self._checking.cells() and (not sweep.is_narrowing or any(
-            it.has_changed() for it in sweep.comparisons.values()))
+            comparison.has_changed() for comparison in sweep.comparisons.values()))
 
     def _resume(self, running: Pass) -> Sweep:
         """Continue from the last finished range, with the copies that are readable now."""
         running.last = min(running.last, self._transactions.last_told)     # after a truncation
-        comparisons = [self._comparison(row) for row in range(self._partitions)]
-        rows = self._tables.in_force.rows
-        self._skip([it.task.row for it in comparisons if len(it.peers) < len(rows[it.task.row])])
+        comparisons = [self._comparison(partition) for partition in range(self._partitions)]
+        cells = self._tables.in_force.rows
+        self._skip([comparison.task.row for comparison in comparisons
+                    if len(comparison.peers) < len(cells[comparison.task.row])])
         self._cells = self._checking.cells()
-        sweep = Sweep(self._node, self._turns, [it for it in comparisons if it.peers], 0,
-                      running.last, True, self._stepped)
+        readable = [comparison for comparison in comparisons if comparison.peers]
+        sweep = Sweep(self._node, self._turns, readable, 0, running.last, True, self._stepped)
         sweep.metadata, sweep.position, sweep.read = (
             running.metadata, running.position, running.read)
         if sweep.metadata and sweep.position.place >= sweep.end.place:
             sweep.metadata, sweep.position = False, RecordPosition(0, None)
         return sweep
 
-    def _comparison(self, row: int) -> Comparison:
+    def _comparison(self, partition: int) -> Comparison:
         comparison = RepairingComparison(self._node, self._members, self._tables,
-                                         Task(row, ordered=False))
-        comparison.unclear = self.running is not None and row in self.running.unrepaired and (
-            row in self._findings.doubtful)
+                                         Task(partition, ordered=False))
+        comparison.unclear = self.running is not None and partition in self.running.unrepaired and (
+            partition in self._findings.doubtful)
         return comparison
 
-    def _skip(self, rows: list[int]) -> None:
+    def _skip(self, partitions: list[int]) -> None:
         assert self.running is not None
-        self.running.incomplete.update(rows)
-        self._followed.difference_update(rows)
+        self.running.incomplete.update(partitions)
+        self._followed.difference_update(partitions)
 
     def _stepped(self, pause: float) -> None:
         sweep, running = self._sweep, self.running
@@ -187,26 +190,26 @@ class ContinuousCheck:
             self._save()
 
     def _conclude(self, comparison: Comparison, running: Pass) -> None:
-        row = comparison.task.row
+        partition = comparison.task.row
         if comparison.has_changed():
-            self._skip([row])
+            self._skip([partition])
         elif comparison.unclear or comparison.broken:
-            running.unrepaired.add(row)
-            self._followed.discard(row)
-            if comparison.unclear and row not in self._findings.doubted:
-                self._findings.doubt(row, comparison.peers)
+            running.unrepaired.add(partition)
+            self._followed.discard(partition)
+            if comparison.unclear and partition not in self._findings.doubted:
+                self._findings.doubt(partition, comparison.peers)
                 self._checking.record_disputes()
         elif comparison.mended:
-            running.repaired.add(row)
+            running.repaired.add(partition)
             self._node.log('check-every: damaged records of partition %d on %s were repaired from'
-                           ' other copies', row, ', '.join(sorted(comparison.mended)),
+                           ' other copies', partition, ', '.join(sorted(comparison.mended)),
                            level=logging.WARNING)
 
     def _finish(self, running: Pass) -> None:
         findings = self._findings
-        for row in sorted(self._followed - findings.doubted):
-            findings.decide(row)
-            findings.equal(self._comparison(row).peers.values(), row, running.last + 1)
+        for partition in sorted(self._followed - findings.doubted):
+            findings.decide(partition)
+            findings.equal(self._comparison(partition).peers.values(), partition, running.last + 1)
         running.ended = max(1, int(self._node.now))
         self.last, self.running, self._sweep = running, None, None
         self._node.log('check-every: the pass is complete after %s: %s',
@@ -259,9 +262,10 @@ class ContinuousCheck:
             problems.append('the copies of %s differ, and the correct one is unknown: choose it'
                             ' with `neoctl check PARTITION:STORAGE`'
                             % rows_text(sorted(self._findings.doubtful)))
-        found = {row for it in filter(None, (self.last, self.running)) for row in it.unrepaired}
-        corrupt = found & {row for peer in self._members.storages.values()
-                           for row in peer.data.lacks}
+        found = {partition for check_pass in filter(None, (self.last, self.running))
+                 for partition in check_pass.unrepaired}
+        corrupt = found & {partition for peer in self._members.storages.values()
+                           for partition in peer.data.lacks}
         if corrupt:
             problems.append('corrupt records in %s could not be repaired: start the storages that'
                             ' are down, or run `neoctl check :`' % rows_text(sorted(corrupt)))

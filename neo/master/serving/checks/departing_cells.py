@@ -20,8 +20,9 @@ from ...tables import Cell, Tables
 
 def taken(wanted: PartitionTable, table: PartitionTable) -> set[Cell]:
     """Return the unreadable cells that `table` has and `wanted` does not."""
-    return {(row, id) for row, cells in enumerate(table.rows) for id, state in cells.items()
-            if state not in READABLE and id not in wanted.rows[row]}
+    return {(partition, id) for partition, cells in enumerate(table.rows)
+            for id, state in cells.items()
+            if state not in READABLE and id not in wanted.rows[partition]}
 
 
 class Departures:
@@ -46,36 +47,38 @@ class Departures:
 
     def table_changed(self) -> None:
         table = self._tables.in_force
-        self._replaced = {it.old for it in table.rebuild.replacements}
-        self.by_policy = {it.row for it in table.rebuild.stand_ins}.union(
+        self._replaced = {replacement.old for replacement in table.rebuild.replacements}
+        self.by_policy = {stand_in.row for stand_in in table.rebuild.stand_ins}.union(
             *map(table.rows_of, self._replaced))
-        self._taken = {(row, id) for row, id in self._taken
-                       if table.rows[row].get(id, CellState.UP_TO_DATE) not in READABLE}
-        self._read = {row: ids for row, ids in self._read.items() if self.is_left(table, row)}
+        self._taken = {(partition, id) for partition, id in self._taken
+                       if table.rows[partition].get(id, CellState.UP_TO_DATE) not in READABLE}
+        self._read = {partition: ids for partition, ids in self._read.items()
+                      if self.is_left(table, partition)}
 
     def out_of_date(self, table: PartitionTable) -> set[Cell]:
         """Return the cells that are to be removed before they have caught up."""
-        return self._taken | {(row, id) for id in table.leaving
-                              for row in table.out_of_date.get(id, ())}
+        return self._taken | {(partition, id) for id in table.leaving
+                              for partition in table.out_of_date.get(id, ())}
 
-    def is_left(self, table: PartitionTable, row: int) -> bool:
+    def is_left(self, table: PartitionTable, partition: int) -> bool:
         """Return whether a cell of this partition is to be removed."""
-        return any(state == CellState.FEEDING or id in table.leaving or (row, id) in self._taken
-                   or id in self._replaced for id, state in table.rows[row].items())
+        return any(state == CellState.FEEDING or id in table.leaving
+                   or (partition, id) in self._taken or id in self._replaced
+                   for id, state in table.rows[partition].items())
 
     def filled(self, cells: Iterable[Cell]) -> None:
         """Count new cells as verified: each has all that others have, or lists what is corrupt."""
-        for row, id in cells:
-            if self._tables.past.is_copied(row, id) and row not in self.by_policy:
-                self.compared(row, [id])
+        for partition, id in cells:
+            if self._tables.past.is_copied(partition, id) and partition not in self.by_policy:
+                self.compared(partition, [id])
 
-    def compared(self, row: int, ids: Iterable[str]) -> None:
-        if self.is_left(self._tables.newest, row):
-            self._read.setdefault(row, set()).update(ids)
+    def compared(self, partition: int, ids: Iterable[str]) -> None:
+        if self.is_left(self._tables.newest, partition):
+            self._read.setdefault(partition, set()).update(ids)
 
-    def differ(self, row: int) -> None:
+    def differ(self, partition: int) -> None:
         """Keep all copies until the partition is verified again: some are being replaced."""
-        self._read.pop(row, None)
+        self._read.pop(partition, None)
 
-    def were_read(self, row: int, cells: dict[str, Any]) -> bool:
-        return any(cells.get(id) in READABLE for id in self._read.get(row, ()))
+    def were_read(self, partition: int, cells: dict[str, Any]) -> bool:
+        return any(cells.get(id) in READABLE for id in self._read.get(partition, ()))

@@ -29,23 +29,24 @@ class Entries:
     def ask(self, done: Callable[['Entries'], None]) -> None:
         """Request the entries of the intact copies, of which there must be one."""
         self._done = done
-        self._requests.ask({self._peers[id]: self._packet for id, it in self._answers.items()
-                            if not it.broken}, self._listed)
+        self._requests.ask({self._peers[id]: self._packet for id, answer in self._answers.items()
+                            if not answer.broken}, self._listed)
 
     def _listed(self, answers: Answers) -> None:
-        found = self._found = {id: {(tid, oid): digest for tid, oid, digest in it.entries}
-                               for id, it in answers.items()}
+        found = self._found = {id: {(tid, oid): digest for tid, oid, digest in answer.entries}
+                               for id, answer in answers.items()}
         if self._packet.metadata:
             # An answer with corrupt metadata ends with it, and has nothing else.
-            found.update({id: {(it.next.tid - 1, None): UNKNOWN}
-                          for id, it in self._answers.items() if it.broken and it.count})
+            found.update({id: {(answer.next.tid - 1, None): UNKNOWN}
+                          for id, answer in self._answers.items()
+                          if answer.broken and answer.count})
             pruned = self._pruned()
             self._doubtful = [place[0] for place in self._places() if place[0] <= pruned
-                              and not all(place in it for it in found.values())]
+                              and not all(place in digests for digests in found.values())]
         self._find_records()
 
     def _places(self) -> list[Place]:
-        return sorted({place for it in self._found.values() for place in it},
+        return sorted({place for digests in self._found.values() for place in digests},
                       key=lambda place: RecordPosition(*place).place)
 
     def _find_records(self) -> None:
@@ -55,7 +56,7 @@ class Entries:
             return
 
         def ignore_emptied(answers: Answers) -> None:
-            for tid in set(tids).difference(*[it.tids for it in answers.values()]):
+            for tid in set(tids).difference(*[answer.tids for answer in answers.values()]):
                 for entries in self._found.values():
                     entries.pop((tid, None), None)
             self._find_records()
@@ -64,8 +65,9 @@ class Entries:
     def digests(self) -> dict[str, Digest.Answer]:
         """Return the digests of the range without the ignored metadata."""
         return self._answers | {
-            id: Digest.Answer(checksum(b''.join(it.values())), len(it), False, self._packet.stop)
-            for id, it in self._found.items() if UNKNOWN not in it.values()}
+            id: Digest.Answer(checksum(b''.join(digests.values())), len(digests), False,
+                              self._packet.stop)
+            for id, digests in self._found.items() if UNKNOWN not in digests.values()}
 
     def differences(self) -> str:
         """Describe how the copies differ in this range, so that the operator can choose one."""
@@ -75,7 +77,8 @@ class Entries:
             if missing := [place for place in places if place not in entries]:
                 texts.append('%s lacks %s' % (id, _places_text(missing)))
         if unequal := [place for place in places
-                       if len({it[place] for it in found.values() if place in it}) > 1]:
+                       if len({digests[place] for digests in found.values()
+                               if place in digests}) > 1]:
             texts.append('the contents of %s differ' % _places_text(unequal))
         return '; '.join(texts)
 
@@ -84,10 +87,10 @@ class Entries:
         have.  An entry that most copies lack is not among them: it may be the last of its kind."""
         places: dict[str, list[Place]] = {}
         for place in self._places():
-            answers = {id: Digest.Answer(it.get(place, UNKNOWN), int(place in it), False,
-                                         self._packet.stop) for id, it in self._found.items()}
+            answers = {id: Digest.Answer(digests.get(place, UNKNOWN), int(place in digests), False,
+                                         self._packet.stop) for id, digests in self._found.items()}
             wrong = verdict(answers, None, origins, (place[0], place[0]))
-            if wrong and all(it.count for id, it in answers.items() if id not in wrong):
+            if wrong and all(answer.count for id, answer in answers.items() if id not in wrong):
                 for id in sorted(wrong):
                     places.setdefault(id, []).append(place)
         return places

@@ -29,48 +29,49 @@ class Findings:
         self._announcements = announcements
         self._untouched = Untouched(tables.in_force)
         # Partitions whose correct copy is undecidable.
-        self.doubtful = {it.row for it in tables.in_force.disputes if it.right is None}
+        self.doubtful = {dispute.row for dispute in tables.in_force.disputes
+                         if dispute.right is None}
         self.doubted: set[int] = set()      # those found so since the continuous pass began
 
-    def doubt(self, row: int, ids: Collection[str]) -> None:
-        self.doubtful.add(row)
-        self.doubted.add(row)
-        self._report_doubts([row])
+    def doubt(self, partition: int, ids: Collection[str]) -> None:
+        self.doubtful.add(partition)
+        self.doubted.add(partition)
+        self._report_doubts([partition])
         self._node.log('partition %d: the copies on %s differ or are corrupt, and the correct one'
                        ' is unknown. To choose it: neoctl check %d:STORAGE',
-                       row, ', '.join(sorted(ids)), row, level=logging.ERROR)
+                       partition, ', '.join(sorted(ids)), partition, level=logging.ERROR)
 
-    def decide(self, row: int) -> None:
+    def decide(self, partition: int) -> None:
         """End the doubt about a partition that has been compared in full."""
-        if row in self.doubtful:
-            self.doubtful.discard(row)
-            self._report_doubts([row])
+        if partition in self.doubtful:
+            self.doubtful.discard(partition)
+            self._report_doubts([partition])
 
-    def _report_doubts(self, rows: Collection[int]) -> None:
+    def _report_doubts(self, partitions: Collection[int]) -> None:
         for id, peer in self._members.storages.items():
-            there = {row for row in rows if row in self.doubtful
-                     and id in self._tables.in_force.readable[row]}
-            doubtful = peer.data.doubtful.difference(rows) | there
+            there = {partition for partition in partitions if partition in self.doubtful
+                     and id in self._tables.in_force.readable[partition]}
+            doubtful = peer.data.doubtful.difference(partitions) | there
             if doubtful != peer.data.doubtful:
                 peer.data.doubtful = doubtful
                 self._announcements.condition_changed(peer)
 
-    def condemn(self, row: int, bad: set[str], good: set[str]) -> None:
+    def condemn(self, partition: int, bad: set[str], good: set[str]) -> None:
         """Mark the `bad` cells as corrupt, and all but the `good` ones that may be wrong too."""
         table = self._tables.newest
-        cells = condemned(table, self._members.storages, row, bad, good, self._untouched)
+        cells = condemned(table, self._members.storages, partition, bad, good, self._untouched)
         if cells and self._node.phase == ClusterState.RUNNING:
             self._tables.write(table.condemned(cells))
 
-    def equal(self, peers: Collection[Peer], row: int, end: int) -> None:
+    def equal(self, peers: Collection[Peer], partition: int, end: int) -> None:
         """Let the storages forget where they replicated the partition from, unless one has
         replicated more since the comparison began: tids from `end` on were not compared."""
         if any(upto >= end for peer in peers
-               for _, upto in peer.data.origins.get(row, NOTHING).values()):
+               for _, upto in peer.data.origins.get(partition, NOTHING).values()):
             return
         for peer in peers:
-            if peer.data.origins.pop(row, None) or row in peer.data.lacks:
-                self._node.send(peer, FoundEqual((row,)))
+            if peer.data.origins.pop(partition, None) or partition in peer.data.lacks:
+                self._node.send(peer, FoundEqual((partition,)))
 
     def table_changed(self) -> None:
         table = self._tables.in_force
@@ -85,19 +86,21 @@ class Findings:
         if self._node.phase != ClusterState.RUNNING or tables.pending:
             return                      # called again with the next table
         table, storages = tables.in_force, self._members.storages
-        cells = [(row, id) for id, rows in table.corrupted.items() for row in rows
+        cells = [(partition, id) for id, partitions in table.corrupted.items()
+                 for partition in partitions
                  if id in storages and storages[id].data.holds(table)
-                 and any(other in storages for other in table.readable[row])]
+                 and any(other in storages for other in table.readable[partition])]
         if cells:
             self._tables.outdate(cells)
-            for row, id in cells:
-                self.forget_broken(storages[id], row)
+            for partition, id in cells:
+                self.forget_broken(storages[id], partition)
 
-    def forget_broken(self, peer: Peer, row: int, first: int = 0, last: int = MAX_TID) -> None:
+    def forget_broken(self, peer: Peer, partition: int, first: int = 0,
+                      last: int = MAX_TID) -> None:
         """Clear the clients' corruption reports for this range of tids, which is now intact."""
         placement = self._tables.in_force.placement
         left = {(oid, tid): None for oid, tid in peer.data.broken
-                if placement.of_oid(oid) != row or not first <= tid <= last}
+                if placement.of_oid(oid) != partition or not first <= tid <= last}
         if left != peer.data.broken:
             peer.data.broken = left
             self._announcements.condition_changed(peer)

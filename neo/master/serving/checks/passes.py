@@ -26,9 +26,9 @@ class Pass:
     def numbers(self, partitions: int) -> list[int]:
         numbers = [self.began, self.last, self.ended, int(self.metadata), self.position.tid,
                    self.position.place[1] + 1, self.read, self.size]
-        for rows in self.repaired, self.unrepaired, self.incomplete:
-            numbers += _bitmap(rows, partitions)
-        return [min(it, MAX_ID) for it in numbers]
+        for subset in self.repaired, self.unrepaired, self.incomplete:
+            numbers += _bitmap(subset, partitions)
+        return [min(number, MAX_ID) for number in numbers]
 
     @classmethod
     def of(cls, numbers: Sequence[int], partitions: int) -> 'Pass | None':
@@ -39,22 +39,23 @@ class Pass:
         began, last, ended, metadata, tid, oid, read, size = numbers[:NUMBERS]
         if not tid <= last + 1 <= MAX_TID or metadata and oid:
             return None
-        sets = [{row for row in range(partitions) if numbers[start + row // BITS] >> row % BITS & 1}
+        sets = [{partition for partition in range(partitions)
+                 if numbers[start + partition // BITS] >> partition % BITS & 1}
                 for start in range(NUMBERS, len(numbers), width)]
         return cls(began, last, ended, bool(metadata),
                    RecordPosition(tid, oid - 1 if oid else None), read, size, *sets)
 
     @property
     def result(self) -> str:
-        return '; '.join([text % rows_text(sorted(rows)) for text, rows in (
+        return '; '.join([text % rows_text(sorted(subset)) for text, subset in (
             ('records were repaired in %s', self.repaired),
             ('damage in %s could not be repaired', self.unrepaired),
-            ('not all copies of %s could be read', self.incomplete)) if rows]
+            ('not all copies of %s could be read', self.incomplete)) if subset]
         ) or 'no damage was found'
 
 
-def _bitmap(rows: Collection[int], partitions: int) -> list[int]:
+def _bitmap(subset: Collection[int], partitions: int) -> list[int]:
     numbers = [0] * -(-partitions // BITS)
-    for row in rows:
-        numbers[row // BITS] |= 1 << row % BITS
+    for partition in subset:
+        numbers[partition // BITS] |= 1 << partition % BITS
     return numbers

@@ -27,7 +27,7 @@ class Sweep:
     def __init__(self, node: Node, turns: Turns, comparisons: Iterable[Comparison], first: int,
                  last: int, together: bool, on_step: Callable[[float], None]) -> None:
         self._node, self._turns, self._on_step = node, turns, on_step
-        self.comparisons = {it.task.row: it for it in comparisons}
+        self.comparisons = {comparison.task.row: comparison for comparison in comparisons}
         self.together = together
         self.first, self.end = RecordPosition(first, None), RecordPosition(last + 1, None)
         self.metadata = True            # it comes first, then the records
@@ -38,7 +38,7 @@ class Sweep:
         self.failed: list[tuple[Comparison, str]] = []      # removed, with the reason
         self._narrowing: deque[Comparison] = deque()
         self._range = self.first, 0     # the end of the range being narrowed, and its bytes
-        self._rows: dict[Peer, list[int]] = {}
+        self._partitions: dict[Peer, list[int]] = {}
         self._requests: Requests | None = None      # of the step under way
         self._began = 0.0               # that step
         self._share = limits.CHECK_SHARE
@@ -73,28 +73,30 @@ class Sweep:
         if self._narrowing:
             self._narrowing[0].step(requests, self._compared)
         else:
-            Range(requests, self._rows_by_peer(), self.metadata, self.position, self.end,
+            Range(requests, self._partitions_by_peer(), self.metadata, self.position, self.end,
                   self._digested).ask(self.database_size is None)
 
-    def _rows_by_peer(self) -> dict[Peer, list[int]]:
-        if not self._rows:
-            for row, comparison in self.comparisons.items():
+    def _partitions_by_peer(self) -> dict[Peer, list[int]]:
+        if not self._partitions:
+            for partition, comparison in self.comparisons.items():
                 for peer in comparison.peers.values():
-                    self._rows.setdefault(peer, []).append(row)
-        return self._rows
+                    self._partitions.setdefault(peer, []).append(partition)
+        return self._partitions
 
     def _digested(self, found: Range) -> None:
         self._share, self._refusals = found.share, 0
         if self.database_size is None:
             self.database_size = found.database_size
         differing = []
-        for row in sorted(found.partitions() & self.comparisons.keys()):
-            comparison = self.comparisons[row]
-            corrupt = [id for id in comparison.peers if row in found.readings[id].corrupt]
+        for partition in sorted(found.partitions() & self.comparisons.keys()):
+            comparison = self.comparisons[partition]
+            corrupt = [id for id in comparison.peers if partition in found.readings[id].corrupt]
             comparison.mended.update(corrupt)       # the repair may be faster than the next step
-            if corrupt or len({found.readings[id].sums.get(row) for id in comparison.peers}) > 1:
+            if corrupt or len({found.readings[id].sums.get(partition)
+                               for id in comparison.peers}) > 1:
                 differing.append(comparison)
-        self._narrow(differing, found.stop, sum(it.size for it in found.readings.values()))
+        size = sum(reading.size for reading in found.readings.values())
+        self._narrow(differing, found.stop, size)
         self._advance()
         self._end_step(self._pause())
 
@@ -126,7 +128,8 @@ class Sweep:
             self.fail([self._narrowing[0]], reason)
         elif self._refusals >= ATTEMPTS:
             self._refusals = 0
-            self.fail([it for it in self.comparisons.values() if id in it.peers], reason)
+            self.fail([comparison for comparison in self.comparisons.values()
+                       if id in comparison.peers], reason)
         self._end_step(AGAIN)
 
     def _end_step(self, pause: float) -> None:
@@ -146,15 +149,15 @@ class Sweep:
             self._requests.cancel()
 
     def fail(self, comparisons: list[Comparison], reason: str) -> None:
-        self.failed += [(it, reason) for it in comparisons]
+        self.failed += [(comparison, reason) for comparison in comparisons]
         self.remove(comparisons)
 
     def remove(self, comparisons: list[Comparison]) -> None:
         """Continue without these.  A step that is under way must be cancelled."""
-        self._rows = {}
+        self._partitions = {}
         for comparison in comparisons:
             del self.comparisons[comparison.task.row]
         if self._narrowing:
-            self._narrowing = deque([it for it in self._narrowing
-                                     if it.task.row in self.comparisons])
+            self._narrowing = deque([other for other in self._narrowing
+                                     if other.task.row in self.comparisons])
             self._advance()

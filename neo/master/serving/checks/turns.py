@@ -19,7 +19,7 @@ class Turns:
         """Return whether the copies are packed alike from this tid on."""
         pack = self._tables.in_force.last_pack
         return pack == self._tables.newest.last_pack and (
-            tid > pack.last or all(it.done == DONE for it in self._packing.progress()))
+            tid > pack.last or all(progress.done == DONE for progress in self._packing.progress()))
 
     def after_pack(self, function: Callable[[], None]) -> None:
         """Call it once, when a storage reports the end of the pack as the last one."""

@@ -17,7 +17,8 @@ def verdict(answers: dict[str, Digest.Answer], reference: str | None = None,
     from another is no independent witness: `origins` says what was replicated, and `span` has the
     first and last tid of the range.
     """
-    found = whole = {id: (it.count, it.digest) for id, it in answers.items() if not it.broken}
+    found = whole = {id: (answer.count, answer.digest) for id, answer in answers.items()
+                     if not answer.broken}
     if not whole:
         return None
     if reference in whole:
@@ -26,7 +27,7 @@ def verdict(answers: dict[str, Digest.Answer], reference: str | None = None,
         whole = _witnesses(found, origins, *span)
         right, votes = Counter(whole.values()).most_common(1)[0]
         # A copy with fewer records than a corrupt one is no better.
-        lost = any(it.broken and it.count > right[0] for it in answers.values())
+        lost = any(answer.broken and answer.count > right[0] for answer in answers.values())
         if 2 * votes <= len(whole) or lost:
             return None
     return {id for id in answers if found.get(id) != right}

@@ -45,24 +45,24 @@ class BlockingClients:
             self._watched = True
             self._node.set_timer(IDLE, self._node.now + LOOK)
 
-    def poll(self, rows: TableKey, undos: TableKey, undos_of: Callable[[Peer], TableKey],
+    def poll(self, routing: TableKey, undos: TableKey, undos_of: Callable[[Peer], TableKey],
              in_force: TableKey) -> None:
         """Query the clients that have kept others waiting since the last poll.  Moved partitions
-        wait for clients with a table older than `rows`; a pack waits for those whose `undos_of` is
-        older than `undos`.  No client is asked for a table newer than `in_force`: it may begin a
+        wait for clients with a table older than `routing`; a pack waits for those whose `undos_of`
+        is older than `undos`.  No client is asked for a table newer than `in_force`: it may begin a
         transaction with that one right after answering."""
         self._watched = False
         lagging = set()
         for peer in list(self._members.clients.values()):
             blocking = self._blocks(peer)
-            what = ['moved partitions'] * (peer.data.taken < rows) + [
+            what = ['moved partitions'] * (peer.data.taken < routing) + [
                 'a pack'] * (undos_of(peer) < undos)
             if what:
                 lagging.add(peer)
             if blocking:
                 what.append('other transactions')
             if blocking or what and peer in self._lagging:
-                self._ask(peer, EndIdle(min(rows, in_force), undos, blocking,
+                self._ask(peer, EndIdle(min(routing, in_force), undos, blocking,
                                         int(self._idle_timeout), int(self._vote_timeout)),
                           ' and '.join(what))
             else:

@@ -17,8 +17,8 @@ from ..parts import MasterWithServing
 
 def _nodes_called(target: str, nodes: list[NodeInfo]) -> set[str]:
     """Return the node with this id; or else those with this name, or on this machine."""
-    return {it.id for it in nodes if it.id == target} or nodes_at(target, nodes).union(
-        [it.id for it in nodes if it.name == target])
+    return {node.id for node in nodes if node.id == target} or nodes_at(target, nodes).union(
+        [node.id for node in nodes if node.name == target])
 
 
 def _are(ids: Iterable[str]) -> str:
@@ -34,13 +34,13 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
     if packet.seconds > LONGEST_MAINTENANCE:
         raise refused('maintenance lasts %s at most: for longer work, use neoctl drain',
                       period_words(LONGEST_MAINTENANCE))
-    announced = {it.node for it in table.maintenance}
+    announced = {entry.node for entry in table.maintenance}
     ids = {packet.target} & announced or _nodes_called(
         packet.target, master.announcements.describe_daemons())
     if not ids:
         raise refused('the cluster has no storage, master, machine or zone %s: see neoctl print'
                       ' node', packet.target)
-    entries = [it for it in table.maintenance if it.node not in ids]
+    entries = [entry for entry in table.maintenance if entry.node not in ids]
     if packet.seconds:
         older = [id for id, other in members.reached().items() if other.version < NEO_2_2]
         if older:
@@ -58,20 +58,21 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
             'there is nothing to change: %s not in maintenance' % _are(ids))))
         return
     ordered(master, peer, '%s', text)
-    entries.sort(key=lambda it: node_order(it.node))
+    entries.sort(key=lambda entry: node_order(entry.node))
     master.serving.commands.write(peer, request_id, table.with_maintenance(entries),
                                   SetMaintenance.Answer(as_reason(text)))
 
 
 @handles(Filled, sender=NodeKind.STORAGE)
-def rows_are_filled(master: MasterWithServing, peer: Peer, packet: Filled, request_id: int) -> None:
+def partitions_are_filled(master: MasterWithServing, peer: Peer, packet: Filled,
+                          request_id: int) -> None:
     if master.serving is not None:      # otherwise the cluster does not serve any more
         master.serving.replication.filled(peer, packet.rows, packet.upto)
 
 
 @handles(FillProgress, sender=NodeKind.STORAGE)
-def rows_are_being_filled(master: MasterWithServing, peer: Peer, packet: FillProgress,
-                          request_id: int) -> None:
+def partitions_are_being_filled(master: MasterWithServing, peer: Peer, packet: FillProgress,
+                                request_id: int) -> None:
     if master.serving is not None:
         master.serving.replication.advanced(peer, packet)
 

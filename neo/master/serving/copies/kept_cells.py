@@ -57,23 +57,24 @@ class KeptCells:
     def keep(self, before: PartitionTable, table: PartitionTable) -> PartitionTable:
         """Return the successor of `table` that restores the cells of `before` that must stay, or
         `table` itself if there are none."""
-        rows, oldest = list(table.rows), self.oldest()
+        all_cells, oldest = list(table.rows), self.oldest()
         present, past = self._tables.in_force.readable, self._tables.past
         held = self._checking.held_rows()
         kept, self.unread = self._last_copies.kept(before, table)
-        for row, cells in enumerate(table.rows):
-            gone = [id for id in before.readable[row] if id not in cells]
+        for partition, cells in enumerate(table.rows):
+            gone = [id for id in before.readable[partition] if id not in cells]
             # A client that cannot reach the other cell does not write to it before it is read.
-            late = gone and any(id not in present[row] or not past.was_readable(row, id, oldest)
-                                for id in table.readable[row])
+            late = gone and any(id not in present[partition]
+                                or not past.was_readable(partition, id, oldest)
+                                for id in table.readable[partition])
             if late:
                 self._routed = oldest
                 self._blocking.watch()
-            if gone and row in held or row in kept:
+            if gone and partition in held or partition in kept:
                 self._others = True
-            if late or row in held:
+            if late or partition in held:
                 cells = cells | dict.fromkeys(gone, CellState.FEEDING)
-            if row in kept:
-                cells = kept[row] | cells
-            rows[row] = cells
-        return table if rows == table.rows else table.with_rebuild(before.rebuild, rows)
+            if partition in kept:
+                cells = kept[partition] | cells
+            all_cells[partition] = cells
+        return table if all_cells == table.rows else table.with_rebuild(before.rebuild, all_cells)

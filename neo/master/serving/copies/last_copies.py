@@ -32,16 +32,17 @@ class LastCopies:
         """Return {partition: {storage with corrupt records: storages that lack them too}}."""
         found: Lacking = {}
         for id, peer in self._members.storages.items():
-            for row in self._storages.lacks(peer):
-                found.setdefault(row, {})[id] = frozenset(
-                    [it.storage for it in peer.data.without if it.row == row])
+            for partition in self._storages.lacks(peer):
+                found.setdefault(partition, {})[id] = frozenset(
+                    [cell.storage for cell in peer.data.without if cell.row == partition])
         return found
 
-    def _needed_by(self, row: int, id: str, cells: dict[str, Any], lacking: Lacking) -> list[str]:
+    def _needed_by(self, partition: int, id: str, cells: dict[str, Any],
+                   lacking: Lacking) -> list[str]:
         """Return the storages, readable in `cells`, that may repair their records from `id`."""
-        if id not in self._tables.newest.rows[row]:
+        if id not in self._tables.newest.rows[partition]:
             return []
-        return [other for other, without in lacking.get(row, {}).items()
+        return [other for other, without in lacking.get(partition, {}).items()
                 if other != id and id not in without and cells.get(other) in READABLE]
 
     def kept(self, before: PartitionTable, table: PartitionTable,
@@ -52,37 +53,39 @@ class LastCopies:
         found, unread = {}, []
         lacks, past = self._lacking(), self._tables.past
         failing = {id for ids in lacks.values() for id in ids}
-        right = {it.row: it.right for it in self._checking.disputes()}
-        for row, (there, cells) in enumerate(zip(before.rows, table.rows)):
+        right = {dispute.row: dispute.right for dispute in self._checking.disputes()}
+        for partition, (there, cells) in enumerate(zip(before.rows, table.rows)):
             stay = {id: CellState.FEEDING if state in READABLE else state
                     for id, state in there.items() if id not in cells}
-            if stay and row not in self._checking.doubtful:
+            if stay and partition not in self._checking.doubtful:
                 needed = {id for id in stay
-                          if id == right.get(row) or self._needed_by(row, id, cells, lacks)}
-                if not self._departures.were_read(row, cells):
+                          if id == right.get(partition)
+                          or self._needed_by(partition, id, cells, lacks)}
+                if not self._departures.were_read(partition, cells):
                     # Where a record is corrupt, others may be.
                     fails = any(id in failing and cells[id] in READABLE for id in cells)
-                    needed.update(id for id in stay if fails or not past.is_new(row, id))
+                    needed.update(id for id in stay if fails or not past.is_new(partition, id))
                     if needed:
-                        unread.append(row)
+                        unread.append(partition)
                 stay = {id: state for id, state in stay.items() if id in needed}
             if stay:
-                found[row] = stay
+                found[partition] = stay
         return found, unread
 
     # -- for the operator -----------------------------------------------------------------------
     def reason(self, id: str) -> str:
         """Return why this storage should not be dropped, or '' if no reason is known."""
         table, lacks, disputes = self._tables.newest, self._lacking(), self._checking.disputes()
-        held = [it.row for it in disputes if it.right == id]
+        held = [dispute.row for dispute in disputes if dispute.right == id]
         if held:
             return 'neoctl check compares %s with %s' % (rows_text(held), id)
-        doubtful = [it.row for it in disputes if it.right is None and id in table.rows[it.row]]
+        doubtful = [dispute.row for dispute in disputes
+                    if dispute.right is None and id in table.rows[dispute.row]]
         if doubtful:
             return '%s may have the correct copy of %s, whose copies differ' % (
                 id, rows_text(doubtful))
-        needed = {row: others for row in lacks
-                  if (others := self._needed_by(row, id, table.rows[row], lacks))}
+        needed = {partition: others for partition in lacks
+                  if (others := self._needed_by(partition, id, table.rows[partition], lacks))}
         if not needed:
             return ''
         return '%s may have intact copies of records that are corrupt on %s (%s)' % (
@@ -92,14 +95,14 @@ class LastCopies:
         """Describe the cells that stay in `table` for the repair of others."""
         lacks = self._lacking()
         stay: dict[str, list[int]] = {}
-        for row in lacks:
-            cells = table.rows[row]
+        for partition in lacks:
+            cells = table.rows[partition]
             if sum(state == CellState.UP_TO_DATE for state in cells.values()) > table.replicas:
                 for id, state in cells.items():
-                    if state == CellState.FEEDING and self._needed_by(row, id, cells, lacks):
-                        stay.setdefault(id, []).append(row)
+                    if state == CellState.FEEDING and self._needed_by(partition, id, cells, lacks):
+                        stay.setdefault(id, []).append(partition)
         return '. '.join(['%s keeps %s until the corrupt records on other storages are repaired' % (
-            id, rows_text(rows)) for id, rows in stay.items()])
+            id, rows_text(partitions)) for id, partitions in stay.items()])
 
     def only_on(self, id: str) -> list[int]:
         """Return the partitions that cannot be read without this storage."""
@@ -109,15 +112,15 @@ class LastCopies:
 
     def check(self, id: str, what: str) -> None:
         """Raise Refused if a partition cannot be read without this storage."""
-        rows = self.only_on(id)
-        if rows:
+        partitions = self.only_on(id)
+        if partitions:
             raise refused('%s cannot be %s: there is no other readable copy of %s. %s', id, what,
-                          rows_text(rows), self._advice(id, rows))
+                          rows_text(partitions), self._advice(id, partitions))
 
-    def _advice(self, id: str, rows: Collection[int]) -> str:
+    def _advice(self, id: str, partitions: Collection[int]) -> str:
         table = self._tables.newest
         others = self._storages.takers({*table.leaving, id}).keys()
-        if all(table.rows[row].keys() & others for row in rows):
+        if all(table.rows[partition].keys() & others for partition in partitions):
             return 'Other storages are replicating them: neoctl print summary'
         if len(others) > table.replicas:
             return 'To make copies elsewhere: neoctl drain ' + id

@@ -18,22 +18,22 @@ class MaintenanceWindows:
 
     def left(self) -> dict[str, float]:
         """Return the remaining seconds of each node in maintenance."""
-        return {it.node: max(0.0, it.seconds - self._watches.read(it.ptid))
-                for it in self._tables.in_force.maintenance}
+        return {window.node: max(0.0, window.seconds - self._watches.read(window.ptid))
+                for window in self._tables.in_force.maintenance}
 
     def table_changed(self) -> None:
-        ptids = {it.ptid for it in self._tables.in_force.maintenance}
+        ptids = {window.ptid for window in self._tables.in_force.maintenance}
         self._watches.update(running=ptids, paused=())
 
     def advance(self) -> float:
         """End what has expired, and return the seconds until the next call.  No table may be
         pending."""
         table, left = self._tables.in_force, self.left()
-        interval = min([note_interval(it.seconds) for it in table.maintenance], default=inf)
+        interval = min([note_interval(window.seconds) for window in table.maintenance], default=inf)
         self._watches.save(interval)
         expired = [id for id, seconds in left.items() if not seconds]
         if expired:
             self._node.log('the maintenance of %s has expired', ', '.join(expired))
             self._tables.write(table.with_maintenance(
-                [it for it in table.maintenance if it.node not in expired]))
+                [window for window in table.maintenance if window.node not in expired]))
         return min([interval, *filter(None, left.values())])

@@ -57,11 +57,11 @@ def status(now: float, outlook: Outlook, absences: Mapping[str, Absence],
     texts += _pending(outlook) if absences else []
     texts += _replacements(outlook)
     problems += [why for why in outlook.verified.values() if why]
-    filling = [it for it in table.rebuild.stand_ins if it.storage not in absences
-               and table.rows[it.row][it.storage] == CellState.OUT_OF_DATE]
+    filling = [cell for cell in table.rebuild.stand_ins if cell.storage not in absences
+               and table.rows[cell.row][cell.storage] == CellState.OUT_OF_DATE]
     if table.rebuild.stand_ins and not absences and not table.rebuild.replacements:
         texts.append('The rebuilt copies on %s will be removed once the others are up to date and'
-                     ' verified' % _names(it.storage for it in table.rebuild.stand_ins))
+                     ' verified' % _names(cell.storage for cell in table.rebuild.stand_ins))
     copies = len(filling) + sum(len(table.out_of_date.get(id, ()))
                                 for id in set(rebuilds.replaced(table).values()))
     figures += [Figure('rebuild_copies', None, copies),
@@ -72,12 +72,13 @@ def status(now: float, outlook: Outlook, absences: Mapping[str, Absence],
 
 def _obstacles(outlook: Outlook, id: str, plan: rebuilds.Plan) -> dict[str, list[int]]:
     """Return the partitions of this storage that cannot be rebuilt, by reason."""
-    rows = outlook.table.rows
+    cells = outlook.table.rows
     found = {NO_MACHINE: plan.no_machine, NO_SPACE: plan.no_space}
     if outlook.is_most_away:
         found = {MOST_AWAY: outlook.table.rows_of(id) if id in outlook.newcomers else [
-            *{it.row for it in plan.cells}, *plan.no_machine, *plan.no_space]}
-    found = {why: [row for row in some if id in rows[row]] for why, some in found.items()}
+            *{cell.row for cell in plan.cells}, *plan.no_machine, *plan.no_space]}
+    found = {why: [partition for partition in some if id in cells[partition]]
+             for why, some in found.items()}
     return {why: some for why, some in found.items() if some}
 
 
@@ -88,15 +89,18 @@ def _future(outlook: Outlook, id: str, plan: rebuilds.Plan, when: str) -> str:
     if id in outlook.newcomers:
         return '%s, which has the same name and machine, will take its place %s' % (
             outlook.newcomers[id], when)
-    made = [it for it in table.rebuild.stand_ins if id in table.rows[it.row] and it.storage != id]
-    making = [it for it in made if it.storage not in table.readable[it.row]
-              and it.storage not in outlook.plans]
-    made = [it for it in made if it.storage in table.readable[it.row]]
-    parts = ['%s %s on %s%s' % (_count({it.row for it in cells}), what,
-                                _names(it.storage for it in cells), suffix)
-             for cells, what, suffix in ((made, 'rebuilt', ''), (making, 'being rebuilt', ''),
-                                         (plan.cells, 'will be rebuilt', ' ' + when)) if cells]
-    parts += ['%s cannot be rebuilt: %s' % (_count(rows), why) for why, rows in obstacles.items()]
+    made = [cell for cell in table.rebuild.stand_ins
+            if id in table.rows[cell.row] and cell.storage != id]
+    making = [cell for cell in made if cell.storage not in table.readable[cell.row]
+              and cell.storage not in outlook.plans]
+    made = [cell for cell in made if cell.storage in table.readable[cell.row]]
+    stages = [(made, 'rebuilt', ''), (making, 'being rebuilt', ''),
+              (plan.cells, 'will be rebuilt', ' ' + when)]
+    parts = ['%s %s on %s%s' % (_count({cell.row for cell in cells}), what,
+                                _names(cell.storage for cell in cells), suffix)
+             for cells, what, suffix in stages if cells]
+    parts += ['%s cannot be rebuilt: %s' % (_count(partitions), why)
+              for why, partitions in obstacles.items()]
     return ', '.join(parts) or 'it has no copies to rebuild'
 
 
@@ -116,8 +120,8 @@ def _replacements(outlook: Outlook) -> list[str]:
         for old, new in rebuilds.replaced(outlook.table).items()]
 
 
-def _count(rows: Iterable[int]) -> str:
-    count = len(set(rows))
+def _count(partitions: Iterable[int]) -> str:
+    count = len(set(partitions))
     return '%d partition%s' % (count, 's' * (count != 1))
 
 

@@ -134,9 +134,10 @@ class Rebuilding:
         present = self._members.storages
         cells = {id: len(table.rows_of(id)) for id in present}
         size = max([(peer.data.space.used or 0) / cells[id] for id, peer in present.items()
-                    if cells[id] and id not in table.out_of_date], default=0) or max(
-            [(present[id].data.space.used or 0) / len(table.cells_of([id]))
-             for id in table.readers() if id in present], default=0)
+                    if cells[id] and id not in table.out_of_date], default=0)
+        if not size:
+            size = max([(present[id].data.space.used or 0) / len(table.cells_of([id]))
+                        for id in table.readers() if id in present], default=0)
         room = {}
         for id in ids:
             total, free, used = present[id].data.space
@@ -201,27 +202,32 @@ class Rebuilding:
                 self._act(table, absences, period)
             if absences or table.out_of_date or any(table.rebuild):
                 wait = min(wait, POLL, note_interval(period),
-                           *[it.due for it in absences.values() if it.due])
+                           *[absence.due for absence in absences.values() if absence.due])
         self._review_in(max(wait, SOON))
 
     def _act(self, table: PartitionTable, absences: dict[str, Absence], period: int) -> None:
         """Write at most one table."""
         if self._replacing.advance(self._maintenance.left(), may_retire=not self._is_most_away()):
             return
-        lost = [id for id, it in absences.items() if not it.due and not it.in_maintenance]
+        lost = [id for id, absence in absences.items()
+                if not absence.due and not absence.in_maintenance]
         reason = 'rebuild-after is ' + period_words(period)
-        if not (self._adopt(table) or lost and not self._is_most_away() and (
-                self._replace(table, lost, reason) or self._rebuild(table, lost, reason))
-                or self._release(table)):
+        if self._adopt(table):
+            return
+        may_rebuild = lost and not self._is_most_away()
+        if may_rebuild and (self._replace(table, lost, reason)
+                            or self._rebuild(table, lost, reason)):
+            return
+        if not self._release(table):
             self._log_problem()
 
     def _adopt(self, table: PartitionTable) -> bool:
         cells = set(rebuilds.adopted(table)) if table.rebuild.stand_ins else ()
         if cells:
             self._node.log('the rebuilt copies of %s are permanent now',
-                           rows_text(sorted({it.row for it in cells})))
+                           rows_text(sorted({cell.row for cell in cells})))
             self._tables.write(table.with_rebuild(table.rebuild._replace(
-                stand_ins=[it for it in table.rebuild.stand_ins if it not in cells])))
+                stand_ins=[cell for cell in table.rebuild.stand_ins if cell not in cells])))
         return bool(cells)
 
     def _replace(self, table: PartitionTable, lost: list[str], reason: str) -> bool:
@@ -236,7 +242,7 @@ class Rebuilding:
         if cells:
             after = rebuilds.rebuilt(table, cells)
             names = [self._members.describe(id) for id in lost
-                     if any(id in table.rows[it.row] for it in cells)]
+                     if any(id in table.rows[cell.row] for cell in cells)]
             self._node.log('rebuilding the copies of %s, which stayed away (%s). %s', ', '.join(
                 names), reason, moves_text(table, after), level=logging.WARNING)
             self._tables.write(after)

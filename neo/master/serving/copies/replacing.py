@@ -78,10 +78,12 @@ class Replacing:
     def is_complete(self, table: PartitionTable, old: str, new: str) -> bool:
         """Return whether the partitions of `old` have all their copies without it."""
         present = self._members.storages
-        return new in present and new not in table.out_of_date and all(
-            table.replicas < sum(state == CellState.UP_TO_DATE and id in present
-                                 for id, state in cells.items())
+        if new not in present or new in table.out_of_date:
+            return False
+        copy_counts = (
+            sum(state == CellState.UP_TO_DATE and id in present for id, state in cells.items())
             for cells in table.rows if old in cells)
+        return all(table.replicas < count for count in copy_counts)
 
     def reason_to_keep(self, old: str) -> str:
         return self._last_copies.reason(old)
@@ -110,5 +112,6 @@ class Replacing:
 
 def _without_pair(table: PartitionTable, old: str) -> PartitionTable:
     after: PartitionTable = table.with_rebuild(table.rebuild._replace(
-        replacements=[it for it in table.rebuild.replacements if it.old != old]))
+        replacements=[replacement for replacement in table.rebuild.replacements
+                      if replacement.old != old]))
     return after

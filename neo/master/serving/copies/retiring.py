@@ -41,12 +41,13 @@ class DroppedStorages:
         """Describe the result of dropping these storages; `table` no longer has them."""
         text = '%s do%s not belong to the cluster any more' % (
             ', '.join(ids), 'es' * (len(ids) == 1))
-        few = [row for row, there in enumerate(table.readable) if len(there) <= table.replicas]
-        rows = [row for row in lacking(table) if row in few]
-        if rows:
+        few = [partition for partition, there in enumerate(table.readable)
+               if len(there) <= table.replicas]
+        partitions = [partition for partition in lacking(table) if partition in few]
+        if partitions:
             others = self._storages.takers({*table.leaving, *ids})
             return text + '. %s lack%s copies: %srun neoctl tweak' % (
-                rows_text(rows).capitalize(), 's' * (len(rows) == 1),
+                rows_text(partitions).capitalize(), 's' * (len(partitions) == 1),
                 '' if len(others) > table.replicas else 'add a storage, then ')
         if few:
             text += '. Copies of %s are not up to date yet: see neoctl print summary' % (
@@ -175,9 +176,9 @@ class Retiring:
 
 def future_text(table: PartitionTable, id: str) -> str:
     """Describe what will happen to a storage that is being dropped or drained."""
-    rows = table.rows_of(id)
-    if not rows:
+    partitions = table.rows_of(id)
+    if not partitions:
         return '%s has no partitions' % id
     return ('%s is moving its %s to other storages' if id in table.drained else
             '%s leaves the cluster once other storages have copies of its %s') % (
-                id, rows_text(rows))
+                id, rows_text(partitions))

@@ -82,6 +82,15 @@ class AutomaticPacks:
             return 'a command'
         return self._obstacle()
 
+    def _should_ask(self, kept: int) -> bool:
+        """Return whether a pack may start, and is due by time or possibly by growth."""
+        now = self._node.now
+        if self._is_asking or now < self._retry_at or not self._may_start(kept):
+            return False
+        if now >= self._due_at:
+            return True
+        return self._follows_growth(kept) and self._settled != self._measured
+
     def _may_start(self, kept: int) -> bool:
         return (not self._is_over and self._kept == kept and not self._tables.pending
                 and self._packing.is_over() and not self._waits_for())
@@ -98,9 +107,7 @@ class AutomaticPacks:
         wanted, packed = min(self.wanted(kept), self._settled), self._tables.in_force.packed
         if wanted <= packed:
             self._held_by(None)
-        elif (not self._is_asking and node.now >= self._retry_at and self._may_start(kept) and (
-                node.now >= self._due_at
-                or self._follows_growth(kept) and self._settled != self._measured)):
+        elif self._should_ask(kept):
             hold = _lowest(self._limited.without_snapshots(kept), wanted)
             if hold is not None and hold.tid <= packed:
                 self._held_by(hold)
@@ -110,11 +117,12 @@ class AutomaticPacks:
     def _measure(self, kept: int, upto: int, hold: Hold | None) -> None:
         def measured(node: Node, answers: dict[Peer, Any]) -> None:
             self._is_asking = False
-            found = {peer: it for peer, it in answers.items() if type(it) is MeasureGrowth.Answer}
+            found = {peer: answer for peer, answer in answers.items()
+                     if type(answer) is MeasureGrowth.Answer}
             reason = self._reason(kept, found) if found and self._may_start(kept) else ''
             if not reason:
                 return
-            last = min(upto, max([it.last_tid for it in found.values()]))
+            last = min(upto, max([growth.last_tid for growth in found.values()]))
             if last <= self._tables.in_force.packed:
                 self._held_by(hold)
                 self._schedule(kept, hold)
@@ -131,9 +139,9 @@ class AutomaticPacks:
         if self._node.now >= self._due_at:
             return 'older revisions are due for removal'
         cadence = self._cadence
-        for peer, it in found.items():
-            written = it.written - self._written.setdefault(peer, it.written)
-            if written >= max(cadence.least, cadence.growth * (it.used or 0)):
+        for peer, growth in found.items():
+            written = growth.written - self._written.setdefault(peer, growth.written)
+            if written >= max(cadence.least, cadence.growth * (growth.used or 0)):
                 return '%s has stored %d KiB since the last pack' % (peer.id, written >> 10)
         return ''
 
@@ -151,7 +159,7 @@ class AutomaticPacks:
             self._due_at, self._retry_at = 0.0, node.now + self._pause
             return
         self._held_by(None)
-        self._written = {peer: it.written for peer, it in found.items()}
+        self._written = {peer: growth.written for peer, growth in found.items()}
         self._schedule(kept, hold)
         tid = tid if hold is None else hold.tid
         self._count += 1
@@ -209,4 +217,5 @@ class AutomaticPacks:
 
 
 def _lowest(holds: list[Hold], below: int) -> Hold | None:
-    return min([it for it in holds if it.tid < below], key=lambda it: it.tid, default=None)
+    lower = [hold for hold in holds if hold.tid < below]
+    return min(lower, key=lambda hold: hold.tid, default=None)

@@ -203,9 +203,9 @@ class Collecting:
         if self._run is None and due <= now:
             if not hindrance and self._node.phase == ClusterState.RUNNING:
                 self._start(objects)
-            # A new table ends the other hindrances.
-            due = now + POLL if not hindrance or self._tables.in_force.packed and not (
-                self._tables.in_force.read_only or self._tables.in_force.restoring) else inf
+            table = self._tables.in_force
+            needs_new_table = hindrance and (not table.packed or table.read_only or table.restoring)
+            due = inf if needs_new_table else now + POLL
         if self._run is not None:
             due = self._run.heard + self._limits.silence
         due = min(due, self._garbage.checkpoint)
@@ -272,7 +272,7 @@ class Collecting:
                         'collect_removed_bytes': garbage.bytes,
                         'collect_spared_objects': garbage.spared}
         return PolicyStatus(COLLECT_EVERY, as_reason('; '.join(parts)), problem,
-                            tuple([Figure(name, None, it) for name, it in figures.items()]))
+                            tuple([Figure(name, None, value) for name, value in figures.items()]))
 
     def _result(self) -> str:
         garbage = self._garbage

@@ -45,8 +45,8 @@ class LimitedHolds:
         for id, (tid, since) in self._behind.items():
             if id in self._members.storages:
                 self._behind[id] = Progress(tid, self._holds.now())
-            elif any(len(table.readable[row]) <= table.replicas
-                     for row in table.out_of_date.get(id, ())):
+            elif any(len(table.readable[partition]) <= table.replicas
+                     for partition in table.out_of_date.get(id, ())):
                 holds.append(Hold('the absent storage ' + id, tid, since + kept + limit, limit))
         return holds
 
@@ -67,10 +67,10 @@ class LimitedHolds:
     def _limited(self, kept: int) -> list[Hold]:
         """Return the holds of copies.  None expires without a warning, even after a downtime."""
         now, packed = self._holds.now(), self._tables.in_force.packed
-        holds = [it if it.tid < packed else it._replace(until=max(
-            it.until, self._warned.get(it.holder, now) + min(NOTICE, it.limit / 4)))
-            for it in [*self._holds.copies(kept), *self._of_storages(kept)]]
-        return [it for it in holds if it.until > now]
+        holds = [hold if hold.tid < packed else hold._replace(until=max(
+            hold.until, self._warned.get(hold.holder, now) + min(NOTICE, hold.limit / 4)))
+            for hold in [*self._holds.copies(kept), *self._of_storages(kept)]]
+        return [hold for hold in holds if hold.until > now]
 
     def without_snapshots(self, kept: int) -> list[Hold]:
         return [*self._limited(kept), *self._of_clock(kept), *self._holds.of_clients()]
@@ -83,7 +83,7 @@ class LimitedHolds:
 
     def _expiring(self, holds: list[Hold]) -> list[Hold]:
         now = self._holds.now()
-        return [it for it in holds if it.limit and it.until - now <= it.limit / 4]
+        return [hold for hold in holds if hold.limit and hold.until - now <= hold.limit / 4]
 
     def warn(self, kept: int) -> None:
         """Log each hold that has used up three quarters of its limit, once."""
@@ -94,9 +94,9 @@ class LimitedHolds:
                 self._warned[hold.holder] = now
                 self._node.log('%s', _warning(hold), level=logging.WARNING)
         if self._warned:
-            self._warned = {it.holder: self._warned[it.holder] for it in self._expiring([
+            self._warned = {hold.holder: self._warned[hold.holder] for hold in self._expiring([
                 *self._holds.copies(kept), *self._of_storages(kept), *self._snapshots])
-                if it.holder in self._warned}
+                if hold.holder in self._warned}
 
     def problem(self, kept: int) -> str:
         if kept and self._clock.is_behind:
@@ -107,7 +107,7 @@ class LimitedHolds:
             return ('clients have prevented every pack for more than %s: end the one that `neoctl'
                     ' print summary` names, or run `neoctl pack`' % duration(endless))
         expiring = self._expiring([*self._limited(kept), *self._snapshots])
-        return _warning(min(expiring, key=lambda it: it.holder)) if expiring else ''
+        return _warning(min(expiring, key=lambda hold: hold.holder)) if expiring else ''
 
     # -- in words -------------------------------------------------------------------------------
     def describe(self, hold: Hold) -> str:

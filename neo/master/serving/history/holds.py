@@ -64,19 +64,22 @@ class Holds:
         """Return the holds of backups and standbys, including those beyond their limit, which comes
         on top of the `kept` seconds of keep-history."""
         limits, last, table = self._limits, self._last_backup(), self._tables.in_force
-        self._running = {peer: self._advanced(it, it.tid) for peer, it in self._running.items()}
+        self._running = {peer: self._advanced(copy, copy.tid)
+                         for peer, copy in self._running.items()}
         upstream = standby_key(table.upstream.cluster_id) if table.follows else None
 
         def hold(holder: str, tid: int, time: float, limit: float) -> Hold:
             return Hold(holder, tid, time + kept + limit, limit)
-        return [
-            *([hold('the last backup', last.tid, last.time, limits.backup)] if last else []),
-            *[hold('backup directory %08x' % key, *it, limits.backup)
-              for key, it in self._directories.by_key.items() if not last or it.tid != last.tid],
-            *[hold('the backup or export by ' + self._members.describe(peer.id), *it, limits.backup)
-              for peer, it in self._running.items()],
-            *[hold('standby %08x' % key, *it, limits.standby)
-              for key, it in self._standbys.by_key.items() if key != upstream]]
+        last_backup = [hold('the last backup', last.tid, last.time, limits.backup)] if last else []
+        directories = [hold('backup directory %08x' % key, *copy, limits.backup)
+                       for key, copy in self._directories.by_key.items()
+                       if not last or copy.tid != last.tid]
+        running = [
+            hold('the backup or export by ' + self._members.describe(peer.id), *copy, limits.backup)
+            for peer, copy in self._running.items()]
+        standbys = [hold('standby %08x' % key, *copy, limits.standby)
+                    for key, copy in self._standbys.by_key.items() if key != upstream]
+        return last_backup + directories + running + standbys
 
     def unheard_standby(self) -> str:
         """Return a standby that still holds packs back but has not reported in this term, or ''.
@@ -84,9 +87,9 @@ class Holds:
         table = self._tables.in_force
         kept, upstream = POLICIES[KEEP_HISTORY].of(table.policies) or 0, table.upstream
         former = upstream and (standby_key(upstream.cluster_id), upstream.whole)
-        return min(['standby %08x' % key for key, it in self._standbys.by_key.items()
-                    if key in self._unheard and (key, it.tid) != former
-                    and self.now() < it.time + kept + self._limits.standby], default='')
+        return min(['standby %08x' % key for key, copy in self._standbys.by_key.items()
+                    if key in self._unheard and (key, copy.tid) != former
+                    and self.now() < copy.time + kept + self._limits.standby], default='')
 
     def _last_backup(self) -> Backup | None:
         last = self._backups.last
@@ -102,9 +105,10 @@ class Holds:
     def snapshots(self) -> list[Hold]:
         """Return the holds of all other clients, as of the last `poll` or their disconnection."""
         overdue = self.now() - self._limits.snapshot
-        return [*[it for it in self._away if it.until > self.now()],
-                *[self._of_client(peer) for peer in self._members.clients.values()
-                  if peer.knows(OldestSnapshot) and self._asked.get(peer, inf) > overdue]]
+        away = [hold for hold in self._away if hold.until > self.now()]
+        connected = [self._of_client(peer) for peer in self._members.clients.values()
+                     if peer.knows(OldestSnapshot) and self._asked.get(peer, inf) > overdue]
+        return away + connected
 
     def _of_client(self, peer: Peer) -> Hold:
         name = self._members.describe(peer.id)
@@ -116,7 +120,7 @@ class Holds:
     def for_copies(self) -> int:
         """Return the tid up to which all backups and standbys have everything, or MAX_TID."""
         now, kept = self.now(), POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
-        return min([it.tid for it in self.copies(kept) if it.until > now], default=MAX_TID)
+        return min([hold.tid for hold in self.copies(kept) if hold.until > now], default=MAX_TID)
 
     def poll(self, wanted: int, then: Callable[[], None]) -> None:
         """Ask all clients for their snapshots below `wanted`, and call `then` once: when all have
@@ -196,7 +200,7 @@ class Holds:
 
     def _leave(self, holder: str, tid: int) -> None:
         if tid < MAX_TID:
-            away = [it for it in self._away if it.until > self.now() and it.tid < tid]
+            away = [hold for hold in self._away if hold.until > self.now() and hold.tid < tid]
             if len(away) == AWAY:
                 holder, tid = away.pop()[:2]
             self._away = [*away, Hold(holder, tid, self.now() + self._limits.reconnect)]
@@ -231,7 +235,7 @@ class Holds:
         last, directories = self._last_backup(), self._directories
         if holder == 'backup' and last:
             self._notes.put(RELEASED, last.tid, int(last.time))
-            for key in [key for key, it in directories.by_key.items() if it.tid == last.tid]:
+            for key in [key for key, copy in directories.by_key.items() if copy.tid == last.tid]:
                 directories.remove(key)
             return 'the last backup'
         named = {'%08x' % key: (kind, copies, key) for kind, copies in (

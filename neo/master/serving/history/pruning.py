@@ -96,7 +96,8 @@ class Pruning:
             return
         self._covered = self._subject()
         self._partitions = {
-            storages[id]: tuple([it for it, ids in enumerate(table.readable) if id in ids])
+            storages[id]: tuple([partition for partition, ids in enumerate(table.readable)
+                                 if id in ids])
             for id in table.readers()}
         self._ask_all(SurveyPruning(self._limit()), self._surveyed)
 
@@ -126,18 +127,18 @@ class Pruning:
     def _ask(self, questions: dict[Peer, Any], then: Callable[[list[Any]], None]) -> None:
         def done(node: Node, answers: dict[Peer, Any]) -> None:
             self._asking = None
-            if all(type(answers[peer]) is it.Answer for peer, it in questions.items()):
+            if all(type(answers[peer]) is question.Answer for peer, question in questions.items()):
                 then(list(answers.values()))
             else:
                 self._fail()
         self._asking = Gathering(self._node, questions, done)
 
     def _surveyed(self, answers: list[SurveyPruning.Answer]) -> None:
-        self._stop = min(self._limit(), max(it.last for it in answers))
-        self._step = min(self._last_step, max(it.confirmed for it in answers))
+        self._stop = min(self._limit(), max(answer.last for answer in answers))
+        self._step = min(self._last_step, max(answer.confirmed for answer in answers))
         # A storage that has missed a step may have any metadata that the others have removed.
-        self._sweep = min(it.sweep if it.applied >= self._step else 0 for it in answers)
-        self._propose(min(self._sweep, *[it.first for it in answers]))
+        self._sweep = min(answer.sweep if answer.applied >= self._step else 0 for answer in answers)
+        self._propose(min(self._sweep, *[answer.first for answer in answers]))
 
     def _propose(self, start: int) -> None:
         if start < self._stop:
@@ -148,8 +149,8 @@ class Pruning:
             self._report()
 
     def _proposed(self, start: int, answers: list[ListEmptied.Answer]) -> None:
-        end = min(self._stop, *[it.next for it in answers])
-        tids = sorted({tid for it in answers for tid in it.tids if start <= tid < end})
+        end = min(self._stop, *[answer.next for answer in answers])
+        tids = sorted({tid for answer in answers for tid in answer.tids if start <= tid < end})
         if len(tids) > PRUNED_AT_ONCE:
             tids, end = tids[:PRUNED_AT_ONCE], tids[PRUNED_AT_ONCE]
         if end <= start:
@@ -162,7 +163,7 @@ class Pruning:
             self._confirm(end)
 
     def _found(self, tids: list[int], end: int, answers: list[FindRecorded.Answer]) -> None:
-        emptied = set(tids).difference(*[it.tids for it in answers])
+        emptied = set(tids).difference(*[answer.tids for answer in answers])
         if emptied:
             self._step = self._last_step = self._last_step + 1
             self._ask_all(Prune(self._step, tuple(sorted(emptied))), lambda _: self._confirm(end))

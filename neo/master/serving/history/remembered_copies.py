@@ -44,5 +44,5 @@ class RememberedCopies:
 
     def _note(self) -> None:
         self._noted = dict(self.by_key)
-        self._notes.put(self._name, *[number for key, it in self.by_key.items()
-                                      for number in (key, it.tid, int(it.time))])
+        self._notes.put(self._name, *[number for key, copy in self.by_key.items()
+                                      for number in (key, copy.tid, int(copy.time))])

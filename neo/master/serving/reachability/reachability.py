@@ -170,14 +170,14 @@ class Reachability:
     def _writes(self, client: Peer) -> bool:
         """Return whether it may commit.  Only a complaint shows that it was opened read-only."""
         return client.role != READER and not any(
-            it.read_only for it in self._complaints.get(client, {}).values())
+            complaint.read_only for complaint in self._complaints.get(client, {}).values())
 
     def _expire(self) -> None:
         now, joined = self._node.now, self._members.joined
         self._complaints = {client: complaints for client, complaints in self._complaints.items()
                             if complaints and joined.get(client.id) is client}
-        self._stranded = {identity: it for identity, it in self._stranded.items()
-                          if now - it.seen < limits.REDIRECTED_EXPIRY}
+        self._stranded = {identity: stranded for identity, stranded in self._stranded.items()
+                          if now - stranded.seen < limits.REDIRECTED_EXPIRY}
         for id in list(self._announcements.unreachable):
             if id not in joined and id != self._node.id:
                 self._announcements.set_unreachable(id, Reach.OK, '')
@@ -239,8 +239,9 @@ class Reachability:
                   if peer not in by_most and not is_quiet(self._node, peer)}
         table = self._tables.newest
         return table.operational(others) and all(
-            any(id in others and row not in others[id].data.lacks for id in table.readable[row])
-            for row, _ in table.cells_of(ids))
+            any(id in others and partition not in others[id].data.lacks
+                for id in table.readable[partition])
+            for partition, _ in table.cells_of(ids))
 
     def _hold(self, storage: Peer) -> None:
         now, before = self._node.now, self._exclusions.get(storage.id)
@@ -302,16 +303,18 @@ class Reachability:
         if not self._stranded:
             return Reach.OK, ''
         stranded = self._stranded
-        writers = [it.host or identity for identity, it in stranded.items() if not it.read_only]
+        writers = [client.host or identity for identity, client in stranded.items()
+                   if not client.read_only]
         by_most = _is_majority(
             writers, [_machine(peer) for peer in clients if peer.data.identity not in stranded])
+        names = sorted(client.name or client.host or 'a client' for client in stranded.values())
+        who = 'Applications' if by_most else 'These clients'
+        action = 'commit' if writers else 'read'
+        other_master = min(client.master for client in stranded.values())
         return Reach.BLOCKING if by_most else Reach.PARTIAL, (
             'unreachable at %s from %s, which reached another master. %s cannot %s. Check'
             ' firewalls and routes to the primary, or move it: `neoctl set primary %s`' % (
-                readable(self._node.address),
-                _some(sorted(it.name or it.host or 'a client' for it in stranded.values())),
-                'Applications' if by_most else 'These clients', 'commit' if writers else 'read',
-                min(it.master for it in stranded.values())))
+                readable(self._node.address), _some(names), who, action, other_master))
 
     def _report(self, id: str, reach: Reach, text: str) -> None:
         node = self._node

@@ -11,6 +11,7 @@ from ....protocol.types import ClusterState, ErrorCode, NodeKind
 from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
 from ...tables import Tables
+from ...members import Members
 from ..parts import MasterWithServing
 from .policies import check_may_lack_metadata, check_releases
 
@@ -130,15 +131,20 @@ def _adopt_pruning(master: MasterWithServing, peer: Peer, pruned: int, request_i
     master.serving.commands.write(peer, request_id, table.with_pruned(pruned), AdoptFacts.Answer())
 
 
+def _has_older_server(members: Members) -> bool:
+    peers = [*members.joined.values(), *members.reached().values()]
+    return any(peer.version < NEO_2_2 and peer.kind in (NodeKind.MASTER, NodeKind.STORAGE)
+               for peer in peers)
+
+
 def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, request_id: int) -> None:
     table = master.tables.newest
     _check_writable(master.tables, bool(master.truncations))
     policies = (suspend_deletion(for_restore(table.policies), 'a restore') if restoring
                 else table.policies)
+    is_unchanged = (restoring, policies) == (table.restoring, table.policies)
     # An older master or storage would be locked out by the mark.
-    if (restoring, policies) == (table.restoring, table.policies) or restoring and any(
-            other.version < NEO_2_2 and other.kind in (NodeKind.MASTER, NodeKind.STORAGE)
-            for other in [*master.members.joined.values(), *master.members.reached().values()]):
+    if is_unchanged or restoring and _has_older_server(master.members):
         master.answer(peer, request_id, AdoptFacts.Answer())
         return
     if not table.restoring:

@@ -262,8 +262,8 @@ class Standby:
         """Return the upstream's epoch, unless that would lock out an older node."""
         there = {**self._members.joined, **self._members.reached()}
         adopts = packet.site is not None and all(
-            it.version >= NEO_2_2 for it in there.values()
-            if it.kind in (NodeKind.MASTER, NodeKind.STORAGE))
+            server.version >= NEO_2_2 for server in there.values()
+            if server.kind in (NodeKind.MASTER, NodeKind.STORAGE))
         return without_fence(packet.site if packet.site and adopts else self._tables.newest.site)
 
     def _check(self, peer: Peer, packet: SetUpstream) -> None:
@@ -273,8 +273,9 @@ class Standby:
         if packet.dry_run != self.is_dry_run:
             raise Refused(ErrorCode.NOT_READY, 'the operator has sent another command meanwhile')
         if packet.automatic:
-            if not (may_send_commands(peer.role) and self.is_superseded() and keep is None
-                    and packet.site and packet.site.epoch >= table.site.epoch):
+            may_follow = (may_send_commands(peer.role) and self.is_superseded() and keep is None
+                          and packet.site and packet.site.epoch >= table.site.epoch)
+            if not may_follow:
                 raise Refused(ErrorCode.NOT_READY, 'the role of this cluster has changed meanwhile')
         elif peer is not self._appointed or not table.follows and self._starting is None:
             raise Refused(ErrorCode.NOT_READY, 'this client is not the one appointed to replicate')

@@ -198,8 +198,9 @@ class Switching:
 
     def _accept_request(self) -> None:
         id = self._request()
-        if id is not None and not self._running and self._tables.newest.site.offer is None and (
-                self._attempt is None or self._attempt.id != id):
+        if id is None or self._running or self._tables.newest.site.offer is not None:
+            return
+        if self._attempt is None or self._attempt.id != id:
             self._node.log('the standby requests a switchover')
             self._begin(id, is_requested=True)
 
@@ -237,9 +238,9 @@ class Switching:
         """Return what has to happen before writes pause, or ''."""
         assert new.upstream is not None
         lag = new.lag
-        if lag is None or lag.transactions is None or lag.milliseconds is None or (
-                lag.milliseconds > 1000 * SWITCH_LAG or new.upstream.whole is not None
-                or new.upstream.history != old.history):
+        may_lag = (lag is None or lag.transactions is None or lag.milliseconds is None
+                   or lag.milliseconds > 1000 * SWITCH_LAG)
+        if may_lag or new.upstream.whole is not None or new.upstream.history != old.history:
             return 'cluster %s to catch up' % new.cluster
         if not self._tables.in_force.follows and not self._packing.is_over():
             return 'the pack of cluster %s' % old.cluster
@@ -280,10 +281,13 @@ class Switching:
         """Return whether this standby may take over.  The report may be of any age, and a forced
         start may have given the other site a new timeline since the grant."""
         table, offer = self._tables.in_force, other.site.offer
-        return bool(
-            offer is not None
-            and is_granted(other.site, self._sites.cluster_id, self._standby.last_shown)
-            and not self._tables.pending and role_of(table) is SiteRole.STANDBY
-            and (table.upstream.cluster_id, table.whole) == (other.cluster_id, None)
-            and table.upstream.history in (offer.history, other.history)
-            and table.site.epoch == other.site.epoch and not self._sites.older_servers())
+        if offer is None:
+            return False
+        if not is_granted(other.site, self._sites.cluster_id, self._standby.last_shown):
+            return False
+        if self._tables.pending or role_of(table) is not SiteRole.STANDBY:
+            return False
+        follows_other = ((table.upstream.cluster_id, table.whole) == (other.cluster_id, None)
+                         and table.upstream.history in (offer.history, other.history))
+        return (follows_other and table.site.epoch == other.site.epoch
+                and not self._sites.older_servers())
