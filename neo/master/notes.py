@@ -1,16 +1,12 @@
 """Progress that the primary leaves with the storages for its successors
 (docs/design/policies.md)."""
-from typing import TYPE_CHECKING
 
-from ..cluster.nodes.node import Node, Peer, handles
+from ..cluster.nodes.node import Node, Peer
 from ..cluster.nodes.notes import merged
 from ..protocol.packets import KeepNotes
 from ..protocol.types import Note, NodeKind
 from .leading.candidate import Candidate
 from .members import Members
-
-if TYPE_CHECKING:
-    from .node import Master
 
 Record = tuple[tuple[str, ...], tuple[int, ...]]        # texts and numbers
 
@@ -33,8 +29,8 @@ class Notes:
                                                 zip(*[iter(note.numbers)] * numbers)))
 
     def put_records(self, name: str, records: list[Record]) -> None:
-        self.put(name, *[it for _, numbers in records for it in numbers],
-                 texts=tuple([it for texts, _ in records for it in texts]))
+        self.put(name, *[number for _, numbers in records for number in numbers],
+                 texts=tuple([text for texts, _ in records for text in texts]))
 
     def put(self, name: str, *numbers: int, texts: tuple[str, ...] = ()) -> None:
         term, previous = self._candidate.term, self._notes.get(name)
@@ -48,16 +44,9 @@ class Notes:
 
     def learn(self, notes: tuple[Note, ...]) -> None:
         """Adopt the notes of earlier terms, unless newer versions are known."""
-        self._notes = merged(self._notes, [it for it in notes if it.term < self._candidate.term])
+        earlier = [note for note in notes if note.term < self._candidate.term]
+        self._notes = merged(self._notes, earlier)
 
     def send_to(self, storage: Peer) -> None:
         if self._notes:
             self._node.send(storage, KeepNotes(tuple(self._notes.values())))
-
-
-@handles(KeepNotes, sender=NodeKind.STORAGE)
-def notes_kept(master: 'Master', peer: Peer, packet: KeepNotes, request_id: int) -> None:
-    master.notes.learn(packet.notes)
-    master.roster.load(master.notes)
-    master.sent_alerts.load(master.notes)
-    master.announcements.places_changed()

@@ -1,17 +1,13 @@
 """Which alerts the admin nodes have delivered, so that they send each only once, and remember it
 after a restart (docs/design/operators.md)."""
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from ..cluster.ids import node_order
 from ..cluster.monitoring.sent_alerts import merged
-from ..cluster.nodes.node import Node, Peer, handles
+from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import AlertsKnown, AlertsSent
-from ..protocol.types import NodeKind, SentAlert
+from ..protocol.types import SentAlert
 from .notes import Notes
-
-if TYPE_CHECKING:
-    from .node import Master
 
 NOTE = 'alerts'
 
@@ -27,7 +23,7 @@ class SentAlerts:
 
     def report(self, peer: Peer, packet: AlertsSent) -> None:
         self._destinations[peer] = packet.destination
-        self._merge([it for it in packet.alerts if it.destination == packet.destination])
+        self._merge([alert for alert in packet.alerts if alert.destination == packet.destination])
 
     def lost(self, peer: Peer) -> None:
         if self._destinations.pop(peer, None) is not None:
@@ -45,25 +41,21 @@ class SentAlerts:
         for peer in sorted(self._destinations, key=lambda peer: node_order(peer.id)):
             destination = self._destinations[peer]
             rank = ranks[destination] = ranks.get(destination, -1) + 1
-            packet = AlertsKnown(rank, tuple([it for it in self._alerts
-                                              if it.destination == destination]))
+            packet = AlertsKnown(rank, tuple([alert for alert in self._alerts
+                                              if alert.destination == destination]))
             if packet != self._announced.get(peer):
                 self._announced[peer] = packet
                 self._node.send(peer, packet)
 
     def save(self, notes: Notes) -> None:
         notes.put_records(NOTE, [
-            ((it.subject, it.kind, it.text),
-             (it.destination, it.time, it.times, int(it.is_open), int(it.needs_check)))
-            for it in self._alerts])
+            ((alert.subject, alert.kind, alert.text),
+             (alert.destination, alert.time, alert.times,
+              int(alert.is_open), int(alert.needs_check)))
+            for alert in self._alerts])
 
     def load(self, notes: Notes) -> None:
         self._merge([
             SentAlert(destination, subject, kind, text, time, times, bool(is_open), bool(needs))
             for (subject, kind, text), (destination, time, times, is_open, needs)
             in notes.records(NOTE, 3, 5)])
-
-
-@handles(AlertsSent, sender=NodeKind.ADMIN)
-def alerts_sent(master: 'Master', peer: Peer, packet: AlertsSent, request_id: int) -> None:
-    master.sent_alerts.report(peer, packet)

@@ -6,24 +6,21 @@
     start      an ordinary pack up to the lowest of these tids, without garbage collection
 """
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ....cluster.formatting import duration
 from ....cluster.ids import tid_at, tid_text, time_of, utc
 from ....cluster.nodes.context import Gathering
-from ....cluster.nodes.node import Node, Peer, handles, refused
+from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES, period_words
 from ....protocol.limits import PackCadence
 from ....protocol.packets import MeasureGrowth, PlanHistory
-from ....protocol.types import MAX_ID, Figure, NodeKind, PolicyStatus
+from ....protocol.types import MAX_ID, Figure, PolicyStatus
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .hold_limits import LimitedHolds
 from .holds import Hold, Holds
 from .packing import Packing
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 POLICY = POLICIES[KEEP_HISTORY]
 TICK = 'automatic packs'        # timer
@@ -85,6 +82,15 @@ class AutomaticPacks:
             return 'a command'
         return self._obstacle()
 
+    def _should_ask(self, kept: int) -> bool:
+        """Return whether a pack may start, and is due by time or possibly by growth."""
+        now = self._node.now
+        if self._is_asking or now < self._retry_at or not self._may_start(kept):
+            return False
+        if now >= self._due_at:
+            return True
+        return self._follows_growth(kept) and self._settled != self._measured
+
     def _may_start(self, kept: int) -> bool:
         return (not self._is_over and self._kept == kept and not self._tables.pending
                 and self._packing.is_over() and not self._waits_for())
@@ -101,9 +107,7 @@ class AutomaticPacks:
         wanted, packed = min(self.wanted(kept), self._settled), self._tables.in_force.packed
         if wanted <= packed:
             self._held_by(None)
-        elif (not self._is_asking and node.now >= self._retry_at and self._may_start(kept) and (
-                node.now >= self._due_at
-                or self._follows_growth(kept) and self._settled != self._measured)):
+        elif self._should_ask(kept):
             hold = _lowest(self._limited.without_snapshots(kept), wanted)
             if hold is not None and hold.tid <= packed:
                 self._held_by(hold)
@@ -113,11 +117,12 @@ class AutomaticPacks:
     def _measure(self, kept: int, upto: int, hold: Hold | None) -> None:
         def measured(node: Node, answers: dict[Peer, Any]) -> None:
             self._is_asking = False
-            found = {peer: it for peer, it in answers.items() if type(it) is MeasureGrowth.Answer}
+            found = {peer: answer for peer, answer in answers.items()
+                     if type(answer) is MeasureGrowth.Answer}
             reason = self._reason(kept, found) if found and self._may_start(kept) else ''
             if not reason:
                 return
-            last = min(upto, max([it.last_tid for it in found.values()]))
+            last = min(upto, max([growth.last_tid for growth in found.values()]))
             if last <= self._tables.in_force.packed:
                 self._held_by(hold)
                 self._schedule(kept, hold)
@@ -134,9 +139,9 @@ class AutomaticPacks:
         if self._node.now >= self._due_at:
             return 'older revisions are due for removal'
         cadence = self._cadence
-        for peer, it in found.items():
-            written = it.written - self._written.setdefault(peer, it.written)
-            if written >= max(cadence.least, cadence.growth * (it.used or 0)):
+        for peer, growth in found.items():
+            written = growth.written - self._written.setdefault(peer, growth.written)
+            if written >= max(cadence.least, cadence.growth * (growth.used or 0)):
                 return '%s has stored %d KiB since the last pack' % (peer.id, written >> 10)
         return ''
 
@@ -154,7 +159,7 @@ class AutomaticPacks:
             self._due_at, self._retry_at = 0.0, node.now + self._pause
             return
         self._held_by(None)
-        self._written = {peer: it.written for peer, it in found.items()}
+        self._written = {peer: growth.written for peer, growth in found.items()}
         self._schedule(kept, hold)
         tid = tid if hold is None else hold.tid
         self._count += 1
@@ -212,12 +217,5 @@ class AutomaticPacks:
 
 
 def _lowest(holds: list[Hold], below: int) -> Hold | None:
-    return min([it for it in holds if it.tid < below], key=lambda it: it.tid, default=None)
-
-
-@handles(PlanHistory, sender=NodeKind.ADMIN)
-def plan_history(master: 'Master', peer: Peer, packet: PlanHistory, request_id: int) -> None:
-    master.status.check_runs()
-    if not POLICY.allows(packet.seconds):
-        raise refused('%s', POLICY.refusal('%ss' % packet.seconds))
-    master.answer(peer, request_id, master.serving.automatic_packs.plan(packet.seconds))
+    lower = [hold for hold in holds if hold.tid < below]
+    return min(lower, key=lambda hold: hold.tid, default=None)

@@ -10,22 +10,19 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ....cluster.addresses import readable
-from ....cluster.nodes.node import Node, Peer, handles
+from ....cluster.nodes.node import Node, Peer
 from ....cluster.nodes.roles import READER
 from ....protocol import limits
 from ....protocol.packets import CannotReach, ClientRedirected
-from ....protocol.types import ClusterState, NodeKind, Reach
+from ....protocol.types import Reach
 from ...announcements import Announcements
 from ...members import Members
 from ...storages import Storages
 from ...tables import Tables
 from .address_checks import AddressChecks, is_quiet
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 REACH = 'reach'                 # timer
 NAMED = 3                       # nodes that a report names; the others are counted
@@ -173,14 +170,14 @@ class Reachability:
     def _writes(self, client: Peer) -> bool:
         """Return whether it may commit.  Only a complaint shows that it was opened read-only."""
         return client.role != READER and not any(
-            it.read_only for it in self._complaints.get(client, {}).values())
+            complaint.read_only for complaint in self._complaints.get(client, {}).values())
 
     def _expire(self) -> None:
         now, joined = self._node.now, self._members.joined
         self._complaints = {client: complaints for client, complaints in self._complaints.items()
                             if complaints and joined.get(client.id) is client}
-        self._stranded = {identity: it for identity, it in self._stranded.items()
-                          if now - it.seen < limits.REDIRECTED_EXPIRY}
+        self._stranded = {identity: stranded for identity, stranded in self._stranded.items()
+                          if now - stranded.seen < limits.REDIRECTED_EXPIRY}
         for id in list(self._announcements.unreachable):
             if id not in joined and id != self._node.id:
                 self._announcements.set_unreachable(id, Reach.OK, '')
@@ -242,8 +239,9 @@ class Reachability:
                   if peer not in by_most and not is_quiet(self._node, peer)}
         table = self._tables.newest
         return table.operational(others) and all(
-            any(id in others and row not in others[id].data.lacks for id in table.readable[row])
-            for row, _ in table.cells_of(ids))
+            any(id in others and partition not in others[id].data.lacks
+                for id in table.readable[partition])
+            for partition, _ in table.cells_of(ids))
 
     def _hold(self, storage: Peer) -> None:
         now, before = self._node.now, self._exclusions.get(storage.id)
@@ -305,16 +303,18 @@ class Reachability:
         if not self._stranded:
             return Reach.OK, ''
         stranded = self._stranded
-        writers = [it.host or identity for identity, it in stranded.items() if not it.read_only]
+        writers = [client.host or identity for identity, client in stranded.items()
+                   if not client.read_only]
         by_most = _is_majority(
             writers, [_machine(peer) for peer in clients if peer.data.identity not in stranded])
+        names = sorted(client.name or client.host or 'a client' for client in stranded.values())
+        who = 'Applications' if by_most else 'These clients'
+        action = 'commit' if writers else 'read'
+        other_master = min(client.master for client in stranded.values())
         return Reach.BLOCKING if by_most else Reach.PARTIAL, (
             'unreachable at %s from %s, which reached another master. %s cannot %s. Check'
             ' firewalls and routes to the primary, or move it: `neoctl set primary %s`' % (
-                readable(self._node.address),
-                _some(sorted(it.name or it.host or 'a client' for it in stranded.values())),
-                'Applications' if by_most else 'These clients', 'commit' if writers else 'read',
-                min(it.master for it in stranded.values())))
+                readable(self._node.address), _some(names), who, action, other_master))
 
     def _report(self, id: str, reach: Reach, text: str) -> None:
         node = self._node
@@ -353,16 +353,3 @@ def _client_text(client: Peer) -> str:
 def _some(names: list[str]) -> str:
     more = len(names) - NAMED
     return ', '.join([name[:70] for name in names[:NAMED]]) + (' and %d more' % more) * (more > 0)
-
-
-@handles(CannotReach, sender=NodeKind.CLIENT)
-def cannot_reach(master: 'Master', peer: Peer, packet: CannotReach, request_id: int) -> None:
-    if master.serving is not None:
-        master.serving.reachability.complain(peer, packet)
-
-
-@handles(ClientRedirected, sender=NodeKind.MASTER)
-def client_redirected(master: 'Master', peer: Peer, packet: ClientRedirected,
-                      request_id: int) -> None:
-    if master.phase == ClusterState.RUNNING:
-        master.serving.reachability.redirected(peer, packet)

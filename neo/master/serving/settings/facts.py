@@ -1,8 +1,6 @@
 """How a primary reports and adopts the facts of a timeline (docs/design/history.md)."""
 
-from typing import TYPE_CHECKING
-
-from ....cluster.ids import highest_oid, node_order, tid_text
+from ....cluster.ids import highest_oid, tid_text
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.blob_settings import suspend_deletion
@@ -12,28 +10,27 @@ from ....protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, NextOid, 
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
 from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
-from ...members import Members
 from ...tables import Tables
-from .policies import check_releases
-
-if TYPE_CHECKING:
-    from ...node import Master
+from ...members import Members
+from ..parts import MasterWithServing
+from .policies import check_may_lack_metadata, check_releases
 
 CHECKPOINT = 'restore'          # a note
 
 
 @handles(NextOid, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def next_oid(master: 'Master', peer: Peer, packet: NextOid, request_id: int) -> None:
+def next_oid(master: MasterWithServing, peer: Peer, packet: NextOid, request_id: int) -> None:
     master.answer(peer, request_id, NextOid.Answer(master.serving.oids.next))
 
 
 @handles(IsPacking, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def is_packing(master: 'Master', peer: Peer, packet: IsPacking, request_id: int) -> None:
+def is_packing(master: MasterWithServing, peer: Peer, packet: IsPacking, request_id: int) -> None:
     master.answer(peer, request_id, IsPacking.Answer(not master.serving.packing.is_over()))
 
 
 @handles(AdoptPolicies, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def adopt_policies(master: 'Master', peer: Peer, packet: AdoptPolicies, request_id: int) -> None:
+def adopt_policies(master: MasterWithServing, peer: Peer, packet: AdoptPolicies,
+                   request_id: int) -> None:
     table, policies = master.tables.newest, packet.policies
     if not may_send_commands(peer.role):
         raise refused('changing policies requires an operator certificate')
@@ -60,7 +57,7 @@ def adopt_policies(master: 'Master', peer: Peer, packet: AdoptPolicies, request_
 
 
 @handles(AdoptFacts, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: int) -> None:
+def adopt_facts(master: MasterWithServing, peer: Peer, packet: AdoptFacts, request_id: int) -> None:
     if packet.restoring is not None:
         _mark_restore(master, peer, packet.restoring, request_id)
         return
@@ -102,21 +99,13 @@ def adopt_facts(master: 'Master', peer: Peer, packet: AdoptFacts, request_id: in
 
 
 @handles(NoteRestore, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def note_restore(master: 'Master', peer: Peer, packet: NoteRestore, request_id: int) -> None:
+def note_restore(master: MasterWithServing, peer: Peer, packet: NoteRestore,
+                 request_id: int) -> None:
     restoring = master.tables.newest.restoring
     if restoring and packet.numbers:
         master.notes.put(CHECKPOINT, *packet.numbers)
     master.answer(peer, request_id, NoteRestore.Answer(
         master.notes.get(CHECKPOINT) if restoring else ()))
-
-
-def check_may_lack_metadata(members: Members) -> None:
-    """Raise Refused if a connected node or client would misread a pruned history."""
-    older = sorted([id for id, peer in {**members.joined, **members.reached()}.items()
-                    if peer.kind != NodeKind.ADMIN and peer.version < NEO_2_2], key=node_order)
-    if older:
-        raise refused('a history from which packs have removed transaction metadata needs NEO 2.2:'
-                      ' upgrade %s', ', '.join(older))
 
 
 def _check_writable(tables: Tables, is_truncating: bool) -> None:
@@ -126,7 +115,7 @@ def _check_writable(tables: Tables, is_truncating: bool) -> None:
         raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
 
 
-def _adopt_pruning(master: 'Master', peer: Peer, pruned: int, request_id: int) -> None:
+def _adopt_pruning(master: MasterWithServing, peer: Peer, pruned: int, request_id: int) -> None:
     table = master.tables.newest
     _check_writable(master.tables, bool(master.truncations))
     if pruned <= table.pruned:
@@ -142,15 +131,20 @@ def _adopt_pruning(master: 'Master', peer: Peer, pruned: int, request_id: int) -
     master.serving.commands.write(peer, request_id, table.with_pruned(pruned), AdoptFacts.Answer())
 
 
-def _mark_restore(master: 'Master', peer: Peer, restoring: bool, request_id: int) -> None:
+def _has_older_server(members: Members) -> bool:
+    peers = [*members.joined.values(), *members.reached().values()]
+    return any(peer.version < NEO_2_2 and peer.kind in (NodeKind.MASTER, NodeKind.STORAGE)
+               for peer in peers)
+
+
+def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, request_id: int) -> None:
     table = master.tables.newest
     _check_writable(master.tables, bool(master.truncations))
     policies = (suspend_deletion(for_restore(table.policies), 'a restore') if restoring
                 else table.policies)
+    is_unchanged = (restoring, policies) == (table.restoring, table.policies)
     # An older master or storage would be locked out by the mark.
-    if (restoring, policies) == (table.restoring, table.policies) or restoring and any(
-            other.version < NEO_2_2 and other.kind in (NodeKind.MASTER, NodeKind.STORAGE)
-            for other in [*master.members.joined.values(), *master.members.reached().values()]):
+    if is_unchanged or restoring and _has_older_server(master.members):
         master.answer(peer, request_id, AdoptFacts.Answer())
         return
     if not table.restoring:

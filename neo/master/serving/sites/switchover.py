@@ -8,16 +8,14 @@
     follow     the old site sees that epoch (sites.py), and becomes the standby
 """
 import logging
-from typing import TYPE_CHECKING
 
 from ....cluster.ids import node_order
-from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
-from ....cluster.nodes.roles import may_send_commands
+from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.table.facts import Facts
 from ....cluster.table.sites import (IMPORTING, SiteRole, is_granted, is_paused, role_of,
                                      without_fence)
 from ....protocol.limits import SWITCH_LAG, SWITCH_PAUSE, SWITCH_PREPARE
-from ....protocol.packets import DescribeSite, RelaySite, Switchover
+from ....protocol.packets import Switchover
 from ....protocol.types import (Attempt, ClusterState, ErrorCode, NodeKind, Offer, Pack, SiteReport,
                                 SiteStatus, as_reason)
 from ...announcements import ordered
@@ -28,9 +26,6 @@ from ..history.holds import Holds
 from ..history.packing import Packing
 from .standby import Standby
 from .takeover import Sites
-
-if TYPE_CHECKING:
-    from ...node import Master
 
 SWITCH = 'switchover'           # timer
 UNHEARD = ('no admin node of cluster %s reaches the other site: a switchover needs both sites'
@@ -203,8 +198,9 @@ class Switching:
 
     def _accept_request(self) -> None:
         id = self._request()
-        if id is not None and not self._running and self._tables.newest.site.offer is None and (
-                self._attempt is None or self._attempt.id != id):
+        if id is None or self._running or self._tables.newest.site.offer is not None:
+            return
+        if self._attempt is None or self._attempt.id != id:
             self._node.log('the standby requests a switchover')
             self._begin(id, is_requested=True)
 
@@ -242,9 +238,9 @@ class Switching:
         """Return what has to happen before writes pause, or ''."""
         assert new.upstream is not None
         lag = new.lag
-        if lag is None or lag.transactions is None or lag.milliseconds is None or (
-                lag.milliseconds > 1000 * SWITCH_LAG or new.upstream.whole is not None
-                or new.upstream.history != old.history):
+        may_lag = (lag is None or lag.transactions is None or lag.milliseconds is None
+                   or lag.milliseconds > 1000 * SWITCH_LAG)
+        if may_lag or new.upstream.whole is not None or new.upstream.history != old.history:
             return 'cluster %s to catch up' % new.cluster
         if not self._tables.in_force.follows and not self._packing.is_over():
             return 'the pack of cluster %s' % old.cluster
@@ -285,33 +281,13 @@ class Switching:
         """Return whether this standby may take over.  The report may be of any age, and a forced
         start may have given the other site a new timeline since the grant."""
         table, offer = self._tables.in_force, other.site.offer
-        return bool(
-            offer is not None
-            and is_granted(other.site, self._sites.cluster_id, self._standby.last_shown)
-            and not self._tables.pending and role_of(table) is SiteRole.STANDBY
-            and (table.upstream.cluster_id, table.whole) == (other.cluster_id, None)
-            and table.upstream.history in (offer.history, other.history)
-            and table.site.epoch == other.site.epoch and not self._sites.older_servers())
-
-
-@handles(Switchover, sender=NodeKind.ADMIN)
-def switchover(master: 'Master', peer: Peer, packet: Switchover, request_id: int) -> None:
-    master.status.check_runs()
-    master.serving.switching.order(peer, request_id, packet)
-
-
-@handles(DescribeSite, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def describe_site(master: 'Master', peer: Peer, packet: DescribeSite, request_id: int) -> None:
-    master.answer(peer, request_id, DescribeSite.Answer(master.serving.switching.report()))
-
-
-@handles(RelaySite, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def relay_site(master: 'Master', peer: Peer, packet: RelaySite, request_id: int) -> None:
-    if not may_send_commands(peer.role):
-        raise refused('reporting on the other site requires an admin node certificate')
-    serving = master.serving
-    serving.sites.learn(packet.report, packet.not_following)
-    serving.switching.advance()
-    if peer.connection in master.peers:
-        master.answer(peer, request_id, RelaySite.Answer(
-            serving.sites.should_follow(), serving.switching.is_urgent()))
+        if offer is None:
+            return False
+        if not is_granted(other.site, self._sites.cluster_id, self._standby.last_shown):
+            return False
+        if self._tables.pending or role_of(table) is not SiteRole.STANDBY:
+            return False
+        follows_other = ((table.upstream.cluster_id, table.whole) == (other.cluster_id, None)
+                         and table.upstream.history in (offer.history, other.history))
+        return (follows_other and table.site.epoch == other.site.epoch
+                and not self._sites.older_servers())
