@@ -1,15 +1,12 @@
 """What an admin node knows of the alerts that it, or another with the same destination, has
 delivered (docs/design/operators.md)."""
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ..cluster.monitoring.sent_alerts import merged
 from ..cluster.nodes.node import Node, Peer, handles
 from ..protocol.packets import AlertsKnown, AlertsSent
 from ..protocol.types import MAX_TIME, NodeKind, SentAlert
-
-if TYPE_CHECKING:
-    from .node import Admin
 
 
 class SentAlerts:
@@ -35,8 +32,12 @@ class SentAlerts:
             self._node.send(primary, AlertsSent(self.destination, self.alerts))
 
 
+class Alerter(Protocol):
+    sent_alerts: SentAlerts
+
+
 @handles(AlertsKnown, sender=NodeKind.MASTER)
-def alerts_known(admin: 'Admin', peer: Peer, packet: AlertsKnown, request_id: int) -> None:
+def alerts_known(admin: Alerter, peer: Peer, packet: AlertsKnown, request_id: int) -> None:
     sent = admin.sent_alerts
     sent.rank = packet.rank
     sent.add([it for it in packet.alerts if it.destination == sent.destination])

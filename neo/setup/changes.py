@@ -4,6 +4,7 @@ import grp
 import json
 import os
 import pwd
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -30,6 +31,27 @@ def locked(directory: str, busy: str) -> Iterator[None]:
         yield
     finally:
         os.close(descriptor)
+
+
+@contextmanager
+def changing_machine() -> Iterator[str]:
+    """Keep other commands from changing this machine, and yield a private directory."""
+    if os.geteuid():
+        raise UsageError('this command changes services, and writes to /etc: run it as root')
+    os.umask(0o022)
+    # The nodes will not see this shell's settings, and it may lack the administrator's PATH.
+    for name in [name for name in os.environ if name.startswith('NEO_')]:
+        del os.environ[name]
+    os.environ['PATH'] = os.environ.get('PATH', os.defpath) + ':/usr/sbin:/sbin'
+    in_memory = '/run' if os.access('/run', os.W_OK) else None      # usable when disks are full
+    with (locked('/etc', 'another `neoctl deploy`, `install` or `uninstall` is running, or is'
+                 ' finishing its step after an interruption: try again later'),
+          tempfile.TemporaryDirectory(prefix='neoctl-', dir=in_memory) as scratch):
+        yield scratch
+
+
+def os_error_text(error: OSError) -> str:
+    return '%s: %s' % (error.filename, error.strerror) if error.filename else str(error)
 
 
 def write_file(path: str, data: bytes, mode: int, owner: tuple[int, int] = (-1, -1)) -> None:

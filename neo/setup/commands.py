@@ -1,14 +1,11 @@
 """Runs `neoctl init`, `deploy`, `install` and `uninstall`."""
 import json
 import os
-import tempfile
 from argparse import Namespace
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 from ..configuration.conf_syntax import UsageError
 from .bundles.bundle import read_bundle
-from .changes import locked
+from .changes import changing_machine, os_error_text
 
 
 def run(options: Namespace) -> None:
@@ -26,10 +23,6 @@ def run(options: Namespace) -> None:
         raise UsageError(os_error_text(error))
 
 
-def os_error_text(error: OSError) -> str:
-    return '%s: %s' % (error.filename, error.strerror) if error.filename else str(error)
-
-
 def init(options: Namespace) -> None:
     try:
         from .bundles.init import run
@@ -43,23 +36,6 @@ def init(options: Namespace) -> None:
 def deploy(options: Namespace) -> None:
     from .deploy.rollout import deploy
     deploy(options)
-
-
-@contextmanager
-def changing_machine() -> Iterator[str]:
-    """Keep other commands from changing this machine, and yield a private directory."""
-    if os.geteuid():
-        raise UsageError('this command changes services, and writes to /etc: run it as root')
-    os.umask(0o022)
-    # The nodes will not see this shell's settings, and it may lack the administrator's PATH.
-    for name in [name for name in os.environ if name.startswith('NEO_')]:
-        del os.environ[name]
-    os.environ['PATH'] = os.environ.get('PATH', os.defpath) + ':/usr/sbin:/sbin'
-    in_memory = '/run' if os.access('/run', os.W_OK) else None      # usable when disks are full
-    with (locked('/etc', 'another `neoctl deploy`, `install` or `uninstall` is running, or is'
-                 ' finishing its step after an interruption: try again later'),
-          tempfile.TemporaryDirectory(prefix='neoctl-', dir=in_memory) as scratch):
-        yield scratch
 
 
 def install(options: Namespace) -> None:

@@ -29,9 +29,10 @@ from .collecting import Calls, Past
 from .inventory import Thread, record_of
 from .run import Result
 from .simulation import CLUSTER
+from .sites import Site
 from .switchovers import role, table_of
 from .turns import Wait, in_turns
-from .two_sites import Site, TwoSites
+from .two_sites import TwoSites
 
 CONTENTS = 12
 RESUME = SetDeletion(None, False, None)

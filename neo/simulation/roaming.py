@@ -5,7 +5,7 @@ write to a trial; learn the true outcome of each commit; and end at the site tha
 """
 from collections import Counter
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ZODB.POSException import ReadOnlyError
 
@@ -20,18 +20,16 @@ from .application import Application
 from .history import History
 from .inventory import Inventory, Thread, records_of, store
 from .simulation import CLUSTER, Outcome
+from .sites import Site, SitePair
 from .switchovers import table_of
 from .world import Machine
-
-if TYPE_CHECKING:
-    from .two_sites import Site, TwoSites
 
 
 class Roamer(Inventory):
     """`listed` are the sites in the order of its configuration; by default in any order."""
 
-    def __init__(self, sites: 'TwoSites', rnd: Random, fallback: bool = False, name: str = 'R1',
-                 listed: 'list[Site] | None' = None) -> None:
+    def __init__(self, sites: SitePair, rnd: Random, fallback: bool = False, name: str = 'R1',
+                 listed: list[Site] | None = None) -> None:
         self._sites, self._rnd, self.name, self.world = sites, rnd, name, sites.a.world
         self._listed = listed or rnd.sample([sites.a, sites.b], 2)
         self._fallback = fallback
@@ -57,7 +55,7 @@ class Roamer(Inventory):
         return self.client, self.client.outcomes.era    # a lossless move keeps snapshots valid
 
     @property
-    def site(self) -> 'Site | None':
+    def site(self) -> Site | None:
         """Return the site that the client has chosen."""
         sites = self.client.sites
         return sites.current and self._listed[sites.watches.index(sites.current)]
@@ -67,7 +65,7 @@ class Roamer(Inventory):
         self._application.spawn(outcome.follow(thread))
         return outcome
 
-    def cut_from(self, site: 'Site') -> None:
+    def cut_from(self, site: Site) -> None:
         for name in site.world.permanent():
             self.world.network.cut(self.name, name)
             self.world.network.cut(name, self.name)

@@ -6,32 +6,30 @@ commit that the old one acknowledged.
 """
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ..cluster.table.sites import SiteRole, is_paused, role_of
 from ..protocol.limits import SWITCH_PREPARE
 from ..protocol.packets import Switchover, Takeover
-
-if TYPE_CHECKING:
-    from .two_sites import Site, TwoSites
+from .sites import Site, SitePair
 
 SWITCHOVER, TAKEOVER = Switchover(False, None), Takeover(False)
 
 
-def table_of(site: 'Site') -> Any:
+def table_of(site: Site) -> Any:
     """Return the committed table of the site's primary, or None without one."""
     primary = site.sim.primary()
     return primary and primary.tables.in_force
 
 
-def role(site: 'Site') -> SiteRole | None:
+def role(site: Site) -> SiteRole | None:
     table = table_of(site)
     return table and role_of(table)
 
 
 class Switchovers:
 
-    def __init__(self, sites: 'TwoSites', rnd: Random) -> None:
+    def __init__(self, sites: SitePair, rnd: Random) -> None:
         self._sites, self._rnd = sites, rnd
         self._writer: tuple[int, Site] | None = None    # during a switchover: the last epoch
 
@@ -39,7 +37,7 @@ class Switchovers:
         """Begin to check commits.  After a takeover, both sites may write for a while."""
         self._writer = table_of(self._sites.serving).site.epoch, self._sites.serving
 
-    def committing(self, site: 'Site', table: Any) -> None:
+    def committing(self, site: Site, table: Any) -> None:
         """Check a commit of an application, for which a primary has just chosen the tid."""
         if self._writer is not None:
             epoch, writer = self._writer
@@ -84,7 +82,7 @@ class Switchovers:
         return [list(host.kept) for host in self._sites.serving.hosts]
 
     @staticmethod
-    def _reached(step: int, old: 'Site', new: 'Site') -> Callable[[], bool]:
+    def _reached(step: int, old: Site, new: Site) -> Callable[[], bool]:
         """Return a test for: ordered, paused, granted, promoted."""
         def reached() -> bool:
             table = table_of(old)
@@ -93,7 +91,7 @@ class Switchovers:
                     role(new) is not SiteRole.STANDBY)[step]
         return reached
 
-    def _disturb(self, old: 'Site', new: 'Site') -> None:
+    def _disturb(self, old: Site, new: Site) -> None:
         rnd = self._rnd
         site, kind = rnd.choice([old, new]), rnd.randrange(5)
         primary = site.sim.primary()

@@ -1,15 +1,12 @@
 """What a storage measures: the reads that it serves, and where slow requests spend their time."""
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from ..cluster.monitoring.activity import NONE, Histogram
 from ..cluster.nodes.node import Peer, handles
 from ..protocol.packets import Lock, TellActivity
 from ..protocol.types import Loaded, NodeKind, Spent
 from .base import StorageBase
-
-if TYPE_CHECKING:
-    from .node import Storage
+from .readers.publisher import Publisher
 
 NOTABLE = 0.005                 # seconds: less is not reported
 
@@ -31,8 +28,15 @@ class Activity:
         self.bytes += sum([len(it.data) for it in loaded])
 
 
+class Measured(StorageBase):
+    """The parts of a storage that count reads."""
+
+    activity: Activity
+    readers: Publisher
+
+
 @handles(TellActivity, sender=NodeKind.MASTER)
-def report_activity(node: 'Storage', peer: Peer, packet: TellActivity, request_id: int) -> None:
+def report_activity(node: Measured, peer: Peer, packet: TellActivity, request_id: int) -> None:
     done, node.activity = node.activity, Activity()
     objects, size = node.readers.activity()
     node.answer(peer, request_id, TellActivity.Answer(

@@ -8,7 +8,7 @@ from ..protocol.types import ClusterState, NodeKind
 from . import (activity, garbage_list, growth, masters, notes, reads, reference_index, restores,
                serve_clients, serve_master, serve_pruning, shrinking, undo, usage)
 from .activity import Activity, Stopwatch
-from .base import CLEAN, COMMIT, StorageBase
+from .base import CLEAN, COMMIT
 from .commit.preparing import PREPARE, Preparing
 from .commit.reservations import UNCLAIMED, Reservations
 from .commit.silent_clients import SILENCE, Silence
@@ -19,6 +19,7 @@ from .full_disk import SPACE, Space
 from .masters import Masters, remembered
 from .pack_slices import PACK, PackSlices
 from .pruning import PRUNE, Pruner
+from .queries import Queried
 from .readers.publisher import Publisher
 from .replication import digests, links
 from .replication.blind_writes import BLIND, Blind
@@ -36,8 +37,10 @@ CHECKPOINT = 'checkpoint'       # timer
 RETIREMENT = 'retirement'       # timer
 
 
-class Storage(StorageBase):
+class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried):
     """Keeps what its primary tells it to, in `engine`, and serves the clients it announces.
+
+    Each base class declares the parts that one group of handlers uses.
 
     Raises EngineError if the database is not one of this cluster.
     """
@@ -256,13 +259,6 @@ class Storage(StorageBase):
             self.phase != ClusterState.RUNNING or self.now - peer.since <= limits.PEER_TIMEOUT)
 
     # -- the engine, slices and timers ----------------------------------------------------------
-    def query(self, method, *args):
-        """Call a method of the engine; corrupt data raises Refused."""
-        try:
-            return method(*args)
-        except BrokenData as error:
-            raise self.conditions.broken(error) from error
-
     def commit(self):
         if self.engine.hidden_from() is None:
             self.stopwatch.commit()

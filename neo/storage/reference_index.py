@@ -8,7 +8,7 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Callable
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ..cluster.balancing.disks import low_space
 from ..cluster.nodes.node import Peer, handles, refused
@@ -17,22 +17,20 @@ from ..protocol.limits import INDEX_SPAN, INDEX_TRIMMED, INDEX_VARIANTS
 from ..protocol.packets import ListCurrent, LoadIndex, LoadObjects, StoreIndex, TrimIndex
 from ..protocol.types import MAX_ID, ClusterState, NodeKind, StoredRecord
 from .engine.interface import INDEXED, BrokenData
+from .queries import Queried
 from .reads import LOOKED_UP, not_readable, range_must_wait, scan_must_wait, small_chunk_for
-
-if TYPE_CHECKING:
-    from .node import Storage
 
 CLIENT, RUNNING = NodeKind.CLIENT, ClusterState.RUNNING
 KEYS_PER_RECORD = 10            # an SQL index yields so many keys in the time of one record
 
 
-def _must_wait(node: 'Storage', peer: Peer, packet: Any, request_id: int) -> bool:
+def _must_wait(node: Queried, peer: Peer, packet: Any, request_id: int) -> bool:
     return bool(scan_must_wait(node, peer, packet, request_id)
                 or range_must_wait(node, peer, packet, packet.before, request_id))
 
 
 @handles(ListCurrent, sender=CLIENT, phase=RUNNING)
-def list_current(node: 'Storage', peer: Peer, packet: ListCurrent, request_id: int) -> None:
+def list_current(node: Queried, peer: Peer, packet: ListCurrent, request_id: int) -> None:
     if _must_wait(node, peer, packet, request_id):
         return
     base = packet.start - packet.start % INDEX_SPAN
@@ -51,7 +49,7 @@ def list_current(node: 'Storage', peer: Peer, packet: ListCurrent, request_id: i
 
 
 @handles(LoadObjects, sender=CLIENT, phase=RUNNING)
-def load_objects(node: 'Storage', peer: Peer, packet: LoadObjects, request_id: int) -> None:
+def load_objects(node: Queried, peer: Peer, packet: LoadObjects, request_id: int) -> None:
     for partition in set(node.placement.of_oids(packet.oids)) - node.readable:
         raise not_readable(node, partition)
     if not _must_wait(node, peer, packet, request_id):
@@ -60,7 +58,7 @@ def load_objects(node: 'Storage', peer: Peer, packet: LoadObjects, request_id: i
             small_chunk_for(node, peer)[1])))
 
 
-def _is_dense(node: 'Storage', packet: LoadObjects) -> bool:
+def _is_dense(node: Queried, packet: LoadObjects) -> bool:
     """Return whether most objects of a range are wanted, as by a first pack.  A scan is then a
     third faster."""
     oids = packet.oids
@@ -68,7 +66,7 @@ def _is_dense(node: 'Storage', packet: LoadObjects) -> bool:
         1.5 * len(oids) * node.placement.partitions)
 
 
-def _scan(node: 'Storage', packet: LoadObjects, room: int) -> tuple[list[StoredRecord], int]:
+def _scan(node: Queried, packet: LoadObjects, room: int) -> tuple[list[StoredRecord], int]:
     """Like `_load`, by one scan."""
     oids, wanted = packet.oids, set(packet.oids)
     records, following = node.engine.objects(oids[0], packet.before, node.placement, packet.rows,
@@ -77,7 +75,7 @@ def _scan(node: 'Storage', packet: LoadObjects, room: int) -> tuple[list[StoredR
             len(oids) if following is None else bisect_left(oids, following))
 
 
-def _load(node: 'Storage', packet: LoadObjects, room: int) -> tuple[list[StoredRecord], int]:
+def _load(node: Queried, packet: LoadObjects, room: int) -> tuple[list[StoredRecord], int]:
     """Return the records of the first oids, about `room` bytes, and how many oids they cover."""
     records: list[StoredRecord] = []
     engine, oids, before = node.engine, packet.oids, packet.before
@@ -98,7 +96,7 @@ def _load(node: 'Storage', packet: LoadObjects, room: int) -> tuple[list[StoredR
     return records, len(oids)
 
 
-def _attempt(node: 'Storage', method: Callable[..., Any], *arguments: Any) -> Any:
+def _attempt(node: Queried, method: Callable[..., Any], *arguments: Any) -> Any:
     """Call the engine; return None if the index is corrupt."""
     try:
         return method(*arguments)
@@ -108,11 +106,11 @@ def _attempt(node: 'Storage', method: Callable[..., Any], *arguments: Any) -> An
         return None
 
 
-def _is_here(node: 'Storage', number: int) -> bool:
+def _is_here(node: Queried, number: int) -> bool:
     return node.placement.of_block(number) in node.readable
 
 
-def _key(node: 'Storage', packet: LoadIndex | StoreIndex) -> int:
+def _key(node: Queried, packet: LoadIndex | StoreIndex) -> int:
     if packet.variant >= INDEX_VARIANTS or packet.number > MAX_ID // INDEX_SPAN:
         raise refused('the reference index has no block %d.%d', packet.number, packet.variant)
     if not _is_here(node, packet.number):
@@ -121,13 +119,13 @@ def _key(node: 'Storage', packet: LoadIndex | StoreIndex) -> int:
 
 
 @handles(LoadIndex, sender=CLIENT, phase=RUNNING)
-def load_index(node: 'Storage', peer: Peer, packet: LoadIndex, request_id: int) -> None:
+def load_index(node: Queried, peer: Peer, packet: LoadIndex, request_id: int) -> None:
     block = _attempt(node, node.engine.index_block, _key(node, packet))
     node.answer(peer, request_id, LoadIndex.Answer(block or b''))
 
 
 @handles(StoreIndex, sender=CLIENT, phase=RUNNING)
-def store_index(node: 'Storage', peer: Peer, packet: StoreIndex, request_id: int) -> None:
+def store_index(node: Queried, peer: Peer, packet: StoreIndex, request_id: int) -> None:
     key, engine, space = _key(node, packet), node.engine, node.space.seen
     is_short = node.space.full or space is not None and space.free < low_space(space.size)
     if not is_short and engine.promise(INDEXED, len(packet.block), 2):
@@ -137,7 +135,7 @@ def store_index(node: 'Storage', peer: Peer, packet: StoreIndex, request_id: int
 
 
 @handles(TrimIndex, sender=CLIENT, phase=RUNNING)
-def trim_index(node: 'Storage', peer: Peer, packet: TrimIndex, request_id: int) -> None:
+def trim_index(node: Queried, peer: Peer, packet: TrimIndex, request_id: int) -> None:
     if not packet.first <= packet.last <= MAX_ID // INDEX_SPAN:
         raise refused('the reference index has no blocks %d to %d', packet.first, packet.last)
     kept = {number for number in packet.kept if _is_here(node, number)}

@@ -1,19 +1,15 @@
 """Answers the questions with which a restore verifies and resumes, without sending any data."""
-from typing import TYPE_CHECKING
-
 from ..cluster.nodes.node import Peer, handles
 from ..cluster.records import digests
 from ..protocol.packets import DigestHistory, FindExisting
 from ..protocol.types import ClusterState, NodeKind, RecordPosition
+from .queries import Queried
 from .reads import not_readable, range_must_wait
 from .serve_clients import park
 
-if TYPE_CHECKING:
-    from .node import Storage
-
 
 @handles(DigestHistory, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def digest_history(node: 'Storage', peer: Peer, packet: DigestHistory, request_id: int) -> None:
+def digest_history(node: Queried, peer: Peer, packet: DigestHistory, request_id: int) -> None:
     if range_must_wait(node, peer, packet, packet.stop, request_id):
         return
     page = packet.stop, node.placement, packet.rows, node.amounts.fill_rows, node.amounts.fill_chunk
@@ -27,7 +23,7 @@ def digest_history(node: 'Storage', peer: Peer, packet: DigestHistory, request_i
 
 
 @handles(FindExisting, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def find_existing(node: 'Storage', peer: Peer, packet: FindExisting, request_id: int) -> None:
+def find_existing(node: Queried, peer: Peer, packet: FindExisting, request_id: int) -> None:
     if missing := set(node.placement.of_oids(packet.oids)) - node.readable:
         raise not_readable(node, min(missing))
     ttid = node.transactions.locked_below(packet.before)

@@ -1,17 +1,13 @@
 """Answers the scans of `neoctl top` with sums instead of records."""
-from typing import TYPE_CHECKING
-
 from ..cluster.nodes.node import Peer, handles
 from ..cluster.records import usage
 from ..protocol.packets import SumObjects, SumRecords
 from ..protocol.types import MAX_OID, ClusterState, NodeKind
+from .queries import Queried
 from .reads import range_must_wait, small_chunk_for
 
-if TYPE_CHECKING:
-    from .node import Storage
 
-
-def _must_wait(node: 'Storage', peer: Peer, packet: SumObjects | SumRecords, stop: int,
+def _must_wait(node: Queried, peer: Peer, packet: SumObjects | SumRecords, stop: int,
                request_id: int) -> bool:
     peer.data.in_background = True
     return bool(node.scans.must_wait(node, peer, packet, request_id)
@@ -19,7 +15,7 @@ def _must_wait(node: 'Storage', peer: Peer, packet: SumObjects | SumRecords, sto
 
 
 @handles(SumObjects, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def sum_objects(node: 'Storage', peer: Peer, packet: SumObjects, request_id: int) -> None:
+def sum_objects(node: Queried, peer: Peer, packet: SumObjects, request_id: int) -> None:
     if not _must_wait(node, peer, packet, packet.before, request_id):
         records, following = node.query(node.engine.objects, packet.start, packet.before,
                                         node.placement, packet.rows, *small_chunk_for(node, peer))
@@ -27,7 +23,7 @@ def sum_objects(node: 'Storage', peer: Peer, packet: SumObjects, request_id: int
 
 
 @handles(SumRecords, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
-def sum_records(node: 'Storage', peer: Peer, packet: SumRecords, request_id: int) -> None:
+def sum_records(node: Queried, peer: Peer, packet: SumRecords, request_id: int) -> None:
     if not _must_wait(node, peer, packet, packet.stop, request_id):
         records, following = node.query(
             node.engine.records, packet.start, packet.after_oid, packet.stop, node.placement,

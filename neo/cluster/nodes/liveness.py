@@ -1,18 +1,32 @@
 """Heartbeats: a silent peer is pinged, then logged, then disconnected."""
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ...protocol import limits
 from ...protocol.packets import Ping
 from . import events
-
-if TYPE_CHECKING:
-    from .node import Node, Peer
+from .peer import Peer
 
 
-def watch(node: Node) -> None:
+class Watcher(Protocol):
+    """What heartbeats need of a node."""
+
+    now: float
+    watched: float
+    peers: dict[int, Peer]
+    batch: events.Batch
+
+    def set_timer(self, name: str, at: float) -> None: ...
+    def log(self, message: str, *args: object, level: int = ...) -> None: ...
+    def ask(self, peer: Peer, packet: Ping) -> object: ...
+    def drop(self, peer: Peer, reason: str) -> None: ...
+    def patience(self, peer: Peer) -> float: ...
+    def waits(self, peer: Peer) -> bool: ...
+    def silent(self, peer: Peer) -> None: ...
+    def heard_again(self, peer: Peer) -> None: ...
+
+
+def watch(node: Watcher) -> None:
     now = node.now
     # Peers are not blamed for the time during which this process itself was stalled.
     late = now - node.watched - limits.WATCH_INTERVAL
@@ -28,7 +42,7 @@ def watch(node: Node) -> None:
             _watch_peer(node, peer)
 
 
-def _is_mute(node: Node, peer: Peer) -> bool:
+def _is_mute(node: Watcher, peer: Peer) -> bool:
     """Return whether the handshake has timed out.  Waiting for acceptance, by either side, is fine.
     """
     if node.now - peer.since <= min(limits.IDENTIFY_TIMEOUT, node.patience(peer)):
@@ -36,7 +50,7 @@ def _is_mute(node: Node, peer: Peer) -> bool:
     return peer.heard <= peer.since if peer.outgoing else not node.waits(peer)
 
 
-def _watch_peer(node: Node, peer: Peer) -> None:
+def _watch_peer(node: Watcher, peer: Peer) -> None:
     silence = node.now - peer.heard
     stalled = silence if peer.identified else node.now - peer.since
     if peer.outgoing and stalled >= limits.RECHECK_AFTER:
@@ -55,7 +69,7 @@ def _watch_peer(node: Node, peer: Peer) -> None:
         node.silent(peer)
 
 
-def heard(node: Node, peer: Peer) -> None:
+def heard(node: Watcher, peer: Peer) -> None:
     peer.heard, peer.pinged = node.now, False
     if peer.silent:
         peer.silent = False

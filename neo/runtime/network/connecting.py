@@ -7,19 +7,32 @@ import socket
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ...cluster.nodes import events
 from ...protocol import limits
 from ..system import clock
-from .connection import tune
+from ..timers import Timers
+from ..waker import Waker
+from .connection import Connection, tune
 from .host_addresses import Address, Candidates, NoNameServer, Reached
-
-if TYPE_CHECKING:
-    from ..driver import Driver
 
 # A connection attempt continues after a signal.
 UNDER_WAY = 0, errno.EINPROGRESS, errno.EINTR
+
+
+class Poller(Protocol):
+    """What a Caller needs of the driver."""
+
+    deadlines: Timers
+    waker: Waker
+
+    def watch(self, file: Any, mask: int, handler: Callable[[int, float], object]) -> None: ...
+    def unwatch(self, file: Any) -> None: ...
+    def later(self, event: object) -> None: ...
+    def add(self, make: Callable[[int], Connection]) -> Connection: ...
+    def connection(self, number: int, socket: Any, address: Address,
+                   accepted: Callable[[], None]) -> Connection: ...
 
 
 class Attempt:
@@ -93,7 +106,7 @@ class Caller:
     remembered, however late it came, and stands in for a name server that is slow or down.
     """
 
-    def __init__(self, driver: 'Driver', lookup: Callable[..., None]) -> None:
+    def __init__(self, driver: Poller, lookup: Callable[..., None]) -> None:
         self._driver = driver
         self._lookup = lookup
         self._questions: set[Question] = set()      # awaiting an answer

@@ -2,18 +2,21 @@
 import atexit
 import os
 import weakref
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ..system.forks import at_first_use, here
 
-if TYPE_CHECKING:
-    from .threaded import ThreadedNode
 
-_nodes: weakref.WeakValueDictionary[int, 'ThreadedNode'] = weakref.WeakValueDictionary()   # by id
+class Listener(Protocol):
+    def after_fork(self) -> None: ...
+    def at_exit(self) -> None: ...
+
+
+_nodes: weakref.WeakValueDictionary[int, Listener] = weakref.WeakValueDictionary()   # by id
 _exiting = False
 
 
-def register(node: 'ThreadedNode') -> None:
+def register(node: Listener) -> None:
     """Call the node's `after_fork()` in a child process, and `at_exit()` at interpreter exit."""
     _nodes[id(node)] = node
 
@@ -22,7 +25,7 @@ def is_exiting() -> bool:
     return _exiting
 
 
-def _all() -> list['ThreadedNode']:
+def _all() -> list[Listener]:
     found = [reference() for reference in _nodes.valuerefs()]
     return [node for node in found if node is not None]
 

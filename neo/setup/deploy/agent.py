@@ -21,8 +21,7 @@ from ...runtime.ask import NoAnswer
 from ...runtime.security.protection import ProtectionError
 from ..bundles.bundle import unpack_bundle
 from ..bundles.contents import CURRENT, ETC
-from ..changes import read_json
-from ..commands import changing_machine, os_error_text
+from ..changes import changing_machine, os_error_text, read_json
 from ..install import programs, restarts
 from ..install.environments import Environment
 from ..install.machine import RECORD, Machine, Mode

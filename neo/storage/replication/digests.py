@@ -2,7 +2,7 @@
 (docs/design/copies.md)."""
 from collections import defaultdict
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import msgpack
 
@@ -12,11 +12,13 @@ from ...protocol.checksum import checksum
 from ...protocol.packets import Digest, DigestRows, FindRecords, FoundEqual, ListEntries, Outvoted
 from ...protocol.types import ClusterState, Entry, ErrorCode, NodeKind, RecordPosition, RowDigest
 from ..engine.interface import BrokenData
+from ..pack_slices import PackSlices
+from ..queries import Queried
 from ..reads import not_readable
 from ..serve_master import obeyed
-
-if TYPE_CHECKING:
-    from ..node import Storage
+from .damage import Damage
+from .origins import Origins
+from .repair import Repair
 
 MASTER, RUNNING = NodeKind.MASTER, ClusterState.RUNNING
 NOTHING = checksum(b'')
@@ -52,8 +54,19 @@ class Page(NamedTuple):
     broken: BrokenData | None = None        # instead of any content
 
 
+class Checked(Queried):
+    """The parts of a storage that a comparison of copies involves."""
+
+    compared: Compared
+    damage: Damage
+    origins: Origins
+    packing: PackSlices
+    repair: Repair
+    background_share: float
+
+
 @handles(Digest, sender=MASTER, phase=RUNNING)
-def digest(node: 'Storage', peer: Peer, packet: Digest, request_id: int) -> None:
+def digest(node: Checked, peer: Peer, packet: Digest, request_id: int) -> None:
     page = _read(node, peer, packet, (packet.row,))
     node.compared.asked(packet.row)
     if page.broken is None:
@@ -67,7 +80,7 @@ def digest(node: 'Storage', peer: Peer, packet: Digest, request_id: int) -> None
 
 
 @handles(DigestRows, sender=MASTER, phase=RUNNING)
-def digest_rows(node: 'Storage', peer: Peer, packet: DigestRows, request_id: int) -> None:
+def digest_rows(node: Checked, peer: Peer, packet: DigestRows, request_id: int) -> None:
     page, placement = _read(node, peer, packet, packet.rows), node.placement
     ids = [it[0] for it in page.content]
     rows = map(placement.of_tid, ids) if packet.metadata else placement.of_oids(ids)
@@ -83,7 +96,7 @@ def digest_rows(node: 'Storage', peer: Peer, packet: DigestRows, request_id: int
 
 
 @handles(ListEntries, sender=MASTER, phase=RUNNING)
-def list_entries(node: 'Storage', peer: Peer, packet: ListEntries, request_id: int) -> None:
+def list_entries(node: Checked, peer: Peer, packet: ListEntries, request_id: int) -> None:
     page = _read(node, peer, packet, (packet.row,))
     # A page that is full may end with the last entry of the range.
     rest = page if page.next == packet.stop else _read(
@@ -96,7 +109,7 @@ def list_entries(node: 'Storage', peer: Peer, packet: ListEntries, request_id: i
 
 
 @handles(FindRecords, sender=MASTER, phase=RUNNING)
-def find_records(node: 'Storage', peer: Peer, packet: FindRecords, request_id: int) -> None:
+def find_records(node: Checked, peer: Peer, packet: FindRecords, request_id: int) -> None:
     obeyed(node, peer)
     rows = node.readable.difference(node.state.passed)      # a pack has left records in those
     node.answer(peer, request_id, FindRecords.Answer(tuple(
@@ -104,7 +117,7 @@ def find_records(node: 'Storage', peer: Peer, packet: FindRecords, request_id: i
 
 
 @handles(Outvoted, sender=MASTER, phase=RUNNING)
-def outvoted(node: 'Storage', peer: Peer, packet: Outvoted, request_id: int) -> None:
+def outvoted(node: Checked, peer: Peer, packet: Outvoted, request_id: int) -> None:
     obeyed(node, peer)
     for tid, oid in packet.places:
         if tid and node.placement.of_place(tid, oid) in node.readable:
@@ -112,12 +125,12 @@ def outvoted(node: 'Storage', peer: Peer, packet: Outvoted, request_id: int) -> 
 
 
 @handles(FoundEqual, sender=MASTER)
-def found_equal(node: 'Storage', peer: Peer, packet: FoundEqual, request_id: int) -> None:
+def found_equal(node: Checked, peer: Peer, packet: FoundEqual, request_id: int) -> None:
     node.origins.forget(packet.rows)
     node.repair.compared(set(packet.rows))
 
 
-def _read(node: 'Storage', peer: Peer, packet: Range, rows: Collection[int]) -> Page:
+def _read(node: Checked, peer: Peer, packet: Range, rows: Collection[int]) -> Page:
     """Read the start of the range, and list what is corrupt there.  Raises Refused."""
     obeyed(node, peer)
     if not node.readable.issuperset(rows):
@@ -142,7 +155,7 @@ def _read(node: 'Storage', peer: Peer, packet: Range, rows: Collection[int]) -> 
         return Page([], next, broken=error)
 
 
-def _metadata(node: 'Storage', packet: Range, rows: Collection[int]) -> Page:
+def _metadata(node: Checked, packet: Range, rows: Collection[int]) -> Page:
     found, next = node.engine.transactions(
         packet.start.tid, packet.stop.tid, node.placement, rows, *_chunk(node))
     size = sum([OVERHEAD + len(it.user) + len(it.description) + len(it.extension) + 8 * len(it.oids)
@@ -150,7 +163,7 @@ def _metadata(node: 'Storage', packet: Range, rows: Collection[int]) -> Page:
     return Page(found, packet.stop if next is None else RecordPosition(next, None), size)
 
 
-def _records(node: 'Storage', packet: Range, rows: Collection[int]) -> Page:
+def _records(node: Checked, packet: Range, rows: Collection[int]) -> Page:
     start, stop = packet.start, packet.stop
     found, next = node.engine.records(*start, _end(stop), node.placement, rows, *_chunk(node))
     last = stop.place
@@ -164,7 +177,7 @@ def _records(node: 'Storage', packet: Range, rows: Collection[int]) -> Page:
     return Page(content, next, sum([OVERHEAD + len(it[4] or b'') for it in found[:len(content)]]))
 
 
-def _check_index(node: 'Storage', after: tuple[int, int], last: tuple[int, int],
+def _check_index(node: Checked, after: tuple[int, int], last: tuple[int, int],
                  rows: Collection[int]) -> None:
     """Verify that loads, which use another index, find the records of this range."""
     try:
@@ -180,7 +193,7 @@ def _digests(page: Page) -> list[bytes]:
     return list(map(checksum, map(msgpack.Packer().pack, page.content)))
 
 
-def _size(node: 'Storage') -> int:
+def _size(node: Checked) -> int:
     try:
         return int(node.engine.measure()[1])
     except BrokenData:
@@ -192,5 +205,5 @@ def _end(stop: RecordPosition) -> int:
     return stop.tid if stop.after_oid is None else stop.tid + 1
 
 
-def _chunk(node: 'Storage') -> tuple[int, int]:
+def _chunk(node: Checked) -> tuple[int, int]:
     return node.amounts.fill_rows, node.amounts.fill_chunk

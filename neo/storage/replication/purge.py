@@ -4,7 +4,7 @@ The purge follows the replication and the local pack, which removes each revisio
 supersedes.  A revision goes only if a tombstone names its object *and* the source lacks it.  The
 first alone may be too wide (tombstones.py), and the second alone may be a loss in the source.
 """
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...cluster.nodes.node import Peer
 from ...protocol.limits import PURGE_KEYS
@@ -12,10 +12,7 @@ from ...protocol.packets import FindMissing
 from ...protocol.types import ObjectSerial
 from ..base import StorageBase
 from .tombstones import Ranges
-from .transfer import Job
-
-if TYPE_CHECKING:
-    from .replicator import Filling
+from .transfer import Job, JobOwner
 
 SEARCH = None, None             # a page without an answer: look for the next candidates
 RANGES = 100                    # that are searched in one turn
@@ -24,7 +21,7 @@ RANGES = 100                    # that are searched in one turn
 class Purge(Job):
     """`ranges` are the oids that the tombstones name."""
 
-    def __init__(self, node: StorageBase, filling: 'Filling', rows: tuple[int, ...], source: Peer,
+    def __init__(self, node: StorageBase, filling: JobOwner, rows: tuple[int, ...], source: Peer,
                  ranges: Ranges) -> None:
         super().__init__(node, filling, rows, source)
         self.needs = self.packed.tid

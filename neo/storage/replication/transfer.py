@@ -9,7 +9,7 @@ The source reads the next page while this storage writes the previous one.
 """
 from collections import deque
 from copy import copy
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ...cluster.nodes.context import Context
 from ...cluster.nodes.node import Peer
@@ -17,16 +17,29 @@ from ...protocol.packets import ListRecords, ListTombstones, ListTransactions, R
 from ...protocol.types import MAX_ID, ErrorCode
 from ..base import StorageBase
 from ..engine.interface import COPIED
+from .origins import Origins
+from .repair import Repair
+from .tombstones import Tombstones
 from .validation import MISMATCH, before, wrong_with
-
-if TYPE_CHECKING:
-    from .replicator import Filling
+from .watermarks import Cells
 
 PAGES = 2                       # of one job, requested or waiting to be written
 
 
 class NoSpace(Exception):
     """A page of `args[0]` bytes does not fit on the disk."""
+
+
+class JobOwner(Protocol):
+    """What a job needs of the replicator."""
+
+    cells: Cells
+    origins: Origins
+    repair: Repair
+    tombstones: Tombstones
+
+    def advance(self, node: StorageBase) -> None: ...
+    def succeeded(self, source: Peer) -> None: ...
 
 
 class Job(Context):
@@ -36,7 +49,7 @@ class Job(Context):
     around = False              # skip the records that are corrupt in the source
     needs = 0                   # the partitions must stay complete up to this tid
 
-    def __init__(self, node: StorageBase, filling: 'Filling', rows: tuple[int, ...],
+    def __init__(self, node: StorageBase, filling: JobOwner, rows: tuple[int, ...],
                  source: Peer) -> None:
         self._filling, self.rows, self.source = filling, rows, source
         self.packed = node.table.last_pack
@@ -91,7 +104,7 @@ class Job(Context):
 class Transfer(Job):
     """Replicates the tids from `start` to `upto`, both inclusive."""
 
-    def __init__(self, node: StorageBase, filling: 'Filling', rows: tuple[int, ...], source: Peer,
+    def __init__(self, node: StorageBase, filling: JobOwner, rows: tuple[int, ...], source: Peer,
                  start: int, upto: int, around: bool) -> None:
         super().__init__(node, filling, rows, source)
         self.start, self.upto, self.around = start, upto, around

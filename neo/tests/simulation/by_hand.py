@@ -4,7 +4,8 @@ from typing import Any
 
 from neo.protocol.packets import Sync
 from neo.simulation import two_sites
-from neo.simulation.two_sites import Session, SimulatedHost, TwoSites
+from neo.simulation.sites import Session, SimulatedHost
+from neo.simulation.two_sites import TwoSites
 from neo.standby.connection import Site, State
 from neo.standby.follower import Follower
 
