@@ -78,8 +78,8 @@ class Activity:
 
     def record_vitals(self, nodes: Iterable[Vitals]) -> None:
         self._vitals = {new.node: [
-            *[it for it in self._vitals.get(new.node, ())
-              if it.uptime < new.uptime and it.processor <= new.processor], new][-LOAD_OVER:]
+            *[old for old in self._vitals.get(new.node, ())
+              if old.uptime < new.uptime and old.processor <= new.processor], new][-LOAD_OVER:]
             for new in nodes}
 
     def process(self, id: str) -> Data:
@@ -98,18 +98,18 @@ class Activity:
         seconds, self._answered = now - self._answered, now
         if self._samples:
             # A client that was not polled for a long time also reports old operations.
-            self._unsampled += [it for it in answer.slow if it not in self._slow
-                                and it.time > self._samples[-1].time - RATES_OVER]
+            self._unsampled += [slow for slow in answer.slow if slow not in self._slow
+                                and slow.time > self._samples[-1].time - RATES_OVER]
             del self._unsampled[:-SLOW_OF_ALL]
         self._slow = answer.slow or self._slow
         if before is not None and 0 < seconds <= GAP:
-            previous = {it.storage: it for it in before.storages}
+            previous = {storage.storage: storage for storage in before.storages}
+            storages = tuple([_storage_since(previous[report.storage], report)
+                              for report in answer.storages if report.storage in previous])
             self._add(Sample(
                 now, seconds, all_since(before.commits, answer.commits),
                 all_since(before.reads, answer.reads), since(before.conflicts, answer.conflicts),
-                since(before.written, answer.written),
-                tuple([_storage_since(previous[it.storage], it) for it in answer.storages
-                       if it.storage in previous]), self._pop_downtime(now),
+                since(before.written, answer.written), storages, self._pop_downtime(now),
                 tuple(self._unsampled)))
             self._unsampled = []
 
@@ -122,15 +122,17 @@ class Activity:
         lately, longer = self._last(RATES_OVER), self._last(QUANTILES_OVER)
         downtime = short(sum([sample.downtime for sample in longer]))
         return {**rates(lately), **times(longer), 'downtime': downtime, 'storages': [
-            {'id': it.storage, **_storage(it.storage, lately, longer)}
-            for it in self.latest.storages]}
+            {'id': storage.storage, **_storage(storage.storage, lately, longer)}
+            for storage in self.latest.storages]}
 
     def slow(self) -> list[Data]:
         """Return the slow operations, newest first."""
-        return [{'time': utc(it.time), 'client': it.client, 'seconds': short(it.microseconds / 1e6),
-                 'oid': None if it.oid is None else '0x%016x' % it.oid, 'class': it.class_name,
-                 'user': it.user, 'description': it.description, 'where': it.where}
-                for it in sorted(self._slow, key=lambda it: it.time, reverse=True)]
+        return [{'time': utc(slow.time), 'client': slow.client,
+                 'seconds': short(slow.microseconds / 1e6),
+                 'oid': None if slow.oid is None else '0x%016x' % slow.oid,
+                 'class': slow.class_name,
+                 'user': slow.user, 'description': slow.description, 'where': slow.where}
+                for slow in sorted(self._slow, key=lambda slow: slow.time, reverse=True)]
 
     def history(self) -> Data:
         """Return a list for each figure, oldest first."""
@@ -147,13 +149,13 @@ def _storage_since(before: StorageActivity, now: StorageActivity) -> StorageActi
 def rates(samples: list[Sample]) -> Data:
     """Return the rates per second."""
     seconds = sum([sample.seconds for sample in samples])
-    given = [it for sample in samples for it in sample.storages]
+    given = [storage for sample in samples for storage in sample.storages]
     return {name: short(count / seconds) for name, count in {
         'commits': sum([sum(sample.commits.counts) for sample in samples]),
         'conflicts': sum([sample.conflicts for sample in samples]),
-        'reads': sum([it.objects for it in given]),
+        'reads': sum([storage.objects for storage in given]),
         'bytes_written': sum([sample.written for sample in samples]),
-        'bytes_read': sum([it.bytes for it in given])}.items()}
+        'bytes_read': sum([storage.bytes for storage in given])}.items()}
 
 
 def times(samples: list[Sample]) -> Data:
@@ -161,26 +163,27 @@ def times(samples: list[Sample]) -> Data:
     parts = {**PERCENTILES, 'max': 1.0}         # a stall delays too few to move a percentile
     found = {**_quantiles('commit', [sample.commits for sample in samples], parts),
              **_quantiles('read', [sample.reads for sample in samples], parts)}
-    for slow in [it for sample in samples for it in sample.slow]:
+    for slow in [commit for sample in samples for commit in sample.slow]:
         name = 'commit_max' if slow.oid is None else 'read_max'
         found[name] = max(found[name] or 0, short(slow.microseconds / 1e6))
     return found
 
 
 def _storage(id: str, lately: list[Sample], longer: list[Sample]) -> Data:
-    given = [(sample.seconds, it) for sample in lately for it in sample.storages
-             if it.storage == id]
+    given = [(sample.seconds, storage) for sample in lately for storage in sample.storages
+             if storage.storage == id]
     seconds = sum([seconds for seconds, _ in given]) or 1.0
-    return {'reads': short(sum([it.objects for _, it in given]) / seconds),
-            'bytes_read': short(sum([it.bytes for _, it in given]) / seconds),
-            **_quantiles('commit', [it.commits for sample in longer for it in sample.storages
-                                    if it.storage == id])}
+    commits = [report.commits for sample in longer for report in sample.storages
+               if report.storage == id]
+    return {'reads': short(sum([storage.objects for _, storage in given]) / seconds),
+            'bytes_read': short(sum([storage.bytes for _, storage in given]) / seconds),
+            **_quantiles('commit', commits)}
 
 
 def _quantiles(name: str, durations: Iterable[Durations],
                parts: dict[str, float] = PERCENTILES) -> Data:
-    total = Durations(tuple(map(sum, zip_longest(*[it.counts for it in durations], fillvalue=0))),
-                      0)
+    by_bucket = zip_longest(*[part.counts for part in durations], fillvalue=0)
+    total = Durations(tuple(map(sum, by_bucket)), 0)
     return {'%s_%s' % (name, label): quantile(total, part) for label, part in parts.items()}
 
 

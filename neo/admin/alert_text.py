@@ -32,7 +32,8 @@ def compose(description: DescribeCluster.Answer, changes: list[Change], sender: 
     lines = [
         '[NEO %s] %s: %s' % (description.cluster, health.NAMES[status],
                              outline(description, changes, sender)), '',
-        *['%s: %s' % ('New' if it.has_begun else 'Resolved', it.text) for it in changes], '',
+        *['%s: %s' % ('New' if change.has_begun else 'Resolved', change.text)
+          for change in changes], '',
         'Now: ' + reason, *health.advice(description), '',
         'Sent by %s.' % sender, '']
     return '\n'.join(map(printable, lines))
@@ -42,8 +43,10 @@ def outline(description: DescribeCluster.Answer, changes: list[Change], sender: 
     """Return the changes in one short line, as the admin node `sender` sees them."""
     if description.primary is None:     # the fault may well be on this side
         return '%s cannot reach any master' % sender
-    begun = _phrases(description, [it for it in changes if it.has_begun], NodeState.DOWN)
-    ended = _phrases(description, [it for it in changes if not it.has_begun], NodeState.RUNNING)
+    new = [change for change in changes if change.has_begun]
+    resolved = [change for change in changes if not change.has_begun]
+    begun = _phrases(description, new, NodeState.DOWN)
+    ended = _phrases(description, resolved, NodeState.RUNNING)
     first, *others = [*begun, *ended]
     text = first if len(first) <= SUBJECT else first[:SUBJECT - 1] + '…'
     while others and len(text) + len(others[0]) < SUBJECT:
@@ -54,11 +57,11 @@ def outline(description: DescribeCluster.Answer, changes: list[Change], sender: 
 def _phrases(description: DescribeCluster.Answer, changes: list[Change], state: int) -> list[str]:
     """Return a few words for each problem, but only one phrase for each machine whose nodes have
     come to this `state`."""
-    changes = [it for it in changes if it.subject not in CONSEQUENCES] or changes
+    changes = [change for change in changes if change.subject not in CONSEQUENCES] or changes
     has_begun = state == NodeState.DOWN
-    ids = {it.subject for it in changes if it.kind == DOWN}
+    ids = {change.subject for change in changes if change.kind == DOWN}
     phrases = []
-    if any(it.subject == health.SERVES for it in changes):
+    if any(change.subject == health.SERVES for change in changes):
         phrases.append('not serving' if has_begun else 'serving again')
         ids |= {node.id for node in description.nodes if has_begun}
     word = 'down' if has_begun else 'up again'
@@ -70,14 +73,15 @@ def _phrases(description: DescribeCluster.Answer, changes: list[Change], state: 
         elif there:
             phrases.append('%s on %s %s %s' % (', '.join(there), machine.name,
                                                'are' if there[1:] else 'is', word))
-        changes = [it for it in changes if it.kind != DOWN or it.subject not in there]
-    return phrases + list(dict.fromkeys(['resolved: ' * (not has_begun) + _gist(it)
-                                         for it in changes if it.subject != health.SERVES]))
+        changes = [change for change in changes
+                   if change.kind != DOWN or change.subject not in there]
+    return phrases + list(dict.fromkeys(['resolved: ' * (not has_begun) + _gist(change)
+                                         for change in changes if change.subject != health.SERVES]))
 
 
 def _gist(change: Change) -> str:
     """Return a problem without its explanation, which follows a colon."""
     clauses = re.split(r': |\. ', change.text)
     is_titled = change.subject not in ('restore', 'following', 'site', *CONSEQUENCES)
-    is_placed = any(it.startswith('partition') for it in clauses[1:2])
+    is_placed = any(clause.startswith('partition') for clause in clauses[1:2])
     return ': '.join(clauses[:1 + is_titled + is_placed])

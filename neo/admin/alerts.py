@@ -80,10 +80,10 @@ class Lags:
     def check(self, now: float, description: DescribeCluster.Answer) -> dict[Key, str]:
         progress_at, missed, found = {}, {}, {}
         silenced = health.in_maintenance(description)
-        for it in summary.filling(description):
-            if it['state'] != 'RUNNING' or it['id'] in silenced:
+        for storage in summary.filling(description):
+            if storage['state'] != 'RUNNING' or storage['id'] in silenced:
                 continue
-            id, progress = it['id'], (it['rows'], it['bytes'])
+            id, progress = storage['id'], (storage['rows'], storage['bytes'])
             before, since = self._progress_at.get(id, (progress, now))
             progress_at[id] = progress, since if progress == before else now
             table = PartitionTable.unpack(description.table)
@@ -105,7 +105,7 @@ class Passes:
         self._ended: int | None = None
 
     def observe(self, now: float, description: DescribeCluster.Answer) -> None:
-        if not any(it.name == CHECK_EVERY for it in description.policies):
+        if not any(policy.name == CHECK_EVERY for policy in description.policies):
             return
         figures = summary.policies(description)[CHECK_EVERY]['figures']
         ended = figures.get('check_last_pass_timestamp_seconds')
@@ -127,16 +127,16 @@ class Alerts:
     def learn(self, now: float, alerts: Iterable[SentAlert]) -> None:
         """Adopt what was delivered by other admin nodes, or before a restart."""
         self._recorded.clear()
-        for it in alerts:
-            key = it.subject, it.kind
+        for alert in alerts:
+            key = alert.subject, alert.kind
             self._recorded.add(key)
             event = self._events.setdefault(key, Event(
-                Problem(it.text, it.needs_check), now, it.is_open, doubted=now))
-            if it.time > event.sent:
-                if event.active != it.is_open:
+                Problem(alert.text, alert.needs_check), now, alert.is_open, doubted=now))
+            if alert.time > event.sent:
+                if event.active != alert.is_open:
                     event.changed = now
-                event.reported, event.sent = it.is_open, it.time
-                event.times = it.times if it.is_open or now - it.time < MOST_OVER else 0
+                event.reported, event.sent = alert.is_open, alert.time
+                event.times = alert.times if alert.is_open or now - alert.time < MOST_OVER else 0
 
     def check(self, now: float, description: DescribeCluster.Answer, sender: str = '',
               rank: int = 0, interrupted: Collection[str] = ()) -> Alert | None:
@@ -162,7 +162,8 @@ class Alerts:
             if key in found:
                 continue
             node = nodes.get(key[0])
-            is_away = SERVES in found or health.SERVES in interrupted or node is not None and (
+            is_outage = SERVES in found or health.SERVES in interrupted
+            is_away = is_outage or node is not None and (
                 node.state == NodeState.DOWN and key[1] != DOWN or node.id in interrupted)
             if is_away:
                 event.doubted = now
@@ -192,9 +193,10 @@ class Alerts:
         if kind in (FULL, NEARLY_FULL):
             return node is not None and bool(node.disk or wording_2_1.disk_shortage(node.condition))
         if kind == 'lags' or subject == 'filling':
-            return any(subject in ('filling', it['id']) for it in summary.filling(description))
+            return any(subject in ('filling', storage['id'])
+                       for storage in summary.filling(description))
         if subject == 'security':
-            return any(it.state == NodeState.DOWN for it in description.nodes)
+            return any(node.state == NodeState.DOWN for node in description.nodes)
         if subject == 'following' and (lag := summary.following(description)):
             return lag['seconds'] is None
         return (kind == UNREACHABLE or subject in (*POLICIES, BLOB_GRACE, 'site')) and (

@@ -57,13 +57,14 @@ FIGURES: dict[str, str] = {
 def policy_gauges(policies: dict[str, Data]) -> Iterator[tuple[str, str, Samples]]:
     """Yield `(name, help, samples)` of each gauge."""
     yield 'neo_policy_seconds', 'Value of the policy, unless it is off or suspended', [
-        ({'policy': name}, it['seconds']) for name, it in policies.items()
-        if it['seconds'] is not None and not it['suspended']]
+        ({'policy': name}, policy['seconds']) for name, policy in policies.items()
+        if policy['seconds'] is not None and not policy['suspended']]
     yield 'neo_policy_problem', '1 if the policy needs attention', [
-        ({'policy': name}, int(bool(it['problem']))) for name, it in policies.items()]
-    figures = {name: value for it in policies.values() for name, value in it['figures'].items()}
+        ({'policy': name}, int(bool(policy['problem']))) for name, policy in policies.items()]
+    figures = {name: value
+               for policy in policies.values() for name, value in policy['figures'].items()}
     for name, help in FIGURES.items():
         if name in figures:
             value = figures[name]
-            yield 'neo_' + name, help, [({'node': id}, it) for id, it in value.items()] if (
+            yield 'neo_' + name, help, [({'node': id}, number) for id, number in value.items()] if (
                 isinstance(value, dict)) else [({}, value)]

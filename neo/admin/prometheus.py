@@ -73,7 +73,7 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
     yield 'neo_node_trouble', '1 if the node reports a problem', [
         ({'node': id}, 1) for id in found['trouble']]
     yield 'neo_rows_out_of_date', 'Partitions that are out of date on the storage', [
-        ({'node': it['id']}, it['rows']) for it in found['filling']]
+        ({'node': storage['id']}, storage['rows']) for storage in found['filling']]
     if description.backup and description.backup.last:
         yield 'neo_last_backup_timestamp_seconds', 'Point in time of the last backup', [
             ({}, '%.3f' % description.backup.last.time)]
@@ -99,9 +99,9 @@ def counters(activity: DescribeActivity.Answer) -> Iterator[tuple[str, str, Samp
     yield 'neo_conflicts_total', 'Conflicts, including resolved ones', [({}, activity.conflicts)]
     yield 'neo_written_bytes_total', 'Bytes committed by clients', [({}, activity.written)]
     yield 'neo_storage_read_objects_total', 'Objects that clients read from the storage', [
-        ({'node': it.storage}, it.objects) for it in activity.storages]
+        ({'node': storage.storage}, storage.objects) for storage in activity.storages]
     yield 'neo_storage_read_bytes_total', 'Bytes that clients read from the storage', [
-        ({'node': it.storage}, it.bytes) for it in activity.storages]
+        ({'node': storage.storage}, storage.bytes) for storage in activity.storages]
 
 
 def histograms(activity: DescribeActivity.Answer) -> Iterator[
@@ -110,4 +110,4 @@ def histograms(activity: DescribeActivity.Answer) -> Iterator[
         ({}, activity.commits)]
     yield 'neo_read_duration_seconds', 'Read latency on a client cache miss', [({}, activity.reads)]
     yield 'neo_storage_commit_duration_seconds', 'Time for the storage to make a commit durable', [
-        ({'node': it.storage}, it.commits) for it in activity.storages]
+        ({'node': storage.storage}, storage.commits) for storage in activity.storages]

@@ -23,9 +23,10 @@ class SentAlerts:
     def delivered(self, alerts: Iterable[SentAlert]) -> None:
         """Record an alert as the latest, even if newer ones have overtaken it: it is what the
         operator has read last, so it has to be corrected if it is out of date."""
-        times = {(it.subject, it.kind): min(it.time + 1, MAX_TIME) for it in self.alerts}
-        self.add([it._replace(time=max(it.time, times.get((it.subject, it.kind), 0)))
-                  for it in alerts])
+        times = {(alert.subject, alert.kind): min(alert.time + 1, MAX_TIME)
+                 for alert in self.alerts}
+        self.add([alert._replace(time=max(alert.time, times.get((alert.subject, alert.kind), 0)))
+                  for alert in alerts])
 
     def report(self, primary: Peer | None) -> None:
         if primary is not None and self.destination is not None:
@@ -40,4 +41,4 @@ class Alerter(Protocol):
 def alerts_known(admin: Alerter, peer: Peer, packet: AlertsKnown, request_id: int) -> None:
     sent = admin.sent_alerts
     sent.rank = packet.rank
-    sent.add([it for it in packet.alerts if it.destination == sent.destination])
+    sent.add([alert for alert in packet.alerts if alert.destination == sent.destination])

@@ -68,7 +68,8 @@ def status(description: DescribeCluster.Answer, activity: Activity,
            query: dict[str, str]) -> Answer:
     """Return the full status, with the fields of `neoctl --json`."""
     level, reason = health.check(description)
-    wrong = [Change(*key, it.text, True) for key, it in alerts.problems(description).items()]
+    wrong = [Change(*key, problem.text, True)
+             for key, problem in alerts.problems(description).items()]
     names = machine_names(description.nodes)
     return as_json({
         'status': health.NAMES[level], 'why': reason, 'advice': health.advice(description),
@@ -83,8 +84,8 @@ def status(description: DescribeCluster.Answer, activity: Activity,
 def by_machine(description: DescribeCluster.Answer) -> list[summary.Data]:
     """Return the machines and the ids of their nodes, both with the worst problems first."""
     silenced = health.in_maintenance(description)
-    waiting = {it['id'] for it in summary.filling(description)}
-    troubled = {it['id'] for it in summary.nodes(description) if it['condition']}
+    waiting = {storage['id'] for storage in summary.filling(description)}
+    troubled = {node['id'] for node in summary.nodes(description) if node['condition']}
     ranks = {node.id: 3 if node.id in silenced
              else (2 if node.kind == NodeKind.ADMIN else 0) if node.state == NodeState.DOWN
              else 1 if node.id in troubled
@@ -100,11 +101,12 @@ def by_machine(description: DescribeCluster.Answer) -> list[summary.Data]:
     def state(machine: Machine) -> str:
         return {3: 'maintenance', 4: 'ok'}.get(rank(machine),
                                                'down' if machine.is_down else 'trouble')
-    ordered = sorted(machines(description.nodes), key=lambda it: (
-        rank(it), not it.is_down, re.sub('[0-9]+', lambda number: number[0].zfill(9), it.name)))
-    return [{'name': it.name, 'state': state(it),
-             'nodes': sorted([node.id for node in it.nodes], key=lambda id: ranks[id] == 4)}
-            for it in ordered]
+    ordered = sorted(machines(description.nodes), key=lambda machine: (
+        rank(machine), not machine.is_down,
+        re.sub('[0-9]+', lambda number: number[0].zfill(9), machine.name)))
+    return [{'name': machine.name, 'state': state(machine),
+             'nodes': sorted([node.id for node in machine.nodes], key=lambda id: ranks[id] == 4)}
+            for machine in ordered]
 
 
 def history(description: DescribeCluster.Answer, activity: Activity,

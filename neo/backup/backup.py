@@ -253,8 +253,8 @@ class Backup:
             raise ChoreFailed('the new full backup has failed: %s' % reason(error))
         if self._current_copy() == before:
             return                      # the cluster was rolled back, or emptied
-        self._replaced = next((it for it in reversed(self._directory.branches)
-                               if it.copy == before and it.complete), None)
+        self._replaced = next((branch for branch in reversed(self._directory.branches)
+                               if branch.copy == before and branch.complete), None)
         yield from self._compare()
         self._record_extent()
 
@@ -270,8 +270,8 @@ class Backup:
         except Damaged as error:
             failure = str(error)
         except LostObjects as error:
-            names = [name for it in self._directory.branches if it.copy == new.copy
-                     for name in it.names]
+            names = [name for branch in self._directory.branches if branch.copy == new.copy
+                     for name in branch.names]
             removed = self.copying.can_continue(old) and self._directory.remove(names)
             failure = '%s. The new full backup %s' % (
                 error, 'was removed, and the old one continues' if removed else 'is incomplete')
@@ -314,6 +314,9 @@ class Backup:
         if not state.last:
             return False
         # A chore may have found damage in the only file that had completed a backup.
-        return bool(current is None or current.copy == self._outdated or current.problem
-                    or self._directory.branches[-1].problem or self.copying.unfinished(state)
-                    or self._keep is not None and new_copy_pays(self._directory, state, self._keep))
+        if current is None or current.copy == self._outdated:
+            return True
+        is_damaged = current.problem or self._directory.branches[-1].problem
+        if is_damaged or self.copying.unfinished(state):
+            return True
+        return self._keep is not None and bool(new_copy_pays(self._directory, state, self._keep))

@@ -60,7 +60,7 @@ class Placement(NamedTuple):
     def within(self, oids: Iterable[int], partitions: Container[int]) -> list[int]:
         """Return the oids that belong to these partitions."""
         oids = list(oids)
-        return [oid for oid, it in zip(oids, self.of_oids(oids)) if it in partitions]
+        return [oid for oid, partition in zip(oids, self.of_oids(oids)) if partition in partitions]
 
     def of_range(self, first: int, last: int) -> set[int]:
         """Return the partitions of the oids from `first` to `last`."""

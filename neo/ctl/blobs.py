@@ -64,7 +64,8 @@ def lines(found: Data) -> list[str]:
     rows = [('setting', store['text'] if store else 'all blobs are in the cluster')]
     if deletion:
         problems = (deletion['problem'] or '').split('; ')      # the status repeats a suspension
-        status = [it for it in (deletion['status'] or '').split('; ') if it not in problems]
+        status = [clause for clause in (deletion['status'] or '').split('; ')
+                  if clause not in problems]
         rows += [('grace', value_words(deletion)), ('deletion', '; '.join(status)),
                  ('trouble', deletion['problem'])]
     for bucket in found['buckets']:
@@ -82,10 +83,11 @@ def lines(found: Data) -> list[str]:
 
 
 def check_lines(found: Data) -> list[str]:
-    result = ['%s was NOT checked: %s' % (it['url'], it['reason']) for it in found['unchecked']]
+    result = ['%s was NOT checked: %s' % (bucket['url'], bucket['reason'])
+              for bucket in found['unchecked']]
     result += ['%s: %s; needed by %s' % (fault['url'], fault['problem'], ', '.join([
-        'blob %(oid)s at %(tid)s' % it + ' (an older revision)' * (not it['current'])
-        for it in fault['revisions']])) for fault in found['faults']]
+        'blob %(oid)s at %(tid)s' % revision + ' (an older revision)' * (not revision['current'])
+        for revision in fault['revisions']])) for fault in found['faults']]
     checked = '%s in buckets (%s)' % (count(found['objects'], 'object'), size_text(found['bytes']))
     if found['damaged']:
         more = found['damaged'] - len(found['faults'])
@@ -98,12 +100,12 @@ def check_lines(found: Data) -> list[str]:
 
 def move_lines(found: Data) -> list[str]:
     def places(key: str, noun: str, text: str) -> list[str]:
-        return [text % ('%s (%s)' % (count(it['blobs'], noun), size_text(it['bytes'])),
-                        'the cluster' if it['place'] == 'cluster' else it['place'])
-                for it in found[key]]
+        return [text % ('%s (%s)' % (count(total['blobs'], noun), size_text(total['bytes'])),
+                        'the cluster' if total['place'] == 'cluster' else total['place'])
+                for total in found[key]]
     left = places('left', 'blob', 'would move %s from %s' if found['dry_run'] else
                   'could not move %s from %s: run this command again')
     return [found['setting'], *places('moved', 'blob', 'moved %s from %s'),
-            *['blob %(oid)s cannot be read: %(reason)s' % it for it in found['unreadable']],
+            *['blob %(oid)s cannot be read: %(reason)s' % blob for blob in found['unreadable']],
             *(left or ['all current blobs are where they belong']),
             *places('older', 'older revision', 'history keeps %s in %s until a pack')]

@@ -13,7 +13,7 @@ PORT = 10000
 def request(options: Namespace, description: DescribeCluster.Answer) -> ChangeMasters | None:
     """Return the request, or None if the command is about storages, whose names take precedence.
     Raise ValueError if the command line makes no sense, and summary.Nothing."""
-    storages = {it.name for it in description.nodes if it.kind == NodeKind.STORAGE}
+    storages = {node.name for node in description.nodes if node.kind == NodeKind.STORAGE}
     if options.command == 'add':
         first, *others = options.nodes
         if first == MASTER and (first not in storages or ':' in ''.join(others)):
@@ -33,14 +33,14 @@ def request(options: Namespace, description: DescribeCluster.Answer) -> ChangeMa
 
 
 def _masters(description: DescribeCluster.Answer) -> dict[str, Address]:
-    return {it.id: it.address for it in description.nodes
-            if it.kind == NodeKind.MASTER and it.address is not None}
+    return {node.id: node.address for node in description.nodes
+            if node.kind == NodeKind.MASTER and node.address is not None}
 
 
 def _names_master(text: str, description: DescribeCluster.Answer) -> bool:
-    return (text[0] == 'M' and text[1:].isdecimal()) or any(
-        it.kind == NodeKind.MASTER and it.address and text in (it.name, readable(it.address))
-        for it in description.nodes)
+    is_id = text[0] == 'M' and text[1:].isdecimal()
+    return is_id or any(text in (node.name, readable(node.address)) for node in description.nodes
+                        if node.kind == NodeKind.MASTER and node.address)
 
 
 def _address(text: str, description: DescribeCluster.Answer) -> Address:

@@ -61,6 +61,7 @@ def summary_lines(policies: dict[str, Data], prunes: bool | None) -> list[tuple[
     if not policies:
         return []
     lines = [('policies', ', '.join([
-        *['%s %s%s' % (name, value_words(it), ' (suspended)' * it['suspended'])
-          for name, it in policies.items()], 'pack-metadata ' + str(prunes).lower()]))]
-    return lines + [(LABELS[name], it['status']) for name, it in policies.items() if it['status']]
+        *['%s %s%s' % (name, value_words(policy), ' (suspended)' * policy['suspended'])
+          for name, policy in policies.items()], 'pack-metadata ' + str(prunes).lower()]))]
+    return lines + [(LABELS[name], policy['status']) for name, policy in policies.items()
+                    if policy['status']]

@@ -45,8 +45,8 @@ class Switched(Awaited):
             return 'the new site accepts writes; waiting for the old one to become its standby'
         if old and old.site.fenced and not is_paused(old):
             return 'the old site is read-only; waiting for the new one to take over'
-        attempts = [it for it in (status.attempt, there and there.attempt) if it]
-        if running := [it for it in attempts if not it.failed]:
+        attempts = [attempt for attempt in (status.attempt, there and there.attempt) if attempt]
+        if running := [attempt for attempt in attempts if not attempt.failed]:
             self._since = self._clock()
             return running[0].text
         if old is None or old.site.fenced or here.site.epoch > self._epoch:

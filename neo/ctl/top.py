@@ -23,8 +23,9 @@ WAITED = ('`failed` conflicts could not be resolved. `waited` is how long commit
 
 
 def conflicts(answer: DescribeConflicts.Answer) -> Data:
-    rows = [(it.oid, {'class': it.class_name or None, 'conflicts': it.met, 'failed': it.failed,
-                      'seconds': it.microseconds / 1e6}) for it in answer.conflicts]
+    rows = [(conflict.oid, {'class': conflict.class_name or None, 'conflicts': conflict.met,
+                            'failed': conflict.failed, 'seconds': conflict.microseconds / 1e6})
+            for conflict in answer.conflicts]
     return {'since': utc(answer.since),
             'classes': [row for oid, row in rows if oid is None],
             'objects': [{'oid': '0x%016x' % oid, **row} for oid, row in rows if oid is not None]}

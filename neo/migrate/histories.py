@@ -95,8 +95,9 @@ class SideHistory(History):
             oids = wanted(past.tid)
             blobs = {oid: self._blob(oid, past.tid) if self.with_blobs else empty
                      for oid, empty in past.blobs.items() if oid in oids}
-            yield past._replace(revisions=[it for it in past.revisions if it[0] in oids],
-                                blobs={oid: it for oid, it in blobs.items() if it is not None})
+            yield past._replace(
+                revisions=[revision for revision in past.revisions if revision[0] in oids],
+                blobs={oid: blob for oid, blob in blobs.items() if blob is not None})
 
     def _blob(self, oid: int, tid: int) -> ForeignBlob | None:
         if not hasattr(self._files, 'openCommittedBlobFile'):

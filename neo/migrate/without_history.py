@@ -25,7 +25,8 @@ START_AGAIN = 'Use a new file, or a cluster that is new or was emptied by `neoct
 def first_transaction(destination: Any) -> tuple[int, bytes]:
     """Return the tid and the extension of the first transaction, or 0 and nothing."""
     with closing(destination._iterate(0)) as transactions:
-        return next(((u64(it.tid), extension_of(it)) for it in transactions), (0, b''))
+        return next(((u64(transaction.tid), extension_of(transaction))
+                     for transaction in transactions), (0, b''))
 
 
 def check_has_history(source: Any, destination: Any,
@@ -268,7 +269,7 @@ class StateCopy(Migration):
         """Raise Differ unless the destination has these revisions, and return their oids."""
         oids = {oid for oid, _, _ in ours.revisions}
         how = difference(ours, theirs._replace(
-            revisions=[it for it in theirs.revisions if it[0] in oids],
+            revisions=[revision for revision in theirs.revisions if revision[0] in oids],
             blobs={oid: blob for oid, blob in theirs.blobs.items() if oid in oids},
             extension=ours.extension))
         if how:

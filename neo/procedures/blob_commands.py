@@ -68,11 +68,11 @@ def describe(options: Namespace, description: DescribeCluster.Answer,
              tls: dict[str, Any]) -> Result:
     settings = settings_of(description)
     deletion = summary.policies(description).get('blob-grace')
-    buckets = [_bucket(it, settings, description.cluster_id, options.timeout)
-               for it in settings.buckets]
+    buckets = [_bucket(bucket, settings, description.cluster_id, options.timeout)
+               for bucket in settings.buckets]
     found = {'blob_store': summary.blob_store(description), 'buckets': buckets,
              'deletion': deletion and {**deletion, 'suspended': settings.suspended or None}}
-    return found, blobs.lines(found), int(any(it['problem'] for it in buckets))
+    return found, blobs.lines(found), int(any(bucket['problem'] for bucket in buckets))
 
 
 def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
@@ -88,10 +88,10 @@ def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
                         ' prefix: run `neoctl blobs check`, and repeat `set blob-store`'}
             found['owner'] = {'cluster': owner.cluster, 'cluster_id': owner.cluster_id.hex(),
                               'is_this_cluster': owner.cluster_id == cluster_id}
-            last = [it.id for it in pins.rounds(client)[-1:]]
-            found['pins'] = [{'name': it.name, 'holder': it.holder, 'time': utc(it.modified),
-                              'confirmed': it.round in last if last else None}
-                             for it in pins.listed(client) if it.name != pin_of(owner.cluster_id)]
+            last = [round.id for round in pins.rounds(client)[-1:]]
+            found['pins'] = [{'name': pin.name, 'holder': pin.holder, 'time': utc(pin.modified),
+                              'confirmed': pin.round in last if last else None}
+                             for pin in pins.listed(client) if pin.name != pin_of(owner.cluster_id)]
     except StorageError as error:
         found['problem'] = 'its owner and pins cannot be read: %s' % error
     return found
@@ -102,15 +102,17 @@ def check(options: Namespace, description: DescribeCluster.Answer, tls: dict[str
     contents = getattr(options, 'contents', False)
     with translated(), connected(options, description, tls) as (storage, line):
         done = BucketCheck(storage, settings_of(description).buckets, counter(line), contents).run()
-    unchecked = [{'url': url_of(it), 'reason': why} for it, why in done.unchecked.items()] + [
+    unchecked = [{'url': url_of(bucket), 'reason': why} for bucket, why in done.unchecked.items()]
+    unchecked += [
         {'url': 'the bucket with the id ' + id.hex(), 'reason': 'the cluster does not know its'
          ' location: add it with `neoctl set blob-store`'} for id in sorted(done.others)]
     found = {'objects': done.objects, 'bytes': done.bytes, 'contents': contents,
              'damaged': done.faults,
              'unchecked': unchecked,
              'faults': [{'url': fault.url, 'problem': fault.problem, 'revisions': [
-                 {'oid': '%#x' % it.oid, 'tid': '%#018x' % it.tid, 'current': it.is_current}
-                 for it in fault.revisions]} for fault in done.listed]}
+                 {'oid': '%#x' % revision.oid, 'tid': '%#018x' % revision.tid,
+                  'current': revision.is_current}
+                 for revision in fault.revisions]} for fault in done.listed]}
     return found, blobs.check_lines(found), int(bool(done.faults or unchecked))
 
 

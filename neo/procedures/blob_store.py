@@ -71,9 +71,10 @@ def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
 
 def _named(options: Namespace, settings: BlobSettings) -> Bucket:
     """Return the listed bucket that the options name, or one with a new id."""
-    for it in sorted(settings.buckets, key=lambda it: it.id != settings.current):
-        if (it.name, it.prefix) == options.store and options.endpoint in (None, it.endpoint):
-            return it
+    for bucket in sorted(settings.buckets, key=lambda bucket: bucket.id != settings.current):
+        is_named = (bucket.name, bucket.prefix) == options.store
+        if is_named and options.endpoint in (None, bucket.endpoint):
+            return bucket
     name, prefix = options.store
     return Bucket(os.urandom(8), name, prefix, options.endpoint or '')
 

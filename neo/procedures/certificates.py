@@ -151,8 +151,9 @@ def revoke(directory: Path, name: str, now: datetime) -> str:
         raise UsageError('there is no %s' % error.filename)
     if not is_signed_by(certificate, signer.certificate):
         raise UsageError('%s was signed by another CA' % name)
-    serials = {it.serial_number for it in (certificate, *replaced_certificates(directory, now))
-               if common_name(it) == common_name(certificate)}
+    serials = {issued.serial_number
+               for issued in (certificate, *replaced_certificates(directory, now))
+               if common_name(issued) == common_name(certificate)}
     save({path: with_list(signer, revoked(path) | serials, now)}, True)
     return '%s revoked. Copy %s to all nodes and clients' % (
         'the certificate of %s is' % name if len(serials) == 1 else
@@ -223,8 +224,8 @@ def issue(directory: Path, name: str, role: str, hosts: Iterable[str], days: int
             raise UsageError('%s is not the certificate of %s: choose another name' % (
                 certificate, with_article(role)))
         names = names or hosts_of(present)
-        replaced[directory / REPLACED] = b''.join(
-            [pem(it)[0] for it in (*replaced_certificates(directory, now), present)]), PUBLIC
+        superseded = *replaced_certificates(directory, now), present
+        replaced[directory / REPLACED] = b''.join([pem(old)[0] for old in superseded]), PUBLIC
     elif not os.path.lexists(private):
         raise UsageError('there is no %s to renew' % certificate)
     more = ''
@@ -344,8 +345,8 @@ def is_of_another(private: Path, certificate: x509.Certificate) -> bool:
 def lines(found: list[Entry]) -> list[str]:
     def left(days: int | None) -> str:
         return '' if days is None else 'expired' if days <= 0 else count(days, 'day') + ' left'
-    return aligned([without_end((it.name, it.kind, it.until, left(it.days), ', '.join(it.hosts),
-                                 it.trouble)) for it in found])
+    return aligned([without_end((entry.name, entry.kind, entry.until, left(entry.days),
+                                 ', '.join(entry.hosts), entry.trouble)) for entry in found])
 
 
 # -- X.509 ------------------------------------------------------------------------------------

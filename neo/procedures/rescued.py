@@ -27,35 +27,36 @@ def run(options: Namespace) -> int:
     except OSError as error:
         raise UsageError('%s: %s' % (directory, error.strerror)) from None
     if getattr(options, 'json', False):
-        print(json_text([_data(it) for it in found], indent=2))
+        print(json_text([_data(rescue) for rescue in found], indent=2))
     elif not found:
         print(printable('no rescued transactions in %s on this machine' % directory))
     else:
-        for it in found:
-            print('\n'.join(map(printable, _lines(it))))
-    return int(any(it.problem for it in found))
+        for rescue in found:
+            print('\n'.join(map(printable, _lines(rescue))))
+    return int(any(rescue.problem for rescue in found))
 
 
 def _data(rescue: Rescue) -> dict[str, Any]:
+    transactions = [{'tid': '%#018x' % transaction.tid, 'time': moment(transaction.tid),
+                     'user': transaction.user, 'description': transaction.description,
+                     'classes': transaction.classes} for transaction in rescue.transactions]
     return {'directory': str(rescue.directory), 'problem': rescue.problem or None,
-            'transactions': [{'tid': '%#018x' % it.tid, 'time': moment(it.tid), 'user': it.user,
-                              'description': it.description, 'classes': it.classes}
-                             for it in rescue.transactions]}
+            'transactions': transactions}
 
 
 def _lines(rescue: Rescue) -> list[str]:
     title = '%s: %s' % (rescue.directory, count(len(rescue.transactions), 'transaction'))
-    rows = aligned([_cells(it) for it in rescue.transactions])
+    rows = aligned([_cells(transaction) for transaction in rescue.transactions])
     return [title, *['  ' + row for row in (*rows, rescue.problem) if row]]
 
 
-def _cells(it: Transaction) -> list[str]:
-    names = [name.rpartition('.')[2] for name, _ in it.classes.most_common() if name]
-    objects = count(it.classes.total(), 'object')
+def _cells(transaction: Transaction) -> list[str]:
+    names = [name.rpartition('.')[2] for name, _ in transaction.classes.most_common() if name]
+    objects = count(transaction.classes.total(), 'object')
     if names:
         objects += ': ' + ', '.join(names[:CLASSES] + ['…'] * (len(names) > CLASSES))
-    return ['%#018x' % it.tid, utc(time_of(it.tid)), _short(it.user), _short(it.description),
-            objects]
+    return ['%#018x' % transaction.tid, utc(time_of(transaction.tid)), _short(transaction.user),
+            _short(transaction.description), objects]
 
 
 def _short(text: str) -> str:

@@ -93,9 +93,9 @@ def _scan(found: Data, storage: Storage, description: DescribeCluster.Answer, op
         found.update(_classes(usage, since is not None, has_former))
     if options.topic != 'classes':
         found['transactions'] = [
-            {'tid': '0x%016x' % it.tid, 'time': utc(time_of(it.tid)), 'bytes': it.bytes,
-             'objects': it.objects, 'class': it.main_class or None, 'user': user,
-             'description': text} for it, user, text in usage.largest()]
+            {'tid': '0x%016x' % commit.tid, 'time': utc(time_of(commit.tid)), 'bytes': commit.bytes,
+             'objects': commit.objects, 'class': commit.main_class or None, 'user': user,
+             'description': text} for commit, user, text in usage.largest()]
     if packed and (since or 0) <= packed and (since is not None or 'transactions' in found):
         found['notes'].append(PACKED % utc(time_of(packed)))
     pack = description.table and summary.pack(description)
@@ -104,14 +104,15 @@ def _scan(found: Data, storage: Storage, description: DescribeCluster.Answer, op
 
 
 def _classes(usage: Usage, has_growth: bool, has_former: bool) -> Data:
-    def figures(it: ClassUsage) -> Data:
-        stored = max(it.stored, it.current)     # a pack may have come between the scans
-        return {'bytes': stored, 'current': it.current, 'history': stored - it.current,
-                'objects': it.objects, 'revisions': it.revisions,
-                'growth': it.growth if has_growth else None,
-                'current_growth': it.current - it.former if has_former else None,
-                'objects_growth': it.objects - it.former_objects if has_former else None}
-    classes = [{'class': name or None, **figures(it)} for name, it in sorted(usage.classes.items())]
+    def figures(used: ClassUsage) -> Data:
+        stored = max(used.stored, used.current)     # a pack may have come between the scans
+        return {'bytes': stored, 'current': used.current, 'history': stored - used.current,
+                'objects': used.objects, 'revisions': used.revisions,
+                'growth': used.growth if has_growth else None,
+                'current_growth': used.current - used.former if has_former else None,
+                'objects_growth': used.objects - used.former_objects if has_former else None}
+    classes = [{'class': name or None, **figures(used)}
+               for name, used in sorted(usage.classes.items())]
     return {'total': {key: None if zero is None else sum([row[key] for row in classes])
                       for key, zero in figures(ClassUsage()).items()},
             'classes': sorted(classes, key=lambda row: -row['bytes'])}

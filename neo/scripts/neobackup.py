@@ -112,7 +112,7 @@ class Command:
         options = self.options
         masters = [*parse_list(options.masters), *(self._source.masters if self._source else ())]
         self._source = Source(options.cluster, Storage(
-            [readable(it) for it in dict.fromkeys(masters)], options.cluster,
+            [readable(address) for address in dict.fromkeys(masters)], options.cluster,
             read_only=read_only, cache_size=0, read_ahead=False,
             slow_after=0, wait=False, compress=options.compress or False, ca=options.ca,
             cert=options.cert, key=options.key, secret_file=options.secret_file))

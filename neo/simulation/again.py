@@ -44,7 +44,7 @@ class Work(application.Work):
         as only masters have stopped or crashed."""
         world = self.application.world
         voted: Any = self.transaction
-        since, rows = world.now, voted.table.readable
+        since, readable = world.now, voted.table.readable
         storages = {machine: machine.process for machine in world.machines.values()
                     if machine.name[0] == 'S'}
         is_promised = voted.imposed is None and voted.error is None and all(
@@ -52,7 +52,7 @@ class Work(application.Work):
 
         def is_intact() -> bool:
             return (is_promised and world.now - since < CLIENT_PATIENCE
-                    and rows == self.client.table.readable
+                    and readable == self.client.table.readable
                     and all([machine.process is process for machine, process in storages.items()])
                     and all([machine.disturbed is None or machine.disturbed < since - LOCK_PATIENCE
                              for machine in world.machines.values()]))

@@ -93,7 +93,7 @@ class Besieged(Run):
         check_memory(world)
         self._check(self.slow)
         if self.quiet:
-            ended = [it for it in world.exits if it[0] in world.permanent()]
+            ended = [exit for exit in world.exits if exit[0] in world.permanent()]
             if ended or world.counts['deaths']:
                 world.violation('somebody has ended: %s' % ended)
             if len(world.reigns) > 1:

@@ -146,7 +146,7 @@ class BlobSites(TwoSites):
         def store(wait: Wait) -> Reference:
             bucket = SimulatedClient(self.store, wait)
             return bucket.store(sha256(content).digest(), len(content), generation,
-                                lambda it: bucket.put(it.key, content))
+                                lambda reference: bucket.put(reference.key, content))
         transaction.keep_routing(client)
         generation = transaction.table.policies.blobs.generation
         self._threads.append(thread := in_turns(store))
@@ -168,7 +168,7 @@ class BlobSites(TwoSites):
     def referenced(self, site: Site) -> Thread:
         def scan(wait: Wait) -> set[str]:
             calls = Calls(site.application, wait, lambda wait: None)
-            return {it.reference.key for it in references.scan(
+            return {blob.reference.key for blob in references.scan(
                 SimpleNamespace(_access=calls.ready(), _history=Past(calls)))}
         return in_turns(scan)
 

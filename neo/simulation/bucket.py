@@ -98,4 +98,4 @@ class SimulatedClient(BucketClient):
 
     def abort(self, upload: Unfinished) -> None:
         self._perform()
-        self._store.uploads = [it for it in self._store.uploads if it != upload]
+        self._store.uploads = [other for other in self._store.uploads if other != upload]

@@ -16,8 +16,8 @@ def intact(disk: Any) -> set[Key]:
     """Return what is readable there.  A transaction in doubt is no copy yet: a storage that has
     been left behind drops it, and replicates it if it was committed."""
     engine = disk.engine
-    in_doubt = {it.tid for it in engine._locked.values()}
-    keys = [*[(tid, oid) for (oid, tid), it in engine._data.items() if it[1] != WRONG],
+    in_doubt = {transaction.tid for transaction in engine._locked.values()}
+    keys = [*[(tid, oid) for (oid, tid), record in engine._data.items() if record[1] != WRONG],
             *[(tid, None) for tid in engine._transactions]]
     return {key for key in keys if key[0] not in in_doubt and key not in engine.broken}
 
@@ -56,9 +56,10 @@ class Census:
         for disk in self._disks():
             if disk not in without:
                 id = disk.id()
-                rows = {row for row, cells in enumerate(table.rows) if id in cells}
+                partitions = {partition for partition, cells in enumerate(table.rows)
+                              if id in cells}
                 counts.update([(tid, oid) for tid, oid in intact(disk) if tid in acknowledged
-                               and (of_tid(tid) if oid is None else of_oid(oid)) in rows])
+                               and (of_tid(tid) if oid is None else of_oid(oid)) in partitions])
         return counts
 
     def reset(self) -> None:

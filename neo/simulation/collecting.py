@@ -346,7 +346,7 @@ class Change:
             except GaveUp:
                 others = {oid for attempt, oid, *_ in work.history.conflicts
                           if attempt is work.attempt}
-                self._records = [it for it in self._records if it.oid not in others]
+                self._records = [record for record in self._records if record.oid not in others]
                 if not self._records:
                     return None, []
             except (OutcomeUnknown, TransactionFailed):

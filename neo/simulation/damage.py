@@ -53,25 +53,25 @@ class Damage:
             return None
         attempt, table = self.rnd.choice(attempts), primary.tables.in_force
         tid, oid = attempt.tid, self.rnd.choice([*attempt.writes, *attempt.chunks])
-        row = table.placement.of_oid(oid)
-        if self.moves and self._were_read(primary, row):
+        partition = table.placement.of_oid(oid)
+        if self.moves and self._were_read(primary, partition):
             return None
-        readable = table.readable[row]
+        readable = table.readable[partition]
         whole = [name for name in self.sim.storage_names
                  if self._runs(name, readable) and self._disk(name).can_break(tid, oid)]
         return (self.rnd.choice(whole), tid, oid) if len(whole) > 1 else None
 
     @staticmethod
-    def _were_read(primary: Any, row: int) -> bool:
+    def _were_read(primary: Any, partition: int) -> bool:
         """Return whether another copy may be dropped because these were verified; they cannot know
         about later corruption."""
         serving = primary.serving
-        return (serving.departures.were_read(row, primary.tables.newest.rows[row])
-                or serving.checking.is_comparing(row))
+        return (serving.departures.were_read(partition, primary.tables.newest.rows[partition])
+                or serving.checking.is_comparing(partition))
 
     def _runs(self, name: str, ids: Collection[str]) -> bool:
         node = self.sim.world.node(name)
         return node is not None and node.id in ids
 
     def left(self) -> list[Place]:
-        return sorted(it for it in self._struck if self._disk(it[0]).is_broken(*it[1:]))
+        return sorted(place for place in self._struck if self._disk(place[0]).is_broken(*place[1:]))

@@ -69,7 +69,7 @@ class Model:
         rnd = self.rnd = Random(seed)
         self.fault, self.ids = fault, count(1)
         self.features = set(PLANTS[fault][1].split() if fault else
-                            [it for it in FEATURES if rnd.random() < .5])
+                            [feature for feature in FEATURES if rnd.random() < .5])
         if 'takeover' in self.features:
             self.features.discard('clone')      # only a clone of the owner is noticed
         self.pauses = rnd.choice([.02, .1, .3])
@@ -157,8 +157,8 @@ class Model:
         key = self.rnd.choice(sorted(listed)) if listed else None
         yield
         if key is None or key not in self.objects and self.fault != 'listing':
-            key = next(it for it in count(generation)
-                       if it not in marked or self.fault == 'generation')
+            key = next(number for number in count(generation)
+                       if number not in marked or self.fault == 'generation')
             yield from self.request(self.objects.add, key)
         self.note(site, 'transaction %d of generation %d uses %d', id, generation, key)
         yield from self.sleep(4)
@@ -174,7 +174,7 @@ class Model:
                 term, id = site.term, next(self.ids)
                 site.generation = id
                 while term == site.term and self.fault != 'barrier' and any(
-                        it not in (id, -1) for it in site.open.values()):
+                        opened not in (id, -1) for opened in site.open.values()):
                     yield
                 ended: list[bool] = []
                 if term == site.term:
@@ -219,14 +219,14 @@ class Model:
                 entries[key] = before[key][0], before[key][1] or id
             elif key not in referenced and not has_twin and key != id:
                 entries[key] = marker, 0
-        obsolete = [(key, it) for key, it in self.markers if entries.get(key, [None])[0] != it
-                    and it in (marker, before.get(key, [None])[0])]
+        obsolete = [(key, mark) for key, mark in self.markers if entries.get(key, [None])[0] != mark
+                    and mark in (marker, before.get(key, [None])[0])]
         for key in [key for key in entries if not entries[key][1]]:
             yield from self.request(self.markers.add, (key, marker))
         recent = [id, *recent]
         self.sealed_at[id] = self.tick
         ripe = yield from self._ripe(site, recent, entries)
-        self.lists[id] = site.id, recent, {key: it for key, it in entries.items()
+        self.lists[id] = site.id, recent, {key: entry for key, entry in entries.items()
                                            if key not in ripe}
         yield
         if self.fault != 'overlap' and (
@@ -245,8 +245,8 @@ class Model:
             if (yield from self.request(self.objects.discard, key)) or (
                     self.fault == 'retry'):
                 yield from self.request(self.markers.discard, (key, entries[key][0]))
-        for it in obsolete:
-            yield from self.request(self.markers.discard, it)
+        for stale in obsolete:
+            yield from self.request(self.markers.discard, stale)
         self.announced -= announced
 
     def _has_twin(self, site: Site, recent: list[int]) -> bool:
@@ -258,7 +258,7 @@ class Model:
         ripe = [key for key, (_, sealed) in entries.items()
                 if sealed not in (0, recent[0]) and self.tick - self.sealed_at[sealed] >= grace]
         seen = {site.id}
-        while ripe and (names := [it for it in self.pins if it not in seen]):
+        while ripe and (names := [name for name in self.pins if name not in seen]):
             seen.update(names)
             for name in names:
                 yield
@@ -322,7 +322,7 @@ class Model:
             else:
                 yield from self._write_backup({*source.revisions.values()})
             for round, cluster in sorted(self.announced)[-1:]:
-                confirmed = {it[0] for name, it in self.pins.items() if name in (1, 2)
+                confirmed = {pin[0] for name, pin in self.pins.items() if name in (1, 2)
                              and name != cluster and self.fault != 'ahead'} or {round}
                 if len(confirmed) == 1:
                     yield from self.request(self.pins.__setitem__, 'backup',
@@ -343,7 +343,7 @@ class Model:
             if not step and self.sites[0].upstream is None:
                 self.note(self.sites[0], 'is cloned')
                 self.add(self._copy(self.sites[0]))
-            if all(it.checked == self.tick for it in self.sites if it.id == self.owner[0]):
+            if all(site.checked == self.tick for site in self.sites if site.id == self.owner[0]):
                 self.tick += 1
 
     def _revert(self) -> Steps[None]:

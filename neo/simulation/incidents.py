@@ -132,8 +132,8 @@ class Incidents:
         machine = self.world.machines[name]
         disk = disk or Disk(Random(self.rnd.random()))
         disk.pruned = machine.disk.pruned       # the oracles' notes outlive the disk
-        self._rotten = [it for it in self._rotten
-                        if it[0] is not machine.disk or it[0] in self.census.unmounted]
+        self._rotten = [rotten for rotten in self._rotten
+                        if rotten[0] is not machine.disk or rotten[0] in self.census.unmounted]
         machine.disk = disk
 
     def lost_disk(self, name: str) -> Steps:
@@ -207,7 +207,8 @@ class Incidents:
             rnd.choice(self.sim.storage_names)].disk
         table, id = self.world.in_force, disk.id()
         copies, elsewhere = self.census.count(), self.census.count([disk])
-        unread = {it.tid for it in self.sim.history.attempts if it.kind == Keepsakes.kind}
+        unread = {attempt.tid for attempt in self.sim.history.attempts
+                  if attempt.kind == Keepsakes.kind}
         is_metadata, is_unread = rnd.random() < .3, rnd.random() < .7
         keys = sorted([key for key in intact(disk) if copies[key] > elsewhere[key] > 0
                        and (key[1] is None) == is_metadata and (key[0] in unread) == is_unread
@@ -221,7 +222,7 @@ class Incidents:
 
     def rotten(self) -> list[tuple[Any, Key]]:
         """Return the rot that is left.  The rest was repaired, or removed by a pack."""
-        for disk, key in [it for it in self._rotten if not is_rotten(*it)]:
+        for disk, key in [rotten for rotten in self._rotten if not is_rotten(*rotten)]:
             self._rotten.remove((disk, key))
             self.world.counts['repairs'] += key in intact(disk)
         return self._rotten

@@ -327,10 +327,10 @@ class Insiders:
         elif choice == 4:
             yield client.prepare_undo(last - 1, list(range(3)))
         else:
-            for rows in client.groups():
-                yield (client.list_transactions(rows, 0, last) if choice == 5 else
-                       client.list_records(rows, 0, None, last) if choice == 6 else
-                       client.list_objects(rows, 0, last))
+            for partitions in client.groups():
+                yield (client.list_transactions(partitions, 0, last) if choice == 5 else
+                       client.list_records(partitions, 0, None, last) if choice == 6 else
+                       client.list_objects(partitions, 0, last))
 
     # -- the end ----------------------------------------------------------------------------------
     def _end(self) -> None:
@@ -346,4 +346,4 @@ class Insiders:
         if not self.recovered:
             self.reason = '; '.join(
                 [world.node(name).reason for name in self.sim.master_names if world.node(name)]
-                + ['%s: %s' % it for it in self.unusable.items()])
+                + ['%s: %s' % item for item in self.unusable.items()])

@@ -92,7 +92,7 @@ def records_of(root: Any, content: Content, changes: dict[int, bytes | None]) ->
     changed = {**content, **{oid: (0, data) for oid, data in changes.items()}}
     return [*[record_of(oid, content.get(oid, (0,))[0], data) for oid, data in changes.items()],
             record_of(0, root[0] if root else 0,
-                    packb([(oid, *it) for oid, it in changed.items() if oid not in gone]))]
+                    packb([(oid, *entry) for oid, entry in changed.items() if oid not in gone]))]
 
 
 def store(client: Any, transaction: Any, record: Record) -> Any:

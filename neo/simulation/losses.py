@@ -21,9 +21,9 @@ CHANCE = .7                     # for each partition with a reference copy
 
 class Loss:
 
-    def __init__(self, row: int, place: tuple[int, int], record: Any,
+    def __init__(self, partition: int, place: tuple[int, int], record: Any,
                  cells: Collection[str]) -> None:
-        self.row, self.place, self.record = row, place, record
+        self.row, self.place, self.record = partition, place, record
         self.cells = set(cells)         # ids of storages that may have copied from the wrong one …
         self.condemned: set[str] = set()        # … and of those that know that they are wrong
 
@@ -50,23 +50,23 @@ class Losses:
     # -- what becomes of them -------------------------------------------------------------------
     def _table_in_force(self, master: Master) -> None:
         table = master.tables.in_force
-        named = {it.row: it for it in table.disputes}
-        for row, loss in list(self._open.items()):
-            cells = table.rows[row]
+        named = {dispute.row: dispute for dispute in table.disputes}
+        for partition, loss in list(self._open.items()):
+            cells = table.rows[partition]
             loss.condemned.update(id for id in cells if cells[id] == CellState.CORRUPTED)
-            if row in named:
+            if partition in named:
                 loss.cells.update(cells)
             else:
-                self._close(row, [id for id in loss.cells - loss.condemned if id in cells])
+                self._close(partition, [id for id in loss.cells - loss.condemned if id in cells])
         if self.active:
-            for row, dispute in named.items():
-                if (dispute.right is not None and self.checks.named.get(row) == dispute.right
-                        and row not in self._open and self.rnd.random() < CHANCE):
+            for partition, dispute in named.items():
+                if (dispute.right is not None and self.checks.named.get(partition) == dispute.right
+                        and partition not in self._open and self.rnd.random() < CHANCE):
                     self._lose(master, dispute, dispute.right)
 
-    def _close(self, row: int, ids: list[str]) -> None:
+    def _close(self, partition: int, ids: list[str]) -> None:
         """Close the loss, because the partition no longer has to be compared."""
-        loss = self._open.pop(row)
+        loss = self._open.pop(partition)
         self._over.append(loss)
         if self._lacking(loss, ids):
             self._forgotten.append(loss)
@@ -74,10 +74,10 @@ class Losses:
             self.sim.world.trace.note('FORGOTTEN is the loss of %d at %d' % loss.place[::-1])
 
     def _lose(self, master: Master, dispute: Dispute, right: str) -> None:
-        row, table = dispute.row, master.tables.in_force
+        partition, table = dispute.row, master.tables.in_force
         places = [place for place in self._places(dispute.last)
-                  if table.placement.of_oid(place[1]) == row and self._has(right, place)]
-        there = [id for id in table.readable[row]
+                  if table.placement.of_oid(place[1]) == partition and self._has(right, place)]
+        there = [id for id in table.readable[partition]
                  if id != right and id in master.members.storages]
         if not places or not there:
             return
@@ -85,7 +85,7 @@ class Losses:
         disk = self._disks()[id]
         record = disk.lose_record(*place) if self._has(id, place) else None
         if record is not None:
-            self._open[row] = Loss(row, place, record, table.rows[row])
+            self._open[partition] = Loss(partition, place, record, table.rows[partition])
             self.sim.history.lost.add(place[::-1])
             self.sim.world.counts['fault: lost record'] += 1
             self.sim.world.trace.note('FAULT %s has lost object %d of %d, which %s has' % (
@@ -113,9 +113,9 @@ class Losses:
         disks = self._disks()
         return [id for id in ids if id in disks and not disks[id].is_there(*loss.place)]
 
-    def _is_right(self, row: int, id: str) -> bool:
+    def _is_right(self, partition: int, id: str) -> bool:
         return not any(self._lacking(loss, [id]) for loss in [*self._open.values(), *self._over]
-                       if loss.row == row)
+                       if loss.row == partition)
 
     def put_back(self) -> None:
         """Restore the records whose loss the cluster has forgotten."""

@@ -44,7 +44,7 @@ class MasterChanges:
         """Return the configuration of a node that starts: edited only if the manual requires it."""
         listed, known = self._listed(), set(given)
         if machine.name[0] == 'A':      # it would stay with a master that has forgotten its drop
-            return [it for it in given if it in listed] or listed
+            return [master for master in given if master in listed] or listed
         if machine.name[0] == 'S':
             with machine.disk.unobserved() as engine:
                 known.update(addresses_in(of_stored(engine.get('in_force'))))
@@ -60,7 +60,7 @@ class MasterChanges:
         rnd, listed = self._rnd, self._listed()
         if self._request is None:
             everywhere = [self._world.machines[name].address for name in self._sim.master_names]
-            spare = [it for it in everywhere if it not in listed or rnd.random() < .1]
+            spare = [master for master in everywhere if master not in listed or rnd.random() < .1]
             add = Address(*rnd.choice(spare or everywhere))
             drop = Address(*rnd.choice(listed if rnd.random() < .9 else everywhere))
             self._request = ChangeMasters(*rnd.choice([(add, None), (None, drop), (add, drop)]),

@@ -152,10 +152,10 @@ class Walk:
 
     def mend(self, name: str, own: Campaign, other: str) -> None:
         if self.rnd.random() < .3:
-            side = {it: self.rnd.random() < .5 for it in self.nodes}
+            side = {node: self.rnd.random() < .5 for node in self.nodes}
             self.cuts = {(a, b) for a in MASTERS for b in self.nodes if side[a] != side[b]}
         else:
-            self.cuts = {it for it in self.cuts if it[0] != name}
+            self.cuts = {cut for cut in self.cuts if cut[0] != name}
 
     def crash(self, name: str, own: Campaign, other: str) -> None:
         self.log.append('%s restarts' % name)
@@ -167,7 +167,7 @@ class Walk:
     def campaign(self, name: str, own: Campaign, other: str) -> None:
         if name in self._listed(name) and self.rnd.random() < .4:
             self.campaigns[name] = Campaign(1 + max(
-                self.disks[it].term for it in self.nodes if self._reaches(name, it)))
+                self.disks[node].term for node in self.nodes if self._reaches(name, node)))
 
     def promise(self, name: str, own: Campaign, other: str) -> None:
         disk = self.disks[other]
@@ -187,8 +187,8 @@ class Walk:
     def begin_term(self, name: str, own: Campaign, other: str) -> None:
         if own.before or not own.promises:
             return
-        base = max((it for _, it in own.promises.values()), key=lambda table: table.key)
-        later = {it.key: it for it, _ in own.promises.values() if it.key > base.key}
+        base = max((known for _, known in own.promises.values()), key=lambda table: table.key)
+        later = {known.key: known for known, _ in own.promises.values() if known.key > base.key}
         tables = [base, *[later[key] for key in sorted(later)]]
         newest = tables[-1]
         for table in tables[:1] if self.plant == 'later' else tables:
@@ -224,13 +224,13 @@ class Walk:
         if not own.pending:
             return
         table, holders = own.pending[0]
-        if all(agree(holders, half(it.voters))
-               for it in [table, *([] if self.plant == 'joint' else own.before)]):
+        if all(agree(holders, half(known.voters))
+               for known in [table, *([] if self.plant == 'joint' else own.before)]):
             del own.pending[0]
             own.base, own.before = table, [table]
             self.log.append('%s commits %s on %s' % (name, table.key, sorted(holders)))
             self.committed.append(table)
-            self.highest = max(self.highest, table, key=lambda it: it.key)
+            self.highest = max(self.highest, table, key=lambda known: known.key)
             self._require(self.primaries.setdefault(own.term, name) == name,
                           'term %d has two primaries' % own.term)
             self._check_data()
@@ -296,7 +296,7 @@ class Walk:
         disk.agreed = table
         if was_listed and name not in self._listed(name):
             self._require(table in self.committed and any(
-                name in it.listed and it.key < table.key for it in self.committed),
+                name in known.listed and known.key < table.key for known in self.committed),
                 '%s exits, and was not dropped' % name)
             self.crash(name, self.campaigns[name], name)
 
@@ -308,7 +308,7 @@ class Walk:
             self.transactions += 1
             own.locked, own.transaction = set(), self.transactions
         needed = own.base.readable.union(
-            *[] if self.plant == 'pending' else [it.readable for it, _ in own.pending])
+            *[] if self.plant == 'pending' else [known.readable for known, _ in own.pending])
         for storage in sorted(self._obedient(name, needed) - own.locked)[:1]:
             self.disks[storage].data.add(own.transaction)
             own.locked.add(storage)
@@ -323,7 +323,7 @@ class Walk:
         if own.base is None:
             return
         tables = {'early': [own.newest], 'late': [own.base]}.get(self.plant, [own.base, own.newest])
-        if all((it.listed or self.configured[name]) == {name} for it in tables) or agree(
+        if all((known.listed or self.configured[name]) == {name} for known in tables) or agree(
                 self._obedient(name, self.nodes), half(own.base.voters)):
             self._require(max(self.acknowledged.values(), default=0) <= own.term,
                           '%s does not know that it was replaced' % name)

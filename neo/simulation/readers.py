@@ -78,7 +78,7 @@ class ReaderProcess:
             oid, tid, encoding, checksum, data = max(answer.records, key=itemgetter(1))
             shows(self._storage, Loaded(oid, tid, None, encoding, checksum, data))
         for row in answer.records if answer is not None else ():
-            if any(row is it for it in forbidden):
+            if any(row is other for other in forbidden):
                 self._storage.world.violation(
                     'a reader of %s has served object %d after its partition was withdrawn' % (
                         self._storage.label, row[0]))

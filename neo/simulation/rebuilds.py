@@ -117,28 +117,28 @@ class Rebuilds:
             return
         counts, replaced = self.sim.world.counts, dict(before.rebuild.replacements)
         counts['rebuilt copies'] += len({*after.rebuild.stand_ins} - {*before.rebuild.stand_ins})
-        for row, cells in enumerate(before.rows):
-            for id in sorted(cells.keys() - after.rows[row].keys() - self.sim.world.dropped):
-                is_automatic = id in replaced or (row, id) in before.rebuild.stand_ins
+        for partition, cells in enumerate(before.rows):
+            for id in sorted(cells.keys() - after.rows[partition].keys() - self.sim.world.dropped):
+                is_automatic = id in replaced or (partition, id) in before.rebuild.stand_ins
                 if self.is_alone and not (
-                        is_automatic and len(after.readable[row]) > after.replicas):
+                        is_automatic and len(after.readable[partition]) > after.replicas):
                     yield 'partition %d of %s without a command: %s, then %s' % (
-                        row, id, before, after)
+                        partition, id, before, after)
                 if is_automatic:
                     counts['copies removed automatically'] += 1
-                    yield from self._lost_records(after, row, id)
+                    yield from self._lost_records(after, partition, id)
 
-    def _lost_records(self, table: PartitionTable, row: int, id: str) -> Iterator[str]:
+    def _lost_records(self, table: PartitionTable, partition: int, id: str) -> Iterator[str]:
         machines = [self.sim.world.machines[name] for name in self.sim.storage_names]
         disks = {disk.id(): disk for disk in [*[machine.disk for machine in machines], *[
             disk for hidden in self.swaps.hidden.values() for disk in hidden]]
             if not isinstance(disk, RealDisk)}
-        others = [disks[other] for other in table.rows[row] if other in disks]
+        others = [disks[other] for other in table.rows[partition] if other in disks]
         packed = max(table.packed, table.last_pack.collected)       # older records may be gone
         for attempt in self.sim.history.attempts if id in disks else ():
             for oid in (*attempt.writes, *attempt.chunks) if attempt.told is not None else ():
                 place = attempt.tid, oid
-                if (table.placement.of_oid(oid) == row and disks[id].can_break(*place)
+                if (table.placement.of_oid(oid) == partition and disks[id].can_break(*place)
                         and attempt.tid > packed and not table.cuts
                         and not any(disk.can_break(*place) for disk in others)):
                     yield 'the last intact copy of object %d of %d, on %s' % (oid, attempt.tid, id)

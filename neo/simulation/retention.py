@@ -58,7 +58,7 @@ class Retention:
     def _look(self) -> None:
         world = self._sim.world
         primary = self._sim.primary()
-        self._readers = [it for it in self._readers if not it.application.process.dead]
+        self._readers = [reader for reader in self._readers if not reader.application.process.dead]
         for reader in self._readers:
             self._check(reader, primary)
         if primary is not None and primary.tables.in_force.packed > self._packed:
@@ -74,8 +74,9 @@ class Retention:
 
     def _check(self, reader: Reader, primary: Any) -> None:
         now, identity = self._sim.world.now, reader.application.client.identity
-        if (now - reader.connected > HOLDS.reconnect - LOOK or now - reader.opened > HOLDS.snapshot
-                or primary is not None and primary.tables.history != reader.history
+        has_expired = (now - reader.connected > HOLDS.reconnect - LOOK
+                       or now - reader.opened > HOLDS.snapshot)
+        if (has_expired or primary is not None and primary.tables.history != reader.history
                 or self._sim.world.ordered_pack > reader.tid):
             reader.protected = False
         if primary is None:
@@ -98,7 +99,7 @@ class Retention:
         reader = Reader(application, client.last_tid, client.history, world.now, world.now,
                         client.last_tid >= self._sim.primary().tables.newest.packed)
         client.holds.connections = lambda: [
-            it.tid for it in self._readers if it.application is application]
+            reader.tid for reader in self._readers if reader.application is application]
         self._readers.append(reader)
         for _ in range(rnd.choice([1, 3, 12])):
             yield .5

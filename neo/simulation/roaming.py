@@ -207,6 +207,6 @@ class Roamer(Inventory):
             start = 1
             while start is not None:
                 page, start = yield client.list_transactions(partitions, start, client.heard + 1)
-                found.update([it.description for it in page
-                              if it.description.startswith(self.name.encode() + b' ')])
+                found.update([transaction.description for transaction in page
+                              if transaction.description.startswith(self.name.encode() + b' ')])
         return found

@@ -117,7 +117,7 @@ class Scenario:
         references = Random('right %s' % seed)
         self.checks = Checks(sim, rnd, references if references.random() < REFERENCES
                              else None) if maybe(.3) else None
-        if self.checks is not None:         # no cell becomes readable while its row is compared
+        if self.checks is not None:     # no cell becomes readable while its partition is compared
             sim.amounts = sim.amounts._replace(fill_rows=max(sim.amounts.fill_rows, 20),
                                                fill_chunk=max(sim.amounts.fill_chunk, 10_000))
         self.collecting = self._choose_collecting(Random('collecting %s' % seed), aimed)
@@ -169,9 +169,9 @@ class Scenario:
         return Rebuilds(self.sim, rnd, is_alone=is_alone, swaps=swaps)
 
     def _choose_damage(self, rnd: Random, aimed: bool) -> tuple[Any, ...]:
-        """What harms disks.  Nothing does where the former release copies whole rows for a record,
-        nor where the past changes, or what is to be dropped may have the only copy that is whole:
-        if rows move, they do it in a way of their own."""
+        """What harms disks.  Nothing does where the former release copies whole partitions for a
+        record, nor where the past changes, or what is to be dropped may have the only copy that
+        is whole: if partitions move, they do it in a way of their own."""
         sim, operator = self.sim, self.operator
         if (aimed or self.real_disks or self.collecting or self.upgraded
                 or not sim.replicas or sim.amounts.chunk_rows < CHUNK_ROWS):
@@ -185,7 +185,7 @@ class Scenario:
         if self.checks is None:
             self.checks = Checks(sim, rnd)
         damage = Damage(sim, rnd, moves)
-        return (damage, self._lose_while_rows_move(moving, self.checks)) if moves else (damage,)
+        return (damage, self._lose_during_moves(moving, self.checks)) if moves else (damage,)
 
     def _choose_continuous_check(self, rnd: Random) -> None:
         """Set `check-every` in some runs.  Unless records are lost, it often replaces the
@@ -196,7 +196,7 @@ class Scenario:
             if len(self.damage) == 1 and rnd.random() < .7:
                 self.checks = None
 
-    def _lose_while_rows_move(self, rnd: Random, checks: Checks) -> Losses:
+    def _lose_during_moves(self, rnd: Random, checks: Checks) -> Losses:
         """Meanwhile uploads last, applications hang, and the operator knows which copies are right.
         In some runs nothing else goes wrong."""
         if self.operator is None:

@@ -94,7 +94,8 @@ class Strangers:
 
     def wants(self, packet: Finish) -> None:
         if packet.ttid in self.ttids:
-            self._imposed.setdefault(packet.ttid, []).extend([it.tid for it in packet.imposed])
+            self._imposed.setdefault(packet.ttid, []).extend([imposed.tid
+                                                              for imposed in packet.imposed])
 
     def _overhear(self, process: Any, packet: Any) -> None:
         if type(packet) is Lock and packet.ttid in self.ttids:
@@ -112,10 +113,10 @@ class Strangers:
         """Return an engine's `(transactions, records)` for a partition without the liars' own,
         whose tids are added to `tids`."""
         transactions, records = content
-        tids.update(self.tids, [it[0] for it in transactions if it[1] in self.ttids],
-                    [it[1] for it in records if it[0] % CHUNKS in self.oids])
-        return ([it for it in transactions if it[1] not in self.ttids],
-                [it for it in records if it[0] % CHUNKS not in self.oids])
+        tids.update(self.tids, [txn[0] for txn in transactions if txn[1] in self.ttids],
+                    [record[1] for record in records if record[0] % CHUNKS in self.oids])
+        return ([txn for txn in transactions if txn[1] not in self.ttids],
+                [record for record in records if record[0] % CHUNKS not in self.oids])
 
 
 class Line:
@@ -378,7 +379,7 @@ class Liar:
         """Usually make some fields valid, so that the others are examined."""
         rnd, fields = self.rnd, packet.fields
         if 'rows' in fields and self.table is not None and rnd.random() < .7:
-            here = [row for row, cells in enumerate(self.table.rows)
+            here = [partition for partition, cells in enumerate(self.table.rows)
                     if any(cell.storage == line.id for cell in cells)]
             if line.receiver == STORAGE:
                 packet.rows = tuple(rnd.sample(here, rnd.randint(0, len(here))))
@@ -404,15 +405,15 @@ class Liar:
         steps: list[tuple[Line, Any]] = []
         voted = []
         for id, line in storages.items():
-            rows = {row for row, cells in enumerate(table.rows)
+            partitions = {partition for partition, cells in enumerate(table.rows)
                     if any(cell.storage == id for cell in cells)}
-            records = tuple(self._record(oid, ttid) for oid in placement.within(oids, rows))
+            records = tuple(self._record(oid, ttid) for oid in placement.within(oids, partitions))
             described = (Metadata(None, ' ', b'liar', b'', b'', tuple(oids)),
-                         ) if placement.of_tid(ttid) in rows else ()
+                         ) if placement.of_tid(ttid) in partitions else ()
             if records and rnd.random() < .5:
                 steps.append((line, Store(ttid, records, ())))
                 records = ()
-            held = tuple(placement.within(oids, rows))
+            held = tuple(placement.within(oids, partitions))
             if held or described:
                 steps.append((line, Vote(ttid, records, (), held, described)))
                 voted.append(Ballot(id, line.answer.session))
@@ -478,12 +479,12 @@ class Liar:
                 if packet.ttid not in self.strangers.ttids:
                     packet.ttid = self.rnd.choice(self.ttids or [0])
             if kind is Vote:
-                packet.transactions = tuple(it._replace(tid=self._near(it.tid))
-                                            for it in packet.transactions)
+                packet.transactions = tuple(txn._replace(tid=self._near(txn.tid))
+                                            for txn in packet.transactions)
         elif kind is Finish:
             packet.oids = self._given(packet.oids)
-            packet.imposed = tuple(it._replace(tid=self._near(it.tid), oids=self._given(it.oids))
-                                   for it in packet.imposed)
+            packet.imposed = tuple(txn._replace(tid=self._near(txn.tid), oids=self._given(txn.oids))
+                                   for txn in packet.imposed)
         elif kind is WhatBecameOf and line.end.decoder.version in (None, NEO_2_0):
             # Older clients may ask this under another name.
             if packet.ttid not in self.strangers.ttids:
@@ -517,7 +518,7 @@ class Liar:
         elif kind in (AddStorages, Retire):
             packet.nodes = ('S9999', *packet.nodes)
         elif kind is Check:
-            packet.rows = tuple(row._replace(reference=None) for row in packet.rows)
+            packet.rows = tuple(entry._replace(reference=None) for entry in packet.rows)
         elif kind in (Identify, MastersKnown, ChangeMasters, MasterListKnown):
             return None
         return packet

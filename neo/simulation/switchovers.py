@@ -112,11 +112,14 @@ class Switchovers:
 
         def is_settled() -> bool:
             primaries = [site.sim.primary() for site in (sites.a, sites.b)]
-            return all(primaries) and sorted(
-                (table.follows, table.site.fenced) for table in map(table_of, (sites.a, sites.b))
-            ) == [(False, False), (True, False)] and all(
-                it.serving.sites.other and not it.serving.switching.is_urgent()
-                and not it.tables.pending for it in primaries)
+            if not all(primaries):
+                return False
+            tables = map(table_of, (sites.a, sites.b))
+            states = sorted((table.follows, table.site.fenced) for table in tables)
+            one_follows = states == [(False, False), (True, False)]
+            return one_follows and all(
+                primary.serving.sites.other and not primary.serving.switching.is_urgent()
+                and not primary.tables.pending for primary in primaries)
         sites.run_for(3 * SWITCH_PREPARE, is_settled)
         return is_settled()
 

@@ -112,7 +112,7 @@ class TwoSites:
     def _truncate(self) -> None:
         tid = max(self._recent(), self.serving.collected) if self._rnd.random() < .9 else 0
         if self.serving.ask(Truncate(tid))[0] is not None:
-            self.serving.tids = [it for it in self.serving.tids if it <= tid]
+            self.serving.tids = [kept for kept in self.serving.tids if kept <= tid]
             self.serving.world.counts['truncations'] += 1
 
     def switch(self) -> str:
@@ -180,7 +180,7 @@ class TwoSites:
     def _differences(self) -> list[str]:
         sims = self.serving.sim, self.following.sim
         primaries = [sim.primary() for sim in sims]
-        if None in primaries or not all(it.serving.packing.is_over() for it in primaries):
+        if None in primaries or not all(primary.serving.packing.is_over() for primary in primaries):
             return ['a cluster does not run, or packs for ever']
         lag = primaries[1].serving.standby.lag()
         if lag.trouble or lag.transactions != 0 or primaries[1].tables.in_force.whole is not None:
@@ -191,10 +191,10 @@ class TwoSites:
         return [*theirs.different, *ours.different, *['%s differ' % what for what, same in (
             ('transactions',
              _described(theirs, theirs, pruned) == _described(ours, theirs, pruned)),
-            ('policies', len({it.tables.in_force.policies for it in primaries}) == 1),
+            ('policies', len({primary.tables.in_force.policies for primary in primaries}) == 1),
             ('packs', ours.pack.tid >= theirs.pack.tid),
             ('records', _since(theirs, packed) == _since(ours, packed)),
-            ('chunks', {it for it in theirs.chunks.items() if it[0][1] > packed}
+            ('chunks', {chunk for chunk in theirs.chunks.items() if chunk[0][1] > packed}
              <= ours.chunks.items())) if not same]]
 
 

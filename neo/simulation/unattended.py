@@ -137,7 +137,7 @@ class Unattended:
         return AMOUNTS._replace(
             holds=holds._replace(snapshot=holds.snapshot / speed, storage=holds.storage / speed),
             packs=packs._replace(shortest=10, longest=packs.longest / speed),
-            collect=CollectLimits(*[max(10, it / speed) for it in CollectLimits()]))
+            collect=CollectLimits(*[max(10, limit / speed) for limit in CollectLimits()]))
 
     def say(self, text: str) -> None:
         minutes = int(self.world.now * self.speed) // 60
@@ -161,9 +161,10 @@ class Unattended:
 
     def _create(self) -> None:
         sim = self.sim.start()
+        settings = ['%s %s' % (name, policy.text(policy.of(sim.policies)))
+                    for name, policy in POLICIES.items()]
         self.say('%d storages, %d partitions, replicas %d; %s' % (
-            len(sim.storage_names), sim.partitions, sim.replicas, ', '.join([
-                '%s %s' % (name, it.text(it.of(sim.policies))) for name, it in POLICIES.items()])))
+            len(sim.storage_names), sim.partitions, sim.replicas, ', '.join(settings)))
         self._require(lambda: self.workers.waiting_for_setup, NOTICE, 'the first commits')
         self._redundant_at = self.world.now
 
@@ -193,8 +194,8 @@ class Unattended:
 
     def _without_commits(self, before: Any) -> list[str]:
         applications, commits = self.sim.applications.values(), self.sim.history.commits
-        idle = [it.label for it in applications if commits[it.label] == before[it.label]]
-        if idle and not any(it.busy for it in applications):
+        idle = [app.label for app in applications if commits[app.label] == before[app.label]]
+        if idle and not any(app.busy for app in applications):
             self.workers.burst()
         return idle
 
@@ -325,12 +326,13 @@ class Unattended:
 
     def _piled_up(self, description: Any) -> Iterator[str]:
         sim, table = self.sim, self.sim.primary().tables.in_force
-        ids = [it.id for it in description.nodes if it.kind in (NodeKind.MASTER, NodeKind.STORAGE)]
+        ids = [node.id for node in description.nodes
+               if node.kind in (NodeKind.MASTER, NodeKind.STORAGE)]
         daemons = len(sim.master_names) + len(sim.storage_names)
         if len(ids) != daemons or len(table.voters()) > daemons:
             yield 'members have piled up: %s, with the voters %s' % (ids, table.voters())
         notes = sim.primary().notes._notes.values()
-        if len(notes) > MOST_NOTES or any(len(it.numbers) > 20 for it in notes):
+        if len(notes) > MOST_NOTES or any(len(note.numbers) > 20 for note in notes):
             yield 'notes have piled up: %s' % list(notes)
 
     def report(self) -> list[str]:

@@ -162,8 +162,8 @@ class Follower:
     def _adopt_policies(self, here: State, there: State) -> None:
         """Keep the policies in step.  Replication continues if an older node prevents that,
         unless this cluster would then hold blobs without knowing their bucket."""
-        if not {it.id for it in there.table.policies.blobs.buckets} <= {
-                it.id for it in here.table.policies.blobs.buckets}:
+        if not {bucket.id for bucket in there.table.policies.blobs.buckets} <= {
+                bucket.id for bucket in here.table.policies.blobs.buckets}:
             try:
                 self._here.ask(AdoptPolicies(there.table.policies))
             except RequestRefused as error:

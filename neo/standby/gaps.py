@@ -37,12 +37,13 @@ def leftovers(here: Site, ours: State, there: Site, theirs: State) -> Iterator[i
     """Yield the oids, blob chunks included, whose last revision here the upstream no longer has in
     any copy.  Each was deleted, or a later revision follows.  Raises Diverged."""
     before = ours.last + 1
-    both = merge(((*it, True) for it in here.serials(ours.table, before)),
-                 ((*it, False) for it in there.serials(theirs.table, before)))
+    both = merge(((*serial, True) for serial in here.serials(ours.table, before)),
+                 ((*serial, False) for serial in there.serials(theirs.table, before)))
     for oid, group in groupby(both, itemgetter(0)):
         # Copies may differ while they are packed: the latest revision counts.
         found = {is_here: (tid, exists) for _, tid, exists, is_here in sorted(group)}
-        (tid, exists), (their_tid, remains) = [found.get(it, (0, False)) for it in (True, False)]
+        tid, exists = found.get(True, (0, False))
+        their_tid, remains = found.get(False, (0, False))
         # A seeded standby has only the chunks that a blob names, possibly under a later tid.
         if remains and their_tid != tid and oid < CHUNKS:
             raise Diverged(oid)

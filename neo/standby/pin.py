@@ -16,7 +16,8 @@ class Pin:
     def create(self, here: State, there: State) -> None:
         """Call this before copying up to the last transaction of `there`."""
         blobs = there.table.policies.blobs
-        if blobs.buckets and all(it.cluster_id != here.cluster_id for it in blobs.standbys):
+        if blobs.buckets and all(standby.cluster_id != here.cluster_id
+                                 for standby in blobs.standbys):
             self._there.ask(PinStandby(PinnedStandby(self._here.name, here.cluster_id), ()))
 
     def confirm(self, here: State, there: State) -> None:
@@ -24,8 +25,8 @@ class Pin:
         revision that the upstream lacked after its last rounds.  It must have their generation too,
         in case it is promoted."""
         blobs = there.table.policies.blobs
-        if (blobs.rounds and self._confirmed != (blobs.rounds, there.connection)
-                and here.table.policies.blobs == blobs and here.table.whole is None
+        is_due = blobs.rounds and self._confirmed != (blobs.rounds, there.connection)
+        if (is_due and here.table.policies.blobs == blobs and here.table.whole is None
                 and here.pack.tid >= there.pack.tid and here.pack.collected >= there.pack.collected
                 and not self._here.ask(IsPacking())[0].packing):
             self._there.ask(PinStandby(PinnedStandby(self._here.name, here.cluster_id),

@@ -40,11 +40,13 @@ def rescue(storage: Storage, after: int, last: int, directory: str) -> str:
 def _write(storage: Storage, after: int, last: int, directory: str) -> None:
     with closing(NewFileSide(os.path.join(directory, 'Data.fs'),
                              os.path.join(directory, 'blobs'))) as file:
-        for it in storage.iterator(p64(after + 1), p64(last)):
-            past = Past(u64(it.tid), it.status, it.user, it.description, it.extension_bytes, ())
+        for transaction in storage.iterator(p64(after + 1), p64(last)):
+            past = Past(u64(transaction.tid), transaction.status, transaction.user,
+                        transaction.description, transaction.extension_bytes, ())
             _save_long_metadata(past, directory)
-            file.restore(file.fit(past), ((u64(record.oid), record.data, None,
-                                           _blob_of(storage, record, directory)) for record in it))
+            file.restore(file.fit(past), (
+                (u64(record.oid), record.data, None, _blob_of(storage, record, directory))
+                for record in transaction))
         if file.last_tid() != last:
             raise NEOStorageError('the history has changed while it was being saved')
     for parent, _, names in os.walk(directory):

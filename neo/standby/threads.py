@@ -68,7 +68,7 @@ class ThreadHost:
     def keep(self, after: int, last: int) -> str:
         name, _, files = self._here
         masters = self._seeks[True].masters
-        with closing(Storage([readable(it) for it in masters], name, read_only=True, cache_size=0,
-                             **files)) as storage:
+        addresses = [readable(address) for address in masters]
+        with closing(Storage(addresses, name, read_only=True, cache_size=0, **files)) as storage:
             path = rescue(storage, after, last, self._directory)
         return '%s on %s, where `neoctl print rescued` lists them' % (path, socket.gethostname())

@@ -25,7 +25,7 @@ class Activity:
 
     def add_some(self, loaded: Collection[Loaded]) -> None:
         self.objects += len(loaded)
-        self.bytes += sum([len(it.data) for it in loaded])
+        self.bytes += sum([len(record.data) for record in loaded])
 
 
 class Measured(StorageBase):
@@ -81,4 +81,4 @@ class Stopwatch:
 
 
 def _spent(*seconds: float) -> Spent:
-    return Spent(*[int(max(0.0, it) * 1e6) for it in seconds])
+    return Spent(*[int(max(0.0, part) * 1e6) for part in seconds])

@@ -14,12 +14,13 @@ def among(records: Iterable[StoredRecord]) -> list[StoredRecord]:
     return [record for record in records if record.encoding in WANTED or record.oid >= CHUNKS]
 
 
-def objects(engine: Engine, start: int, before: int, placement: Placement, rows: tuple[int, ...],
-            max_rows: int, max_bytes: int) -> tuple[list[StoredRecord], int | None]:
+def objects(engine: Engine, start: int, before: int, placement: Placement,
+            partitions: tuple[int, ...], max_rows: int,
+            max_bytes: int) -> tuple[list[StoredRecord], int | None]:
     """Return what `among` keeps of `engine.objects`, without loading the other objects."""
     if start >= CHUNKS:
-        return engine.objects(start, before, placement, rows, max_rows, max_bytes)
-    oids, following = engine.possible_blobs(start, placement, rows, max_rows)
+        return engine.objects(start, before, placement, partitions, max_rows, max_bytes)
+    oids, following = engine.possible_blobs(start, placement, partitions, max_rows)
     found: list[StoredRecord] = []
     for oid, outline in zip(oids, engine.outlines([(oid, before) for oid in oids])):
         if outline is not None and outline.encoding not in ORDINARY:

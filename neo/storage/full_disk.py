@@ -66,7 +66,7 @@ class Space:
             oids = [*[record.oid for record in records], *(txn.writes if txn is not None else ())]
             placement = self._node.placement
             raise self._refusal(ttid, size, {*placement.of_oids(oids), *[
-                placement.of_tid(ttid if it.tid is None else it.tid) for it in transactions]})
+                placement.of_tid(ttid if txn.tid is None else txn.tid) for txn in transactions]})
 
     def _refusal(self, ttid: int, size: int, partitions: set[int]) -> Refused:
         node = self._node

@@ -19,7 +19,8 @@ class PackBases:
         self._state = state
         self._history, groups = state.pack_bases
         # NO_PACK: the scan is running, and will give the partition a base.
-        self._bases = {it: Pack(*pack) for pack, partitions in groups for it in partitions}
+        self._bases = {partition: Pack(*pack)
+                       for pack, partitions in groups for partition in partitions}
         self.stage, self.after, since = state.pack_stage
         self._since = Pack(*since)
 
@@ -29,11 +30,13 @@ class PackBases:
             return ()
         if self._history != self._state.history:    # tids below the base may be used again
             self._history, self._bases = self._state.history, {}
-        self._since = since = max([self._bases.setdefault(it, NO_PACK) for it in partitions])
+        self._since = since = max([self._bases.setdefault(partition, NO_PACK)
+                                   for partition in partitions])
         self._save()
         # After a truncation, a pack can lie above the last transaction.
         self.advance(WRITTEN if since.tid else SCAN, (min(since.tid, since.last), MAX_ID))
-        return tuple(sorted(it for it in partitions if self._bases[it] == since))
+        return tuple(sorted(partition for partition in partitions
+                            if self._bases[partition] == since))
 
     def advance(self, stage: int, after: tuple[int, ...]) -> None:
         self.stage, self.after = stage, after
@@ -51,7 +54,8 @@ class PackBases:
 
     def finish(self, partitions: Collection[int], pack: Pack) -> None:
         """Make this pack the base of those that were not forgotten while it ran."""
-        self._bases.update({it: pack for it in partitions if it in self._bases})
+        self._bases.update({partition: pack for partition in partitions
+                            if partition in self._bases})
         self._save()
 
     def keep(self, partitions: Collection[int]) -> None:

@@ -86,7 +86,7 @@ class PackSlices:
     def _complete(self) -> set[int]:
         """Return the out-of-date partitions that lack only transactions later than the pack."""
         last = max(self.pack.tid, self.pack.collected)
-        return {it for it, tid in self._cells.positions().items() if tid >= last > 0}
+        return {partition for partition, tid in self._cells.positions().items() if tid >= last > 0}
 
     def _make_room(self) -> None:
         """Pack incomplete partitions too if the disk is full, and again once they are complete."""
@@ -101,7 +101,8 @@ class PackSlices:
     def _reset(self, partitions: Collection[int]) -> None:
         self._bases.forget(partitions)
         self._done = self._done.difference(partitions)
-        self._active = tuple([it for it in self._active if it not in partitions])
+        self._active = tuple([partition for partition in self._active
+                              if partition not in partitions])
         self._save()
 
     def replicated_further(self, partitions: Collection[int]) -> None:
@@ -114,7 +115,7 @@ class PackSlices:
 
     def _save(self) -> None:
         """Store the progress, except that of incomplete partitions: they must be packed again."""
-        active = tuple([it for it in self._active if it not in self._early])
+        active = tuple([partition for partition in self._active if partition not in self._early])
         self._node.state.put(packed=(self.pack, tuple(sorted(self._done - self._early))),
                              packing=(active, self._after, self._removed))
         self._node.lazily()
@@ -159,7 +160,8 @@ class PackSlices:
 
     def _forget_passed(self, partitions: set[int]) -> None:
         state = self._node.state
-        state.put(passed=tuple([it for it in state.passed if it not in partitions]))
+        state.put(passed=tuple([partition for partition in state.passed
+                                if partition not in partitions]))
 
     def slice(self, amount: int) -> None:
         node = self._node

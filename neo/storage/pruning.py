@@ -62,7 +62,7 @@ class Pruner:
         """Reconsider everything once a partition is readable that has missed a pack or a step."""
         node = self._node
         if self._is_stale and before is not None and any(
-                node.id not in before.readable[it] for it in node.readable):
+                node.id not in before.readable[partition] for partition in node.readable):
             self.add(None)
         last = max(table.last_pack.tid, table.last_pack.collected, table.pruned)
         behind = self._cells.complete.values()

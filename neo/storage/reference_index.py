@@ -71,7 +71,7 @@ def _scan(node: Queried, packet: LoadObjects, room: int) -> tuple[list[StoredRec
     oids, wanted = packet.oids, set(packet.oids)
     records, following = node.engine.objects(oids[0], packet.before, node.placement, packet.rows,
                                              len(oids), room)
-    return ([it for it in records if it.oid in wanted],
+    return ([record for record in records if record.oid in wanted],
             len(oids) if following is None else bisect_left(oids, following))
 
 
@@ -81,7 +81,7 @@ def _load(node: Queried, packet: LoadObjects, room: int) -> tuple[list[StoredRec
     engine, oids, before = node.engine, packet.oids, packet.before
     for first in range(0, len(oids), LOOKED_UP):
         part = oids[first:first + LOOKED_UP]
-        small = {it.oid: it for it in engine.small(part, before)}
+        small = {record.oid: record for record in engine.small(part, before)}
         for count, oid in enumerate(part, first):
             if room <= 0:
                 return records, count

@@ -211,8 +211,9 @@ class Portions:
             if rules.for_standby:
                 raise BackupError('blob %#x was saved in format 1, from which no standby can be'
                                   ' seeded: make a backup with --full' % record.oid)
-            for it in self._placed(record, content):
-                yield it.wait() if isinstance(it, Upload) else it       # before the spool is closed
+            for placed in self._placed(record, content):
+                # Wait before the spool is closed.
+                yield placed.wait() if isinstance(placed, Upload) else placed
             return
         blob = blob_record.parse(record.data)
         if blob.reference is None and rules.keeps_chunks:

@@ -90,11 +90,12 @@ class BackupHistory(History):
 
     def _entries(self, after: int, last: int) -> Iterator[Entry]:
         """Yield the stored entries of the files that this range touches."""
-        return self._directory.stored_entries([it for it in self._chain if it[1] > after], last)
+        later = [link for link in self._chain if link[1] > after]
+        return self._directory.stored_entries(later, last)
 
     def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
         entries = map(self._note_compression, self._entries(after, self._point))
-        return (it for it in _changes(entries, self._collected) if it[0].tid > after)
+        return (change for change in _changes(entries, self._collected) if change[0].tid > after)
 
     def _note_compression(self, entry: Entry) -> Entry:
         if entry[0] == STORED:
@@ -173,7 +174,7 @@ class ClusterHistory(History):
                     raise MigrationError(
                         '%s is missing object %#x of transaction %#018x, which no pack has removed:'
                         ' run `neoctl check`' % (self.name, removed[0], tid))
-                yield past._replace(blobs={oid: it for oid, it in past.blobs.items()
+                yield past._replace(blobs={oid: blob for oid, blob in past.blobs.items()
                                            if (tid, oid) not in self._side.lost})
 
     def _read_blob(self, tid: int, entry: Entry) -> Iterator[bytes]:

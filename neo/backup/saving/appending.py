@@ -243,8 +243,8 @@ class Copying:
         """Hold the history that the next file needs, and return whether it can be read now."""
         if self._stop():
             raise Interrupted
-        self.source.hold(min(it.after for it in (tip, self.unfinished(state), self._beside) if it),
-                         self._key)
+        tips = tip, self.unfinished(state), self._beside
+        self.source.hold(min(end.after for end in tips if end), self._key)
         if not tip.after:
             # A copy that is being packed may still serve objects whose deletion has been pruned.
             if state.pruned and self.source.facts.is_packing():
@@ -257,7 +257,8 @@ class Copying:
     def _writing(self, writer: Writer, tip: Tip, state: State, seconds: float,
                  pace: Pace) -> Callable[[], Summary | None]:
         """Return a function that writes the file as `_write_file` does, in any thread."""
-        holes = Holes(state, self._previous(tip), [it.last for it in self._directory.branches])
+        holes = Holes(state, self._previous(tip),
+                      [branch.last for branch in self._directory.branches])
         known = Reuse(self._directory, writer, tip.copy)
         if self.pinning.references:
             self.pinning.pin(self.source, state)
@@ -302,7 +303,7 @@ class Copying:
     def _has_settings(self, tip: Tip) -> bool:
         """Return whether the branch has the cluster's settings.  If not, it gets a file without
         transactions."""
-        branch, = [it for it in self._directory.branches if it.number == tip.branch]
+        branch, = [branch for branch in self._directory.branches if branch.number == tip.branch]
         saved, now = branch.files[-1].facts or Facts(), self.source.facts.read()
         return (saved.collects, saved.policies or NO_POLICIES) == (now.collects, now.policies)
 
@@ -400,9 +401,12 @@ def _may_be_left_out(metadata: StoredMetadata, tip: Tip, state: State, stored: O
     """Return whether a full backup does without this transaction if it has no record left.  Above
     `pruned` it is needed if it may have deleted one of the objects that were `stored` before."""
     tid = metadata.tid
-    return tid < state.last and (tid <= tip.pruned or (
-        stored is not None and state.prunes and tid <= state.packed
-        and not any(oid in stored for oid in metadata.oids)))
+    if tid >= state.last:
+        return False
+    if tid <= tip.pruned:
+        return True
+    return (stored is not None and state.prunes and tid <= state.packed
+            and not any(oid in stored for oid in metadata.oids))
 
 
 def _peek(entries: Iterator[Entry]) -> tuple[Iterator[Entry], bool]:

@@ -108,7 +108,7 @@ class Pinning:
 
     def _referenced_buckets(self, files: list[Name]) -> set[bytes]:
         self._needs = {name: self._needs[name] if name in self._needs else {
-            it.bucket for it in self._references([name])} for name in files}
+            reference.bucket for reference in self._references([name])} for name in files}
         return set().union(*self._needs.values())
 
     def _references(self, files: list[Name]) -> Iterator[Reference]:
@@ -120,11 +120,12 @@ class Pinning:
         chore may be running.  Raises an error of the bucket, or BackupError."""
         directory, current = self._directory, self._directory.current
         if current is not None and pin_names(directory):
-            buckets = {**buckets_of(directory), **{it.id: it for it in state.buckets}}
-            is_whole = not (directory.damaged or any(it.problem for it in directory.branches))
+            buckets = {**buckets_of(directory), **{bucket.id: bucket for bucket in state.buckets}}
+            is_whole = not (directory.damaged
+                            or any(branch.problem for branch in directory.branches))
             task = Task(partial(        # nobody waits for it at the exit
-                self._maintain, [source.buckets.client_of(it) for it in buckets.values()],
-                {it.id for it in state.buckets}, list(directory.intact),
+                self._maintain, [source.buckets.client_of(bucket) for bucket in buckets.values()],
+                {bucket.id for bucket in state.buckets}, list(directory.intact),
                 min(current.last, state.last), is_whole))
             while not task.done.wait(STEP):
                 yield
@@ -134,7 +135,7 @@ class Pinning:
                   last: int, is_whole: bool) -> None:
         """The cluster has forgotten the buckets that are not `in_use`, so they may no longer exist.
         Files that are added meanwhile follow `last`, and name nothing that is condemned."""
-        needed = {it.bucket.id for it in clients}
+        needed = {client.bucket.id for client in clients}
         if is_whole and not (self.references and needed == in_use):
             needed = self._referenced_buckets(files) | (in_use if self.references else set())
         for client in clients:

@@ -52,8 +52,8 @@ def repair(directory: Directory, source: Source, notify: Callable[[str], None]) 
                % (len(unusable) - len(lost)))
     latest = [*filter(None, [directory.current]), *directory.branches[-1:]]
     if lost and (harmed := find_missing(
-            directory, lost, [name for it in directory.branches for name in it.names
-                              if it.copy in {branch.copy for branch in latest}])):
+            directory, lost, [name for other in directory.branches for name in other.names
+                              if other.copy in {branch.copy for branch in latest}])):
         notify('%s, and the backup cannot replace it' % harmed[0])
     elif indexed:
         with suppress(OSError):         # on a full disk, look again the next time

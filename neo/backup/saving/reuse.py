@@ -23,7 +23,7 @@ class Digests:
 
     def __init__(self, blobs: Iterable[IndexedBlob] = ()) -> None:
         self._rows = bytearray()
-        for row in sorted(_key(it.tid, it.oid, it.checksum) + it.digest for it in blobs):
+        for row in sorted(_key(blob.tid, blob.oid, blob.checksum) + blob.digest for blob in blobs):
             self._rows += row
 
     def get(self, key: bytes) -> bytes | None:

@@ -75,7 +75,7 @@ class Downloads:
         if self._additions.expect(reference.digest):
             self._additions.added += size
             while len(self._running) >= AT_ONCE or min(size, WINDOW) + sum(
-                    min(it.size, WINDOW) for it in self._running) > MEMORY:
+                    min(download.size, WINDOW) for download in self._running) > MEMORY:
                 self._collect()
             client = self._client(reference.bucket)
             client.prepare()

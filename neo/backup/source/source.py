@@ -246,7 +246,8 @@ class Source:
         if tid > state.packed:
             return False
         answers = self._ask_each_copy(ObjectHistory(oid, state.whole_from + 1, 1))
-        return tid != max([it.tid for _, revisions in answers for it in revisions], default=0)
+        serials = [revision.tid for _, revisions in answers for revision in revisions]
+        return tid != max(serials, default=0)
 
 
 def _ask(core: Client, packet: Any, partition: int, storage: str) -> Any:

@@ -59,8 +59,8 @@ class Branch:
         for file in sorted(found, key=attrgetter('name.rewrite')):      # otherwise they are sorted
             starting.setdefault(file.name.after, []).append(file)
         omitted = by_survey([file for file, _ in self.chain])
-        while usable := [it for it in starting.pop(self.last, ())
-                         if it.omitted.before <= sum(omitted[:it.omitted.survey])]:
+        while usable := [name for name in starting.pop(self.last, ())
+                         if name.omitted.before <= sum(omitted[:name.omitted.survey])]:
             file = usable[-1]
             _add_omitted(omitted, file)
             self.last = file.name.last
@@ -121,7 +121,7 @@ def branches_of(names: Iterable[Name], extents: Iterable[Extent],
     in_order = sorted(names, key=attrgetter('branch', 'after', 'last', 'rewrite'))
     for number, own in groupby(in_order, attrgetter('branch')):
         files = list(own)
-        last = max(it.last for it in [*files, recorded.get(number, files[0])])
+        last = max(file.last for file in [*files, recorded.get(number, files[0])])
         if last > discarded.get(number, -1):    # NEO 2.1 may have used the number again
             found[number] = Branch(files, Extent(files[0].copy, number, last), intact, found)
     newest = max(found, default=0)
@@ -143,7 +143,7 @@ def choose(branches: list[Branch], wanted: Span | None, number: int | None = Non
         return _last(branches)
     branch = max(reversed(branches), key=lambda branch: branch.best(wanted))
     if not branch.best(wanted):
-        last = max(it.latest() for it in branches)
+        last = max(branch.latest() for branch in branches)
         if 0 < last < wanted[0]:
             raise BackupError(
                 'the backup does not have the state at %s: its last transaction is %s, and it'

@@ -287,7 +287,7 @@ class Additions:
             del self._temporary[path]
             self.written += contents.file_size(size)
         if self._parts:
-            paths = [contents.root, *[os.path.join(contents.root, it) for it in self._parts]]
+            paths = [contents.root, *[os.path.join(contents.root, part) for part in self._parts]]
             fsync_paths([path for path in paths if os.path.exists(path)])
             for name in self._new.keys() & contents.marked():
                 contents.unmark(name)

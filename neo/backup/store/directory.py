@@ -57,7 +57,7 @@ class Directory:
         """Create the directory if necessary, and lock it for writing.  After a failure, the new
         directories are removed again if nothing was written."""
         path = Path(self.path).absolute()
-        new = [it for it in (path, *path.parents) if not os.path.lexists(it)]
+        new = [directory for directory in (path, *path.parents) if not os.path.lexists(directory)]
         make_directories(self.path)
         with self.alone() as lock:
             self.key_of_hold = _key_of_hold(lock, self.path)
@@ -263,8 +263,8 @@ class Directory:
 
     def next_number(self) -> int:
         """Return a number that no branch has had, not even a discarded one."""
-        return max([0, *[it.number for it in self.branches],
-                    *[it.branch for it in self.extents]]) + 1
+        return max([0, *[branch.number for branch in self.branches],
+                    *[extent.branch for extent in self.extents]]) + 1
 
     def remove_extents(self, extents: Iterable[Extent]) -> None:
         for extent in list(extents):
@@ -314,12 +314,13 @@ class Directory:
     def remove(self, names: Iterable[Name], frees_contents: bool = True) -> bool:
         """Remove files, or return False if a reader is active.  The newest go first, so that a
         crash leaves the beginning of a branch."""
-        names = {it for name in names for it in (name, *self.covered_by(name))}
+        names = {covered for name in names for covered in (name, *self.covered_by(name))}
         gone = self._branches_within(names)
-        newest = max([it.number for it in self.branches if it.number not in gone], default=0)
+        remaining = [branch.number for branch in self.branches if branch.number not in gone]
+        newest = max(remaining, default=0)
         # A mirror of the directory may keep these, and must not take them for the latest backup.
-        discarded = [Extent(DISCARDED, it.number, max(name.last for name in it.names))
-                     for it in self.branches if it.number > newest]
+        discarded = [Extent(DISCARDED, branch.number, max(name.last for name in branch.names))
+                     for branch in self.branches if branch.number > newest]
         with suppress(BlockingIOError), self.without_readers():
             if frees_contents:
                 self.unswept += 1

@@ -57,8 +57,8 @@ class Comparison:
             entries for _, entries in self._source.stored_transactions(1, shared + 1))
         for tid, found in groupby(merge(
                 self._digested(BACKUP, self._directory.stored_entries(branch.chain, shared)),
-                self._digested(CLUSTER, served)), lambda it: it.tid):
-            self._compare(tid, {it.side: it for it in found})
+                self._digested(CLUSTER, served)), lambda digested: digested.tid):
+            self._compare(tid, {digested.side: digested for digested in found})
         later, oldest = self._read_later(shared)
         self._progress.clear()
         self._state = self._source.read_state()
@@ -118,7 +118,7 @@ class Comparison:
                 not self._has_reached('pruned', tid)):
             return self._differ(('the cluster lacks transaction %#018x' if served is None else
                                  'the metadata of transaction %#018x differs') % tid)
-        ours, theirs = [it.records if it else {} for it in (saved, served)]
+        ours, theirs = [side.records if side else {} for side in (saved, served)]
         for oid in ours.keys() | theirs.keys():
             one, other = ours.get(oid), theirs.get(oid)
             what = None

@@ -75,7 +75,7 @@ class ReferencedBlobs:
     def _client(self, id: bytes) -> BucketClient:
         with self._lock:
             if id not in self._clients:
-                bucket = {**self._recorded, **{it.id: it for it in self._known()},
+                bucket = {**self._recorded, **{known.id: known for known in self._known()},
                           **self._given}.get(id)
                 if bucket is None:
                     raise BackupError('the backup does not say where bucket %s is' % id.hex())
@@ -168,8 +168,8 @@ class ReferencedBlobs:
             yield 'only referenced: %s, %.1f MB, in %s' % (
                 count(number, 'blob revision'), size / MB,
                 location_of(bucket) if bucket else 'bucket ' + id.hex())
-        lost = sorted({(it.tid, it.oid) for it in self._all(lost=True)
-                       if not self._directory.contents.is_usable(it.digest, it.size)})
+        lost = sorted({(blob.tid, blob.oid) for blob in self._all(lost=True)
+                       if not self._directory.contents.is_usable(blob.digest, blob.size)})
         for tid, oid in lost[:NAMED]:
             yield 'without its file: blob %#x of transaction %#018x' % (oid, tid)
         if lost:
@@ -183,7 +183,8 @@ class ReferencedBlobs:
             objects.execute('CREATE TABLE object (bucket, digest, generation, size, oid, tid,'
                             ' PRIMARY KEY (digest, generation, bucket)) WITHOUT ROWID')
             objects.executemany('INSERT OR IGNORE INTO object VALUES (?, ?, ?, ?, ?, ?)', (
-                (*it.reference, it.size, it.oid, it.tid) for it in self._all() if it.reference))
+                (*blob.reference, blob.size, blob.oid, blob.tid)
+                for blob in self._all() if blob.reference))
             sizes = dict(objects.execute('SELECT bucket, SUM(size) FROM object GROUP BY bucket'))
             if not sizes:
                 return []

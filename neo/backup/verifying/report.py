@@ -18,7 +18,7 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
         yield 'backup of cluster %s%s' % (
             directory.any_file.cluster, '' if directory.key is None else ', encrypted')
     for branch in directory.branches:
-        if not (branch.problem or branch.spans()) and any(it.rewrite for it in branch.names):
+        if not (branch.problem or branch.spans()) and any(name.rewrite for name in branch.names):
             continue                    # it has expired, and only later branches use its files
         yield 'branch %d: %s' % (branch.number, ', '.join(_facts(directory, branch, now)))
         for first, last in branch.spans():

@@ -59,6 +59,6 @@ def _shares(weights: Mapping[str, Fraction], limits: Sequence[Limit],
             if growing := [id for id in ids if id not in shares]:
                 room = most - sum(shares[id] for id in ids if id in shares)
                 reached.append((room / sum((weights[id] for id in growing), Fraction()), growing))
-        level, growing = min(reached, key=lambda it: it[0])
+        level, growing = min(reached, key=lambda pair: pair[0])
         shares |= {id: level * weights[id] for id in growing}
     return shares

@@ -32,8 +32,8 @@ def replaced(table: PartitionTable) -> dict[str, str]:
 def _own_cells(table: PartitionTable) -> list[int]:
     """Return how many cells each partition has by the operator's placement."""
     stand_ins, old = set(table.rebuild.stand_ins), replaced(table)
-    return [sum(id not in old and (row, id) not in stand_ins and state != FEEDING
-                for id, state in cells.items()) for row, cells in enumerate(table.rows)]
+    return [sum(id not in old and (partition, id) not in stand_ins and state != FEEDING
+                for id, state in cells.items()) for partition, cells in enumerate(table.rows)]
 
 
 def plan(table: PartitionTable, lost: Collection[str], machines: Mapping[str, str],
@@ -42,7 +42,7 @@ def plan(table: PartitionTable, lost: Collection[str], machines: Mapping[str, st
     of every storage, and `room` how many more partitions each candidate can hold."""
     found, room, gone = Plan([], [], []), dict(room), {*lost, *replaced(table)}
     load, partners = Counter(id for cells in table.rows for id in cells), Partners(table.rows)
-    for row, (cells, own) in enumerate(zip(table.rows, _own_cells(table))):
+    for partition, (cells, own) in enumerate(zip(table.rows, _own_cells(table))):
         if gone.isdisjoint(cells):
             continue
         live = [id for id, state in cells.items() if id not in gone or state in READABLE]
@@ -52,7 +52,7 @@ def plan(table: PartitionTable, lost: Collection[str], machines: Mapping[str, st
             free = [id for id in room if id not in cells and machines[id] not in used]
             able = [id for id in free if room[id] >= 1]
             if not able:
-                (found.no_space if free else found.no_machine).append(row)
+                (found.no_space if free else found.no_machine).append(partition)
                 break
             best = min(able, key=lambda id: (crowding(machines[id], used), load[id],
                                              partners.shared(id, live), node_order(id)))
@@ -60,28 +60,28 @@ def plan(table: PartitionTable, lost: Collection[str], machines: Mapping[str, st
             live.append(best)
             load[best] += 1
             room[best] -= 1
-            found.cells.append(RowCopy(row, best))
+            found.cells.append(RowCopy(partition, best))
     return found
 
 
 def rebuilt(table: PartitionTable, cells: Collection[RowCopy]) -> PartitionTable:
     """Return the next table, with these stand-ins."""
-    rows = [dict(row) for row in table.rows]
-    for row, id in cells:
-        rows[row][id] = OUT_OF_DATE
+    partitions = [dict(copies) for copies in table.rows]
+    for partition, id in cells:
+        partitions[partition][id] = OUT_OF_DATE
     return table.with_rebuild(
-        table.rebuild._replace(stand_ins=(*table.rebuild.stand_ins, *cells)), rows)
+        table.rebuild._replace(stand_ins=(*table.rebuild.stand_ins, *cells)), partitions)
 
 
 def adopted(table: PartitionTable) -> tuple[RowCopy, ...]:
     """Return the stand-ins that stand in for nothing any more: the operator has dropped the absent
     storage, or wants more replicas."""
     own, found = _own_cells(table), []
-    for it in sorted(table.rebuild.stand_ins,
-                     key=lambda it: table.rows[it.row][it.storage] != UP_TO_DATE):
-        if own[it.row] <= table.replicas and table.rows[it.row][it.storage] != FEEDING:
-            own[it.row] += 1
-            found.append(it)
+    for cell in sorted(table.rebuild.stand_ins,
+                     key=lambda cell: table.rows[cell.row][cell.storage] != UP_TO_DATE):
+        if own[cell.row] <= table.replicas and table.rows[cell.row][cell.storage] != FEEDING:
+            own[cell.row] += 1
+            found.append(cell)
     return tuple(found)
 
 
@@ -89,25 +89,27 @@ def released(table: PartitionTable, present: Collection[str],
              machines: Mapping[str, str]) -> PartitionTable:
     """Return the next table, without the stand-ins that are no longer needed, or else `table`.
     Only the cells of `present` storages count as copies, and only theirs are removed."""
-    rows = list(table.rows)
+    partitions = list(table.rows)
 
-    def uselessness(it: RowCopy) -> tuple[bool, tuple[int, ...]]:
-        others = [machines[id] for id in table.readable[it.row] if id != it.storage]
-        return table.rows[it.row][it.storage] != UP_TO_DATE, crowding(machines[it.storage], others)
-    for row, id in sorted(table.rebuild.stand_ins, key=uselessness, reverse=True):
-        others = {other: state for other, state in rows[row].items() if other != id}
+    def uselessness(cell: RowCopy) -> tuple[bool, tuple[int, ...]]:
+        others = [machines[id] for id in table.readable[cell.row] if id != cell.storage]
+        state = table.rows[cell.row][cell.storage]
+        return state != UP_TO_DATE, crowding(machines[cell.storage], others)
+    for partition, id in sorted(table.rebuild.stand_ins, key=uselessness, reverse=True):
+        others = {other: state for other, state in partitions[partition].items() if other != id}
         if id in present and table.replicas < sum(
                 state == UP_TO_DATE and other in present for other, state in others.items()):
-            rows[row] = others
-    return table if rows == table.rows else table.next(rows)
+            partitions[partition] = others
+    return table if partitions == table.rows else table.next(partitions)
 
 
 def handed_over(table: PartitionTable, old: str, new: str) -> PartitionTable:
     """Return the next table, in which `new` replaces `old` and all that `old` was replacing."""
-    rows = [{new: OUT_OF_DATE} | cells if old in cells else cells for cells in table.rows]
+    partitions = [{new: OUT_OF_DATE} | cells if old in cells else cells for cells in table.rows]
     stand_ins, pairs = table.rebuild
-    inherited = [RowCopy(row, new) for row, id in stand_ins
-                 if id == old and new not in table.rows[row]]
-    pairs = [Replacement(it.old, new) if it.new == old else it for it in pairs if it.old != new]
+    inherited = [RowCopy(partition, new) for partition, id in stand_ins
+                 if id == old and new not in table.rows[partition]]
+    pairs = [Replacement(pair.old, new) if pair.new == old else pair for pair in pairs
+             if pair.old != new]
     return table.with_rebuild(
-        Rebuild((*stand_ins, *inherited), (*pairs, Replacement(old, new))), rows)
+        Rebuild((*stand_ins, *inherited), (*pairs, Replacement(old, new))), partitions)

@@ -50,7 +50,7 @@ def in_maintenance(description: DescribeCluster.Answer) -> list[str]:
     if not (description.table and description.table.maintenance):
         return []
     table = PartitionTable.unpack(description.table)
-    ids = {it.node for it in table.maintenance}
+    ids = {entry.node for entry in table.maintenance}
     return [node.id for node in description.nodes
             if node.id in ids and not node.broken and node.reach != Reach.BLOCKING
             and not (node.condition and (node.id,) in table.readable)]
@@ -67,16 +67,17 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> list
     wrong += [(id, '%s: %s' % (id, text)) for id, text in found['trouble'].items()]
     silenced = in_maintenance(description) if silences else []
     wrong = [(id, text) for id, text in wrong if id not in silenced]
-    wrong += [('filling', '%s is catching up' % it['id']) for it in found['filling']
-              if it['state'] == 'RUNNING' and it['id'] not in unreachable(description)
-              and it['id'] not in silenced]
+    wrong += [('filling', '%s is catching up' % storage['id']) for storage in found['filling']
+              if storage['state'] == 'RUNNING' and storage['id'] not in unreachable(description)
+              and storage['id'] not in silenced]
     if found['lacking']:
         wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
             not _has_reserve_with(description, silenced)):
         wrong.append(('reserve', 'no storage can be lost'))
-    wrong += [(name, '%s: %s' % (name, it['problem'])) for name, it in found['policies'].items()
-              if it['problem']]
+    wrong += [(name, '%s: %s' % (name, policy['problem']))
+              for name, policy in found['policies'].items()
+              if policy['problem']]
     if is_restoring(description):
         wrong.append(('restore', RESTORING))
     wrong += found['jobs'].items()
@@ -132,7 +133,7 @@ def _is_behind(found: Data) -> bool:
 
 def _down(description: DescribeCluster.Answer) -> list[NodeInfo]:
     """Return the masters and storages that are down, except fully drained storages."""
-    free = [it['id'] for it in drained(description) if not it['rows']]
+    free = [storage['id'] for storage in drained(description) if not storage['rows']]
     return [node for node in description.nodes if node.kind in (MASTER, STORAGE)
             and node.state == NodeState.DOWN and node.id not in free]
 
@@ -147,7 +148,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     found = summary(description)
     assert description.table is not None
     expected = {*in_maintenance(description),
-                *[it.old for it in Rebuild(*description.table.rebuild).replacements]}
+                *[pair.old for pair in Rebuild(*description.table.rebuild).replacements]}
     down = [node for node in _down(description) if node.id not in expected]
     result = _restarts(description, {node.id for node in down}, expected)
     if any(node.kind == STORAGE for node in down):

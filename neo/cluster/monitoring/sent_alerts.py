@@ -8,7 +8,8 @@ from ...protocol.types import SentAlert
 def merged(*groups: Iterable[SentAlert]) -> tuple[SentAlert, ...]:
     """Return the latest record of each problem and destination.  Of too many records, those of
     resolved problems are dropped first."""
-    ordered = sorted([it for group in groups for it in group], key=lambda it: (it.time, it))
-    latest = {(it.destination, it.subject, it.kind): it for it in ordered}
-    return tuple(sorted(latest.values(), key=lambda it: (it.is_open, it.time, it))
+    alerts = [alert for group in groups for alert in group]
+    ordered = sorted(alerts, key=lambda alert: (alert.time, alert))
+    latest = {(alert.destination, alert.subject, alert.kind): alert for alert in ordered}
+    return tuple(sorted(latest.values(), key=lambda alert: (alert.is_open, alert.time, alert))
                  [-MAX_SENT_ALERTS:])

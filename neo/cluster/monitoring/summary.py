@@ -152,7 +152,7 @@ def filling(description: DescribeCluster.Answer) -> list[Data]:
         return []
     table = PartitionTable.unpack(description.table)
     states = {info.id: NodeState(info.state) for info in description.nodes}
-    progress = {it.storage: it for it in description.filling}
+    progress = {report.storage: report for report in description.filling}
     return [{'id': id, 'state': states.get(id, NodeState.UNKNOWN).name,
              'rows': len(table.out_of_date[id]),
              'bytes': progress[id].bytes if id in progress else None,
@@ -189,11 +189,12 @@ def kept(description: DescribeCluster.Answer) -> list[Data]:
             for id, state in cells.items():
                 others = set(corrupt) - {id}
                 if state == CellState.FEEDING and others:
-                    rows, ids = found.setdefault(id, ([], set()))
-                    rows.append(partition)
+                    partitions, ids = found.setdefault(id, ([], set()))
+                    partitions.append(partition)
                     ids |= others
-    return [{'id': id, 'rows': rows, 'broken': sorted(ids, key=node_order)}
-            for id, (rows, ids) in sorted(found.items(), key=lambda item: node_order(item[0]))]
+    ordered = sorted(found.items(), key=lambda item: node_order(item[0]))
+    return [{'id': id, 'rows': partitions, 'broken': sorted(ids, key=node_order)}
+            for id, (partitions, ids) in ordered]
 
 
 def pack(description: DescribeCluster.Answer) -> Data | None:
@@ -202,11 +203,11 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
     table = table_of(description)
     if not table.packed:
         return None
-    storages = [{'id': it.storage, 'done': it.done / 1000, 'removed': it.removed,
-                 'seconds': it.seconds}
-                for it in sorted(description.packing, key=lambda it: node_order(it.storage))]
+    reports = sorted(description.packing, key=lambda report: node_order(report.storage))
+    storages = [{'id': report.storage, 'done': report.done / 1000, 'removed': report.removed,
+                 'seconds': report.seconds} for report in reports]
     ordered = table.packed > packed_so_far(table.last_pack)
-    runs = any(it.done < 1000 for it in description.packing)
+    runs = any(report.done < 1000 for report in description.packing)
     return {'tid': '0x%016x' % table.packed, 'time': moment(table.packed),
             'state': 'ordered' if ordered else 'running' if runs else 'done',
             'storages': [] if ordered else storages}
@@ -253,7 +254,8 @@ def site(description: DescribeCluster.Answer) -> Data | None:
         return None
     table = table._replace(site=Site(*table.site))      # an older primary sends none
     role, epoch, other = role_of(table).value, table.site.epoch, status.other
-    attempts = [it for it in (status.attempt, other and other.attempt) if it and not it.failed]
+    attempts = [attempt for attempt in (status.attempt, other and other.attempt)
+                if attempt and not attempt.failed]
     text = '%s, in epoch %d' % (role, epoch)
     if other is not None:
         text += '; cluster %s: %s, in epoch %d' % (
@@ -261,8 +263,9 @@ def site(description: DescribeCluster.Answer) -> Data | None:
     if attempts:
         text += '; switchover: ' + attempts[0].text
     problem = status.problem or 'this cluster is read-only' * table.site.fenced
-    return {'role': role, 'epoch': epoch, 'since': utc(min(table.site.time, MAX_TIME))
-            if epoch else None, 'switchover': attempts[0].text if attempts else None,
+    return {'role': role, 'epoch': epoch,
+            'since': utc(min(table.site.time, MAX_TIME)) if epoch else None,
+            'switchover': attempts[0].text if attempts else None,
             'other': other and {'cluster': other.cluster, 'role': role_of(other).value,
                                 'epoch': other.site.epoch},
             'problem': problem or None,
@@ -274,7 +277,7 @@ def policies(description: DescribeCluster.Answer) -> dict[str, Data]:
     if description.table is None:
         return {}
     settings = Policies.of(description.table.policies)
-    reports = {it.name: it for it in description.policies}
+    reports = {report.name: report for report in description.policies}
     found = {}
     values = {name: (policy.text(policy.of(settings)), policy.of(settings),
                      name in settings.suspended) for name, policy in POLICIES.items()}
@@ -305,10 +308,11 @@ def blob_store(description: DescribeCluster.Answer) -> Data | None:
 
 def maintenance(description: DescribeCluster.Answer) -> list[Data]:
     """Return the nodes in maintenance, and the seconds that remain (None: unknown)."""
-    left = {it.node: it.value for report in description.policies for it in report.figures
-            if it.name == MAINTENANCE_LEFT}
-    return [{'id': it.node, 'seconds': left.get(it.node)}
-            for it in (description.table.maintenance if description.table else ())]
+    left = {figure.node: figure.value
+            for report in description.policies for figure in report.figures
+            if figure.name == MAINTENANCE_LEFT}
+    return [{'id': entry.node, 'seconds': left.get(entry.node)}
+            for entry in (description.table.maintenance if description.table else ())]
 
 
 def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]:

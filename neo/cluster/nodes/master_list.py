@@ -26,7 +26,9 @@ def supersedes(agreed: MasterList, other: MasterList) -> bool:
 
 def addresses_in(holder: Any) -> tuple[Address, ...]:
     """Return the addresses in a MasterList or a table; none for None."""
-    return () if holder is None else tuple(dict.fromkeys([it.address for it in holder.listed]))
+    if holder is None:
+        return ()
+    return tuple(dict.fromkeys([master.address for master in holder.listed]))
 
 
 def may_be_listed(address: tuple[str, int], listed: Collection[tuple[str, int]]) -> bool:

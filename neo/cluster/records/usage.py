@@ -11,12 +11,13 @@ Sums = tuple[tuple[str, ...], tuple[Subtotal, ...], tuple[StoredRecord, ...]]
 
 def of_objects(records: Iterable[StoredRecord]) -> Sums:
     """Add up the objects that exist, by class.  The subtotals have the tid 0."""
-    return _add_up([(0, True, it) for it in records if it.data is not None])
+    return _add_up([(0, True, record) for record in records if record.data is not None])
 
 
 def of_revisions(records: Iterable[StoredRecord]) -> Sums:
     """Add up revisions by transaction and class.  A deletion or an undo has no data of its own."""
-    return _add_up([(it.tid, it.data is not None and it.data_tid is None, it) for it in records])
+    return _add_up([(record.tid, record.data is not None and record.data_tid is None, record)
+                    for record in records])
 
 
 def _add_up(records: Iterable[tuple[int, bool, StoredRecord]]) -> Sums:

@@ -56,8 +56,8 @@ def parse_size(text: str) -> int:
 
 def exact_size(size: int) -> str:
     """Format a size as `parse_size` reads it."""
-    return next('%d%s' % (size // it, unit) for unit, it in UNITS.items()
-                if not size % it) if size else '0'
+    return next('%d%s' % (size // factor, unit) for unit, factor in UNITS.items()
+                if not size % factor) if size else '0'
 
 
 def url_of(bucket: Bucket) -> str:
@@ -70,12 +70,12 @@ def location_of(bucket: Bucket) -> str:
 
 
 def bucket_of(settings: BlobSettings, id: bytes | None) -> Bucket | None:
-    return next((it for it in settings.buckets if it.id == id), None)
+    return next((bucket for bucket in settings.buckets if bucket.id == id), None)
 
 
 def rounds_of(settings: BlobSettings, id: bytes) -> tuple[int, ...]:
     """Return the last committed rounds of deletion in this bucket, the newest first."""
-    return next(((it.id, *it.earlier) for it in settings.rounds if it.bucket == id), ())
+    return next(((round.id, *round.earlier) for round in settings.rounds if round.bucket == id), ())
 
 
 def store_text(settings: BlobSettings) -> str:

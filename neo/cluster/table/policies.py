@@ -49,7 +49,7 @@ class Policy(NamedTuple):
         """Return the policies with this value, which also ends a suspension."""
         values: dict[str, int | None] = {self.field: seconds}
         return policies._replace(**values)._replace(     # type: ignore[arg-type]
-            suspended=tuple([it for it in policies.suspended if it != self.name]))
+            suspended=tuple([name for name in policies.suspended if name != self.name]))
 
     def allows(self, seconds: int | None) -> bool:
         return seconds is None or self.shortest <= seconds <= LONGEST

@@ -165,7 +165,7 @@ def _connect(client: 'Session', server: 'Session') -> None:
 def _lacks_an_issuer(context: ssl.SSLContext) -> bool:
     """Return whether `ca` has an intermediate CA without the CA that has issued it."""
     trusted = context.get_ca_certs()
-    return not {it['issuer'] for it in trusted} <= {it['subject'] for it in trusted}
+    return not {ca['issuer'] for ca in trusted} <= {ca['subject'] for ca in trusted}
 
 
 class Session:

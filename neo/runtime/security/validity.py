@@ -35,29 +35,29 @@ class Validity(NamedTuple):
 def warnings(ca: str, cert: str, now: float) -> list[str]:
     """Return a message for everything in these files that has expired or soon will."""
     chain = read(cert)
-    issuers = [(ca, it) for it in read(ca)] + [(cert, it) for it in chain[1:]]
+    issuers = [(ca, issuer) for issuer in read(ca)] + [(cert, issuer) for issuer in chain[1:]]
     # A renewed certificate or list supersedes the previous one, which may still be in the file.
-    latest = {(it.name, it.key): (file, it)
-              for file, it in sorted(issuers, key=lambda pair: pair[1].end)}.values()
-    ca_ends = {(it.name, it.end) for _, it in latest if it.key is not None}
+    latest = {(issuer.name, issuer.key): (file, issuer)
+              for file, issuer in sorted(issuers, key=lambda pair: pair[1].end)}.values()
+    ca_ends = {(issuer.name, issuer.end) for _, issuer in latest if issuer.key is not None}
     found = []
-    for file, it in latest:
-        if not it.is_due(now):
+    for file, issuer in latest:
+        if not issuer.is_due(now):
             continue
         when = '"%s" %s on %s' % (
-            _common_name(it.name), 'expires' if it.end > now else 'expired', it.date())
-        if it.key is not None:
+            _common_name(issuer.name), 'expires' if issuer.end > now else 'expired', issuer.date())
+        if issuer.key is not None:
             found.append('%s: the CA certificate %s: renew it, or remove it if it is unused' % (
                 file, when))
-        elif (it.name, it.end) not in ca_ends:          # otherwise it is renewed with its CA
+        elif (issuer.name, issuer.end) not in ca_ends:      # otherwise it is renewed with its CA
             found.append('%s: the revocation list of %s: replace it with a new one' % (file, when))
-    return found + ['%s expires on %s: renew it' % (cert, it.date())
-                    for it in chain[:1] if it.is_due(now)]
+    return found + ['%s expires on %s: renew it' % (cert, leaf.date())
+                    for leaf in chain[:1] if leaf.is_due(now)]
 
 
 def units(cert: str) -> list[str]:
     """Return the organizational units of the first certificate in this file."""
-    return [unit for it in read(cert)[:1] for unit in _attributes(it.name, UNIT)]
+    return [unit for leaf in read(cert)[:1] for unit in _attributes(leaf.name, UNIT)]
 
 
 def read(path: str) -> list[Validity]:

@@ -175,7 +175,7 @@ def begin(options: Namespace, node: Admin, log: Log) -> None:
 
     def send(text: str) -> Callable[[], bool]:
         deliveries = [sender.send(text) for sender in senders]
-        return lambda: all(it.is_set() for it in deliveries)
+        return lambda: all(delivery.is_set() for delivery in deliveries)
     Watch(node, destination(options, gethostname()), send, gethostname())
 
 

@@ -49,7 +49,7 @@ def main() -> None:
     logging.basicConfig(format='%(message)s', level=logging.WARNING)
     frame = msgpack.unpackb(bytes.fromhex(given['job']), use_list=False)
     kind: Any = Sweep if frame[0] == Sweep.code else Collect
-    job, masters = kind.from_frame(frame), [tuple(it) for it in given['masters']]
+    job, masters = kind.from_frame(frame), [tuple(address) for address in given['masters']]
 
     def report(text: str, count: int) -> None:
         _send(CollectProgress(job.key, as_reason(text), count))

@@ -23,7 +23,7 @@ from ...runtime.driver import IN
 from .standby import FILES
 
 MODULE = __package__ + '.collector'
-ANSWERS = {it.code: it for it in (Collect.Answer, Sweep.Answer)}
+ANSWERS = {answer.code: answer for answer in (Collect.Answer, Sweep.Answer)}
 LONGEST = 64 * 1024             # bytes of one line
 
 
@@ -101,7 +101,7 @@ class Workers:
             code, *values = json.loads(line)
             kind: Any = ANSWERS.get(code, CollectProgress)
             report = kind.from_frame(
-                (code, 0, *[tuple(it) if type(it) is list else it for it in values]))
+                (code, 0, *[tuple(value) if type(value) is list else value for value in values]))
             if report is not None:
                 return report
         self._last_words = printable(line.decode(errors='replace').strip())

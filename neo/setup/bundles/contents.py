@@ -77,7 +77,7 @@ def tls_paths(directory: str, name: str) -> dict[str, str]:
 
 
 def _keys(values: dict[str, str]) -> str:
-    return ''.join('%s = %s\n' % it for it in values.items())
+    return ''.join('%s = %s\n' % item for item in values.items())
 
 
 def _certificate(ca: Path, name: str, paths: dict[str, str]) -> dict[str, str]:
@@ -94,8 +94,8 @@ def _guest_certificate(layout: Layout, holder: str, other: Site | None,
 def _upstream(layout: Layout, other: Layout) -> str:
     keys = {'cluster': other.name, 'masters': other.addresses(MASTER),
             **tls_paths(ETC + OTHER, 'standby')}
-    return '# The second site.\n' + _keys({**{'upstream-' + key: it for key, it in keys.items()},
-                                           'rescue-dir': layout.data_directory})
+    upstream = {'upstream-' + key: value for key, value in keys.items()}
+    return '# The second site.\n' + _keys({**upstream, 'rescue-dir': layout.data_directory})
 
 
 def neo_conf(layout: Layout, host: str, other: Site | None) -> str:
@@ -167,13 +167,13 @@ def application_files(layout: Layout, ca: Path, other: Site | None) -> dict[str,
               **other_tls} if other else {}
     query = urlencode({**tls, 'server_sync': 'true', 'blob_dir': layout.cache_directory + '/blobs',
                        'blob_cache_size': '10GB',
-                       **{'other_' + key: it for key, it in second.items()}}, safe='/:')
+                       **{'other_' + key: value for key, value in second.items()}}, safe='/:')
     return {**_certificate(ca, APPLICATION, tls),
             **_guest_certificate(layout, APPLICATION, other, other_tls),
             directory + '/storage.conf': STORAGE_SECTION % {
                 'masters': layout.addresses(MASTER), 'name': layout.name,
                 'cache': layout.cache_directory, **tls,
-                'other': ''.join('    other-%s %s\n' % it for it in second.items())},
+                'other': ''.join('    other-%s %s\n' % item for item in second.items())},
             directory + '/zope.conf': ZOPE % directory,
             directory + '/uri': 'neos://%s@%s?%s\n' % (
                 layout.name, layout.addresses(MASTER, ','), query)}

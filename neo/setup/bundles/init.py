@@ -156,7 +156,7 @@ def create(options: Namespace, out: Path) -> list[str]:
             'Keep %s safe, and off these machines: its CA can issue certificates for the cluster.'
             % out,
             *['It is inside a checkout of NEO: move it out before you copy the checkout anywhere.']
-            * any((it / 'tools/install').exists() for it in final.parents),
+            * any((parent / 'tools/install').exists() for parent in final.parents),
             'Next, run: ' + deploy_command(out)]
 
 
@@ -278,10 +278,10 @@ def _remove(layout: Layout, host: str, only_master: bool) -> None:
     if layout.masters == [host]:
         raise UsageError('%s runs the only master: first add another with --add HOST --master'
                          % host)
-    layout.masters = [it for it in layout.masters if it != host]
+    layout.masters = [master for master in layout.masters if master != host]
     if only_master:
         return
     layout.hosts.remove(host)
-    layout.founders = [it for it in layout.founders if it != host]
+    layout.founders = [founder for founder in layout.founders if founder != host]
     if host == layout.backup_host:
         layout.backup_host = layout.backup = None

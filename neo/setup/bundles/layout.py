@@ -110,4 +110,5 @@ def addresses_of(host: str) -> set[str]:
 
 def is_within(path: str, directories: tuple[str, ...]) -> str | None:
     """Return the first of these directories that contains the path."""
-    return next((it for it in directories if PurePosixPath(path).is_relative_to(it)), None)
+    return next((parent for parent in directories
+                 if PurePosixPath(path).is_relative_to(parent)), None)

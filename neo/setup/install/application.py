@@ -34,7 +34,7 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
         addresses_of(host)
     present, refusals = peers.survey(layout.hosts, changes.is_first)
     changes.notes += refusals
-    if absent := [it for it in layout.hosts if it not in present]:
+    if absent := [host for host in layout.hosts if host not in present]:
         changes.notes.append('no answer from %s: applications must reach the ports %d and %d there'
                              % (', '.join(absent), layout.port_of(MASTER), layout.port_of(STORAGE)))
     changes.directory(layout.cache_directory, user, 0o700)

@@ -50,7 +50,8 @@ def check_machine(host: str) -> None:
 
 def check_names(hosts: list[str]) -> None:
     for host in hosts:
-        if not is_address(host) and all(ip_address(it).is_loopback for it in addresses_of(host)):
+        if not is_address(host) and all(ip_address(address).is_loopback
+                                        for address in addresses_of(host)):
             raise UsageError('%s is another machine, but its name resolves to a loopback address'
                              ' here: correct /etc/hosts' % host)
 
@@ -59,7 +60,8 @@ def uses_ipv6(layout: Layout) -> bool:
     """Return whether this machine has IPv6, and others may connect to it that way."""
     for host in layout.hosts:
         try:
-            if any(':' in it and not ip_address(it).is_loopback for it in addresses_of(host)):
+            if any(':' in address and not ip_address(address).is_loopback
+                   for address in addresses_of(host)):
                 return is_local('::1')
         except UsageError:
             continue
@@ -82,7 +84,7 @@ def check_clock(bundle: Bundle, ca: str, cert: str, now: float) -> list[str]:
         raise UsageError('the clock of this machine is at least %s behind the one that wrote the'
                          ' bundle: synchronize both, as with `timedatectl set-ntp true`'
                          % duration(int(bundle.created - now)))
-    end = min(validity.read(ca) + validity.read(cert), key=lambda it: it.end)
+    end = min(validity.read(ca) + validity.read(cert), key=lambda signed: signed.end)
     if end.end <= now:
         raise UsageError('the certificate in the bundle expired on %s, and the clock says %s: run'
                          ' `neoctl init --renew`, or correct the clock'
@@ -110,7 +112,8 @@ def as_user() -> dict[str, Any]:
 def programs_directory() -> str:
     """Return the directory of the daemons that belong to this neoctl."""
     for directory in os.path.dirname(os.path.realpath(sys.argv[0])), sysconfig.get_path('scripts'):
-        if all(os.path.isfile(os.path.join(directory, it)) for it in ('neostorage', 'python')):
+        if all(os.path.isfile(os.path.join(directory, program))
+               for program in ('neostorage', 'python')):
             return PROGRAMS if is_within(directory, (RELEASES,)) else directory
     raise UsageError('NEO is not installed in a virtual environment: run tools/install')
 
@@ -172,8 +175,9 @@ def check_space(directory: str, needed: int) -> None:
 def check_backups(directory: str) -> None:
     """Refuse to hand a directory with somebody else's files over to the nodes' user."""
     names = sorted(os.listdir(directory)) if os.path.isdir(directory) else []
-    others = [it for it in names if it not in ('lock', 'lost+found') and not it.startswith('.')]
-    if others and not any(it.endswith('.neobackup') for it in others):
+    others = [name for name in names
+              if name not in ('lock', 'lost+found') and not name.startswith('.')]
+    if others and not any(name.endswith('.neobackup') for name in others):
         raise UsageError('%s has files that are not backups, such as %s: move them away, or give'
                          ' `neoctl init` another --backup' % (directory, others[0]))
 

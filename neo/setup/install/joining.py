@@ -35,7 +35,7 @@ class Joining:
     def finish(self) -> bool:
         """Return False if the cluster is yet to be created."""
         layout = self._layout
-        absent = self._peers.absent([it for it in layout.hosts if it != self._host])
+        absent = self._peers.absent([host for host in layout.hosts if host != self._host])
         if absent and not self._may_exist(absent):
             print('The cluster %s starts by itself, and is waiting for %s: install its bundle'
                   ' there. If you have, check that the ports %d and %d are open' % (
@@ -57,8 +57,8 @@ class Joining:
 
     def _may_exist(self, absent: list[str]) -> bool:
         """Return whether the cluster has been created, as far as the admin nodes know."""
-        others = [self._layout.address(it, ADMIN) for it in self._layout.hosts
-                  if it != self._host and it not in absent]
+        others = [self._layout.address(host, ADMIN) for host in self._layout.hosts
+                  if host != self._host and host not in absent]
         for address in self._admin, *others[:2]:
             try:
                 if ask(address, DescribeCluster(), 5, self._peers.certificates).cluster_id:
@@ -102,7 +102,8 @@ class Joining:
 
     def _join_master(self, found: Description) -> None:
         address = Address(*self._layout.address(self._host, MASTER))
-        if not any(it.kind == NodeKind.MASTER and it.address == address for it in found.nodes):
+        if not any(node.kind == NodeKind.MASTER and node.address == address
+                   for node in found.nodes):
             answer = masters.change(self._ask, ChangeMasters(address, None, False), None)
             print('added the master: %s. The other machines and the applications need the new'
                   ' bundles, so that they know it when they start' % answer.message)
@@ -117,16 +118,17 @@ class Joining:
 
     # -- the storage ----------------------------------------------------------------------------
     def _namesakes(self, found: Description) -> list[NodeInfo]:
-        return [it for it in found.nodes if it.kind == NodeKind.STORAGE and it.name == self._name]
+        return [node for node in found.nodes
+                if node.kind == NodeKind.STORAGE and node.name == self._name]
 
     def _own(self, found: Description) -> NodeInfo | None:
-        return next((it for it in self._namesakes(found)
-                     if it.state in (NodeState.RUNNING, NodeState.PENDING)
-                     and it.address and it.address[0] == self._host), None)
+        return next((node for node in self._namesakes(found)
+                     if node.state in (NodeState.RUNNING, NodeState.PENDING)
+                     and node.address and node.address[0] == self._host), None)
 
     def _lacks_storage(self, found: Description) -> str | None:
         if self._own(found) or STORAGE not in self._joining and any(
-                it.state != NodeState.DOWN for it in self._namesakes(found)):
+                node.state != NodeState.DOWN for node in self._namesakes(found)):
             return None
         return 'the storage %s has not reached the primary master' % self._name
 
@@ -136,7 +138,7 @@ class Joining:
         table = PartitionTable.unpack(found.table)
         if table.rows_of(own.id) or own.id in table.leaving:
             return
-        lost = [it.id for it in self._namesakes(found) if it.state == NodeState.DOWN]
+        lost = [node.id for node in self._namesakes(found) if node.state == NodeState.DOWN]
         if lost:
             self._explain_replacement(found, own.id, lost)
             return
@@ -151,7 +153,7 @@ class Joining:
     def _explain_replacement(self, found: Description, new: str, lost: list[str]) -> None:
         """Leave a lost storage to the cluster, which keeps it until the new copies are verified."""
         policy = summary.policies(found)[REBUILD_AFTER]
-        commands = '; '.join([*['neoctl drop ' + it for it in lost], 'neoctl add ' + new,
+        commands = '; '.join([*['neoctl drop ' + id for id in lost], 'neoctl add ' + new,
                               'neoctl tweak'])
         if policy['seconds'] is not None and len(lost) == 1:
             print('The new storage %s takes the place of %s once that has been away for %s. To do'

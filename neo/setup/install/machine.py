@@ -102,7 +102,8 @@ class Machine:
             raise UsageError('%s exists, and may be the database of another cluster: move %s away,'
                              ' or give `neoctl init` another --data' % (found[0], data))
         record = self.changes.record
-        new = [it for it in self._nodes if not marker or it not in record.get('nodes', self._nodes)]
+        new = [node for node in self._nodes
+               if not marker or node not in record.get('nodes', self._nodes)]
         # A master stays in the record until it has been stopped.
         self._loses_master = MASTER in record.get('nodes', ()) and MASTER not in self._nodes
         record.update(nodes=[MASTER] * self._loses_master + self._nodes,

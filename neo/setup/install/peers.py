@@ -73,7 +73,8 @@ class Peers:
         """Return the hosts that are up, and notes on those with unfit certificates.  These refuse
         only a first installation that fits nobody: a renewal must go on after others expired."""
         absent = self.absent(hosts)
-        present, notes = [it for it in hosts if it not in absent], sorted(self.refusals.values())
+        present = [host for host in hosts if host not in absent]
+        notes = sorted(self.refusals.values())
         if notes and is_first and not present:
             raise UsageError('%s: install bundles of the same `neoctl init` everywhere, and check'
                              ' the clocks' % notes[0])
@@ -82,7 +83,7 @@ class Peers:
     def absent(self, hosts: list[str]) -> list[str]:
         """Return the hosts whose storage does not answer."""
         with ThreadPoolExecutor(16) as pool:
-            answers = pool.map(self.greets, [self._layout.address(it, STORAGE) for it in hosts])
+            answers = pool.map(self.greets, [self._layout.address(host, STORAGE) for host in hosts])
             return [host for host, answered in zip(hosts, answers) if not answered]
 
     def describe(self, admin: Address | None = None) -> DescribeCluster.Answer | None:
@@ -96,7 +97,7 @@ class Peers:
         address = self._layout.address(host, MASTER)
         found = self.describe()
         if found is not None and found.state == ClusterState.RUNNING:
-            return address in [it.address for it in found.nodes if it.kind == NodeKind.MASTER]
+            return address in [node.address for node in found.nodes if node.kind == NodeKind.MASTER]
         raise UsageError('the bundle has no master for %s, and the cluster cannot confirm that it'
                          ' was dropped: repeat this command when the cluster is running' % host)
 

@@ -27,10 +27,10 @@ class ZopeConf:
         self.path = os.path.realpath(path)
         self._text = Path(path).read_bytes().decode(errors='surrogateescape')
         self._line = '%include ' + included
-        main = [it for it in DATABASE.finditer(self._text)
-                if re.search(r'^\s*mount-point\s+/\s*$', it[0], re.M)]
+        main = [section for section in DATABASE.finditer(self._text)
+                if re.search(r'^\s*mount-point\s+/\s*$', section[0], re.M)]
         self.is_switched = any(line.split() == self._line.split()
-                               for it in main for line in it[0].splitlines())
+                               for section in main for line in section[0].splitlines())
         self._storage = STORAGE.search(self._text, *main[0].span()) if len(main) == 1 else None
         if self._storage is None and not self.is_switched:
             raise UsageError('%s has no <zodb_db> with a storage section and `mount-point /`: omit'
@@ -52,7 +52,7 @@ class ZopeConf:
         """Return the owner of the directory that Zope writes to."""
         home = self._path('instancehome', self._text)
         places = self._path('clienthome', self._text), home and home + '/var', self.path
-        owner = os.stat(next(it for it in places if it and os.path.exists(it))).st_uid
+        owner = os.stat(next(place for place in places if place and os.path.exists(place))).st_uid
         try:
             return pwd.getpwuid(owner).pw_name
         except KeyError:

@@ -93,10 +93,12 @@ class MemoryPacks(Engine):
         counting = [other for other in visible
                     if other <= pack.collected or not self._is_collected(oid, other)]
         later = [other for other in counting if other > tid]
-        return tid in visible and (
-            bool(later) and later[0] <= pack.tid
-            or tid in counting and tid <= pack.tid and self._is_deletion(oid, tid)
-            or any(other <= pack.collected and self._is_collected(oid, other) for other in later))
+        if tid not in visible:
+            return False
+        is_superseded = bool(later) and later[0] <= pack.tid
+        if is_superseded or tid in counting and tid <= pack.tid and self._is_deletion(oid, tid):
+            return True
+        return any(other <= pack.collected and self._is_collected(oid, other) for other in later)
 
     def _is_collected(self, oid: int, tid: int) -> bool:
         return self._data[oid, tid][0] == Encoding.COLLECTED and self._is_deletion(oid, tid)

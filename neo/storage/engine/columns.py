@@ -34,7 +34,7 @@ def merge(records: Sequence[StoredRecord], columns: Columns | None) -> Sequence[
         return records
     oids, tids, encodings, sums, sizes, data = columns
     small = map(StoredRecord, oids, tids, encodings, cut_sums(sums), cut(data, sizes), repeat(None))
-    return sorted([*records, *small], key=lambda it: (it.tid, it.oid))
+    return sorted([*records, *small], key=lambda record: (record.tid, record.oid))
 
 
 def is_well_formed(columns: Columns) -> bool:

@@ -87,7 +87,7 @@ class Reader(Node):
             # Without heartbeats, this is what ends connections that the network has lost.
             self.drop(next(iter(connections.values())), 'the client has too many read connections')
         elif len(self.peers) - len(self.strangers) >= limits.MAX_CLIENTS and not make_room(
-                self, [it for it in self.peers.values() if it.identified], peer):
+                self, [other for other in self.peers.values() if other.identified], peer):
             raise Refused(ErrorCode.NOT_READY, 'this reader has %d connections, which is the limit'
                           % limits.MAX_CLIENTS)
         connections[peer.connection], peer.data = peer, connections

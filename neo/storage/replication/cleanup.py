@@ -32,8 +32,10 @@ class Cleanup:
     def table_committed(self, before: PartitionTable | None, table: PartitionTable,
                         is_replaced: bool) -> None:
         id, state = self._node.id, self._state
-        had = [] if before is None else [it for it, cells in enumerate(before.rows) if id in cells]
-        moved = tuple(sorted(it for it in {*state.leftovers, *had} if id not in table.rows[it]))
+        had = [] if before is None else [partition for partition, cells in enumerate(before.rows)
+                                         if id in cells]
+        moved = tuple(sorted(partition for partition in {*state.leftovers, *had}
+                             if id not in table.rows[partition]))
         if moved != state.leftovers or is_replaced != self._is_replaced:
             self._is_replaced = is_replaced
             state.put(leftovers=moved)

@@ -33,17 +33,17 @@ class Compared:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._rows: set[int] = set()
+        self._partitions: set[int] = set()
 
-    def asked(self, row: int) -> None:
-        if not self._rows:
+    def asked(self, partition: int) -> None:
+        if not self._partitions:
             self._node.log('the primary is comparing partitions with other copies')
-        self._rows.add(row)
+        self._partitions.add(partition)
         self._node.set_timer(COMPARED, self._node.now + QUIET)
 
     def timer(self) -> None:
-        self._node.log('compared with other copies: %s', rows_text(sorted(self._rows)))
-        self._rows = set()
+        self._node.log('compared with other copies: %s', rows_text(sorted(self._partitions)))
+        self._partitions = set()
 
 
 class Page(NamedTuple):
@@ -82,15 +82,16 @@ def digest(node: Checked, peer: Peer, packet: Digest, request_id: int) -> None:
 @handles(DigestRows, sender=MASTER, phase=RUNNING)
 def digest_rows(node: Checked, peer: Peer, packet: DigestRows, request_id: int) -> None:
     page, placement = _read(node, peer, packet, packet.rows), node.placement
-    ids = [it[0] for it in page.content]
-    rows = map(placement.of_tid, ids) if packet.metadata else placement.of_oids(ids)
+    ids = [entry[0] for entry in page.content]
+    partitions = map(placement.of_tid, ids) if packet.metadata else placement.of_oids(ids)
     sums: dict[int, int] = defaultdict(int)
-    for row, value in zip(rows, map(int.from_bytes, _digests(page))):
-        sums[row] += value
+    for partition, value in zip(partitions, map(int.from_bytes, _digests(page))):
+        sums[partition] += value
     corrupt = (() if page.broken is None else packet.rows if page.broken.position is None
                else (placement.of_place(*page.broken.position),))
     node.answer(peer, request_id, DigestRows.Answer(
-        tuple([RowDigest(row, (value % (1 << 128)).to_bytes(16)) for row, value in sums.items()]),
+        tuple([RowDigest(partition, (value % (1 << 128)).to_bytes(16))
+               for partition, value in sums.items()]),
         corrupt, page.next, page.size, _size(node) if packet.measures else 0,
         round(1000 * node.background_share) if node.has_active_clients() else 1000))
 
@@ -104,16 +105,16 @@ def list_entries(node: Checked, peer: Peer, packet: ListEntries, request_id: int
     if page.broken or rest.broken or rest is not page and rest.content:
         raise Refused(ErrorCode.NOT_READY, 'partition %d has changed in this range' % packet.row)
     node.answer(peer, request_id, ListEntries.Answer(tuple([
-        Entry(it[0], None, value) if packet.metadata else Entry(it[1], it[0], value)
-        for it, value in zip(page.content, _digests(page))])))
+        Entry(entry[0], None, value) if packet.metadata else Entry(entry[1], entry[0], value)
+        for entry, value in zip(page.content, _digests(page))])))
 
 
 @handles(FindRecords, sender=MASTER, phase=RUNNING)
 def find_records(node: Checked, peer: Peer, packet: FindRecords, request_id: int) -> None:
     obeyed(node, peer)
-    rows = node.readable.difference(node.state.passed)      # a pack has left records in those
+    partitions = node.readable.difference(node.state.passed)      # a pack has left records in those
     node.answer(peer, request_id, FindRecords.Answer(tuple(
-        node.query(node.engine.recorded, packet.tids, node.placement, rows))))
+        node.query(node.engine.recorded, packet.tids, node.placement, partitions))))
 
 
 @handles(Outvoted, sender=MASTER, phase=RUNNING)
@@ -130,20 +131,20 @@ def found_equal(node: Checked, peer: Peer, packet: FoundEqual, request_id: int) 
     node.repair.compared(set(packet.rows))
 
 
-def _read(node: Checked, peer: Peer, packet: Range, rows: Collection[int]) -> Page:
+def _read(node: Checked, peer: Peer, packet: Range, partitions: Collection[int]) -> Page:
     """Read the start of the range, and list what is corrupt there.  Raises Refused."""
     obeyed(node, peer)
-    if not node.readable.issuperset(rows):
-        raise not_readable(node, min(set(rows) - node.readable))
+    if not node.readable.issuperset(partitions):
+        raise not_readable(node, min(set(partitions) - node.readable))
     # The primary asks only for acknowledged transactions, and has unlocked them before.
     if node.transactions.locked_below(_end(packet.stop)) is not None:
         raise Refused(ErrorCode.NOT_READY, 'an earlier transaction is still locked')
-    if packet.start.tid <= node.table.last_pack.last and node.packing.lacks(rows):
+    if packet.start.tid <= node.table.last_pack.last and node.packing.lacks(partitions):
         # A record that was in the way of a pack is repaired, and other copies have removed more.
         raise Refused(ErrorCode.NOT_READY, 'the pack of %s has not finished'
-                      % rows_text(sorted(rows)))
+                      % rows_text(sorted(partitions)))
     try:
-        return (_metadata if packet.metadata else _records)(node, packet, rows)
+        return (_metadata if packet.metadata else _records)(node, packet, partitions)
     except BrokenData as error:
         next = packet.stop
         if error.position is not None:
@@ -155,17 +156,17 @@ def _read(node: Checked, peer: Peer, packet: Range, rows: Collection[int]) -> Pa
         return Page([], next, broken=error)
 
 
-def _metadata(node: Checked, packet: Range, rows: Collection[int]) -> Page:
+def _metadata(node: Checked, packet: Range, partitions: Collection[int]) -> Page:
     found, next = node.engine.transactions(
-        packet.start.tid, packet.stop.tid, node.placement, rows, *_chunk(node))
-    size = sum([OVERHEAD + len(it.user) + len(it.description) + len(it.extension) + 8 * len(it.oids)
-                for it in found])
+        packet.start.tid, packet.stop.tid, node.placement, partitions, *_chunk(node))
+    size = sum([OVERHEAD + len(txn.user) + len(txn.description) + len(txn.extension)
+                + 8 * len(txn.oids) for txn in found])
     return Page(found, packet.stop if next is None else RecordPosition(next, None), size)
 
 
-def _records(node: Checked, packet: Range, rows: Collection[int]) -> Page:
+def _records(node: Checked, packet: Range, partitions: Collection[int]) -> Page:
     start, stop = packet.start, packet.stop
-    found, next = node.engine.records(*start, _end(stop), node.placement, rows, *_chunk(node))
+    found, next = node.engine.records(*start, _end(stop), node.placement, partitions, *_chunk(node))
     last = stop.place
     # The engine has verified their data against their checksums.
     content = [(oid, tid, encoding, sum, data is None, data_tid)
@@ -173,15 +174,16 @@ def _records(node: Checked, packet: Range, rows: Collection[int]) -> Page:
     if next is None or len(content) < len(found) or next.place > last:
         next = stop
     if content:
-        _check_index(node, start.place, next.place, rows)
-    return Page(content, next, sum([OVERHEAD + len(it[4] or b'') for it in found[:len(content)]]))
+        _check_index(node, start.place, next.place, partitions)
+    size = sum([OVERHEAD + len(record[4] or b'') for record in found[:len(content)]])
+    return Page(content, next, size)
 
 
 def _check_index(node: Checked, after: tuple[int, int], last: tuple[int, int],
-                 rows: Collection[int]) -> None:
+                 partitions: Collection[int]) -> None:
     """Verify that loads, which use another index, find the records of this range."""
     try:
-        place = node.engine.unindexed(after, last, node.placement, rows)
+        place = node.engine.unindexed(after, last, node.placement, partitions)
     except BrokenData as error:
         node.conditions.broken(error)
     else:

@@ -37,22 +37,25 @@ class Origins:
 
     def learned(self, origins: Iterable[Origin], since: int, upto: int) -> None:
         """Inherit the source's own origins between these tids."""
-        self._add([it._replace(since=max(it.since, since), upto=min(it.upto, upto))
-                   for it in origins])
+        self._add([origin._replace(since=max(origin.since, since), upto=min(origin.upto, upto))
+                   for origin in origins])
 
     def forget(self, partitions: Collection[int]) -> None:
         if not self._spans.keys().isdisjoint(partitions):
-            self._spans = {it: known for it, known in self._spans.items() if it not in partitions}
+            self._spans = {partition: known for partition, known in self._spans.items()
+                           if partition not in partitions}
             self._save()
 
     def table_committed(self, complete: dict[int, int]) -> None:
         """Forget the partitions that are gone, or are replicated from scratch."""
         here = self._node.writable.union(complete)
-        self.forget([it for it in self._spans if it not in here or complete.get(it) == 0])
+        self.forget([partition for partition in self._spans
+                     if partition not in here or complete.get(partition) == 0])
 
     def of(self, partitions: Collection[int]) -> list[Origin]:
-        return [Origin(it, id, *span) for it in sorted(self._spans.keys() & set(partitions))
-                for id, span in sorted(self._spans[it].items())]
+        return [Origin(partition, id, *span)
+                for partition in sorted(self._spans.keys() & set(partitions))
+                for id, span in sorted(self._spans[partition].items())]
 
     def report(self, partitions: Collection[int]) -> None:
         if origins := self.of(partitions):

@@ -21,9 +21,9 @@ RANGES = 100                    # that are searched in one turn
 class Purge(Job):
     """`ranges` are the oids that the tombstones name."""
 
-    def __init__(self, node: StorageBase, filling: JobOwner, rows: tuple[int, ...], source: Peer,
-                 ranges: Ranges) -> None:
-        super().__init__(node, filling, rows, source)
+    def __init__(self, node: StorageBase, filling: JobOwner, partitions: tuple[int, ...],
+                 source: Peer, ranges: Ranges) -> None:
+        super().__init__(node, filling, partitions, source)
         self.needs = self.packed.tid
         self.removed = 0
         self._ranges = ranges[::-1]         # still to be searched, the next one last …
@@ -50,9 +50,9 @@ class Purge(Job):
                 break
             searched += 1
         del self._ranges[len(self._ranges) - searched:]
-        rows = set(self.rows)
+        partitions = set(self.rows)
         return [ObjectSerial(oid, tid) for oid, tid in found
-                if tid <= self.packed.tid and node.placement.of_oid(oid) in rows]
+                if tid <= self.packed.tid and node.placement.of_oid(oid) in partitions]
 
     def _remove(self, node: StorageBase, keys: list[ObjectSerial]) -> None:
         if keys:

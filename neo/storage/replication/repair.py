@@ -116,7 +116,7 @@ class Repair:
         try:
             loaded, = self._node.engine.outlines([(oid, tid + 1)])
             return loaded is not None and loaded.tid == tid and not any(
-                it.oid == oid for it in self._read(place))
+                record.oid == oid for record in self._read(place))
         except BrokenData:
             return False
 
@@ -226,7 +226,7 @@ class Repair:
 
     def _is_confirmed(self, place: Place, packet: Any, there: dict[str, Any]) -> bool:
         """Return whether two copies have this record, and no pack has begun since they read it."""
-        return sum(it is not None for it in there.values()) > 1 and (
+        return sum(copy is not None for copy in there.values()) > 1 and (
             place[1] is None or packet.packed == self._node.table.last_pack)
 
     def _note_origin(self, place: Place, partition: int, there: dict[str, Any]) -> None:
@@ -254,7 +254,7 @@ class Repair:
         """Replace the corrupt record with an intact one, or with nothing."""
         node, (tid, oid) = self._node, place
         engine = node.engine
-        size = 0 if oid is None else sum([len(it.data or b'') for it in found])
+        size = 0 if oid is None else sum([len(record.data or b'') for record in found])
         if not engine.promise(COPIED, size, len(found)):
             return
         try:

@@ -59,12 +59,13 @@ class Filling:
     # -- what the primary says ------------------------------------------------------------------
     def table_in_force(self, node: StorageBase, before: PartitionTable | None,
                        table: PartitionTable, is_replaced: bool) -> None:
-        self._gone = self._gone.union(_rows_of(node.id, before)) - _rows_of(node.id, table)
+        had = self._gone.union(_partitions_of(node.id, before))
+        self._gone = had - _partitions_of(node.id, table)
         filled = self.cells.complete.keys() & node.readable
-        self.cells.table_committed(before, table, is_replaced, lambda row, pack: (
-            self._packing.pack == pack and not self._packing.lacks([row])))
-        rows = self.cells.positions()
-        self.origins.table_committed(rows)
+        self.cells.table_committed(before, table, is_replaced, lambda partition, pack: (
+            self._packing.pack == pack and not self._packing.lacks([partition])))
+        partitions = self.cells.positions()
+        self.origins.table_committed(partitions)
         if filled:
             self.repair.replicated(filled)
             self._conditions.filled(filled)
@@ -72,9 +73,9 @@ class Filling:
             # Another request follows, up to after that pack: what was written here meanwhile may
             # point to data that the sources have removed.
             self._forget_orders()
-        for by_row in self.cells.orders, self.cells.copied:
-            for row in by_row.keys() - rows.keys():
-                del by_row[row]
+        for by_partition in self.cells.orders, self.cells.copied:
+            for partition in by_partition.keys() - partitions.keys():
+                del by_partition[partition]
         self._compare(node)
         self._check_jobs()
         self.go_on(node)
@@ -101,26 +102,26 @@ class Filling:
             node.lazily()
             self._compare(node)
 
-    def order(self, node: StorageBase, rows: Sequence[int], since: int, upto: int) -> None:
+    def order(self, node: StorageBase, partitions: Sequence[int], since: int, upto: int) -> None:
         if not self._left():
             self._progress.restart()
-        self._progress.requested.update(rows)
-        self._request(node, rows, since, upto)
+        self._progress.requested.update(partitions)
+        self._request(node, partitions, since, upto)
         self.go_on(node)
 
-    def _request(self, node: StorageBase, rows: Sequence[int], since: int, upto: int) -> None:
-        for row in rows:
-            if row in self.cells.complete:
-                self._add(row, since, upto)
-                self.cells.copied.pop(row, None)
-        self.cells.unclaim(rows)
-        self._packing.replicated_further(rows)
+    def _request(self, node: StorageBase, partitions: Sequence[int], since: int, upto: int) -> None:
+        for partition in partitions:
+            if partition in self.cells.complete:
+                self._add(partition, since, upto)
+                self.cells.copied.pop(partition, None)
+        self.cells.unclaim(partitions)
+        self._packing.replicated_further(partitions)
         node.lazily()
         self._check_jobs()
         self._compare(node)
 
-    def _add(self, row: int, since: int, upto: int) -> None:
-        parts = self.cells.orders.setdefault(row, [])
+    def _add(self, partition: int, since: int, upto: int) -> None:
+        parts = self.cells.orders.setdefault(partition, [])
         if not since:
             parts.clear()               # from the beginning: nothing is known of what was written
         elif len(parts) == limits.FILL_PARTS:
@@ -132,7 +133,7 @@ class Filling:
         request cancels nothing: requests may come faster than any job ends."""
         positions = self.cells.positions()
         self.jobs = [job for job in self.jobs if all(
-            positions.get(row, -1) >= job.needs for row in job.rows)]
+            positions.get(partition, -1) >= job.needs for partition in job.rows)]
 
     def _compare(self, node: StorageBase) -> None:
         """Check writes for conflicts in the partitions that lack nothing.  A transaction that began
@@ -170,33 +171,35 @@ class Filling:
 
     def _start(self, node: StorageBase) -> None:
         unpurged = self.cells.copied.keys() & self.cells.behind.keys()
-        rows = self._left().union([row for row in unpurged if not self._packing.lacks([row])])
-        self._start_jobs(node, rows, False)
+        partitions = self._left().union([partition for partition in unpurged
+                                         if not self._packing.lacks([partition])])
+        self._start_jobs(node, partitions, False)
         if not self.jobs and self._stall.is_long():
             # What is corrupt in all sources must not be in the way of everything else.
-            self._start_jobs(node, rows, True)
-        if rows.difference(*[job.rows for job in self.jobs]):
+            self._start_jobs(node, partitions, True)
+        if partitions.difference(*[job.rows for job in self.jobs]):
             node.set_timer(SOURCES, node.now + WAIT, self.go_on)
             if not self.jobs:
-                self._stall.no_source(rows)
+                self._stall.no_source(partitions)
         elif not self.jobs:
             self._stall.end()
 
-    def _start_jobs(self, node: StorageBase, rows: set[int], around: bool) -> None:
+    def _start_jobs(self, node: StorageBase, partitions: set[int], around: bool) -> None:
         if len(self.jobs) >= limits.FILL_SOURCES:
             return
         cells, groups = self.cells, dict[tuple[Peer, Any], list[int]]()
-        sources = {row: source for row in sorted(rows.difference(*[it.rows for it in self.jobs]))
-                   if (source := self._sources.pick(row, around)) is not None}
-        self._start_over(node, [row for row, source in sources.items()
-                                if row in cells.behind and not source.knows(FindMissing)])
+        idle = partitions.difference(*[job.rows for job in self.jobs])
+        sources = {partition: source for partition in sorted(idle)
+                   if (source := self._sources.pick(partition, around)) is not None}
+        self._start_over(node, [partition for partition, source in sources.items()
+                                if partition in cells.behind and not source.knows(FindMissing)])
         positions = cells.positions()
-        for row, source in sources.items():
+        for partition, source in sources.items():
             part = None                 # a purge
-            if row not in cells.copied:
-                since, upto = cells.orders[row][0]
-                part = max(since, positions[row] + 1), upto
-            groups.setdefault((source, part), []).append(row)
+            if partition not in cells.copied:
+                since, upto = cells.orders[partition][0]
+                part = max(since, positions[partition] + 1), upto
+            groups.setdefault((source, part), []).append(partition)
         for (source, part), group in groups.items():
             if len(self.jobs) < limits.FILL_SOURCES and all(
                     job.source is not source for job in self.jobs):
@@ -208,23 +211,26 @@ class Filling:
                     self.jobs.append(
                         Transfer(node, self, tuple(group), source, part[0], part[1], around))
 
-    def _start_over(self, node: StorageBase, rows: list[int]) -> None:
+    def _start_over(self, node: StorageBase, partitions: list[int]) -> None:
         """Replicate these from scratch, because their source cannot help with a purge."""
-        if not rows:
+        if not partitions:
             return
         node.log('replicating %s from scratch: this storage has missed a pack, and the source runs'
-                 ' an older release', rows_text(rows))
+                 ' an older release', rows_text(partitions))
         cells, by_tid = self.cells, dict[int, list[int]]()
-        cells.start_over(rows)
-        for row in rows:
-            upto = cells.copied[row] if row in cells.copied else cells.orders[row][-1][1]
-            by_tid.setdefault(upto, []).append(row)
+        cells.start_over(partitions)
+        for partition in partitions:
+            if partition in cells.copied:
+                upto = cells.copied[partition]
+            else:
+                upto = cells.orders[partition][-1][1]
+            by_tid.setdefault(upto, []).append(partition)
         for upto, group in by_tid.items():
             self._request(node, group, 0, upto)
 
-    def _start_purge(self, node: StorageBase, rows: tuple[int, ...], source: Peer) -> None:
-        since = min(self.cells.behind[row].since for row in rows)
-        self.jobs.append(Purge(node, self, rows, source, self.tombstones.ranges(since)))
+    def _start_purge(self, node: StorageBase, partitions: tuple[int, ...], source: Peer) -> None:
+        since = min(self.cells.behind[partition].since for partition in partitions)
+        self.jobs.append(Purge(node, self, partitions, source, self.tombstones.ranges(since)))
 
     # -- running them ---------------------------------------------------------------------------
     def advance(self, node: StorageBase) -> None:
@@ -329,12 +335,12 @@ class Filling:
                 node.log('removed %d revisions of deleted objects from %s, as packs did on %s',
                          job.removed, rows_text(job.rows), job.source.id)
         else:
-            for row in job.rows:
-                parts = self.cells.orders.get(row)
+            for partition in job.rows:
+                parts = self.cells.orders.get(partition)
                 if parts and parts[0][1] == job.upto:       # else another request has replaced it
                     del parts[0]
                     if not parts:
-                        self.cells.copied[row] = job.upto
+                        self.cells.copied[partition] = job.upto
         self._compare(node)
         self._packing.resume()
         self._report_packing(node)
@@ -348,21 +354,23 @@ class Filling:
             if not blind.isdisjoint(self.cells.current()):
                 self._blind.schedule()
             by_tid: dict[int, list[int]] = {}
-            for row, upto in self.cells.copied.items():
-                if row in self.cells.orders and row not in blind and not (
-                        row in self.cells.behind
-                        or self._packing.lacks([row]) or self.repair.holds_back(row)):
-                    by_tid.setdefault(upto, []).append(row)
+            for partition, upto in self.cells.copied.items():
+                if partition not in self.cells.orders or partition in blind:
+                    continue
+                awaits_pack = partition in self.cells.behind or self._packing.lacks([partition])
+                if not (awaits_pack or self.repair.holds_back(partition)):
+                    by_tid.setdefault(upto, []).append(partition)
             if by_tid:
                 node.durable()          # what makes them readable relies on it
-            for upto, rows in by_tid.items():
-                self.cells.claim(rows)
-                self.origins.report(rows)
-                node.send(node.master, Filled(tuple(sorted(rows)), upto))
-                for row in rows:
-                    del self.cells.orders[row]
+            for upto, partitions in by_tid.items():
+                self.cells.claim(partitions)
+                self.origins.report(partitions)
+                node.send(node.master, Filled(tuple(sorted(partitions)), upto))
+                for partition in partitions:
+                    del self.cells.orders[partition]
 
 
-def _rows_of(id: str | None, table: PartitionTable | None) -> frozenset[int]:
+def _partitions_of(id: str | None, table: PartitionTable | None) -> frozenset[int]:
     """Return the partitions that this storage can write to according to `table`."""
-    return frozenset(row for row, ids in enumerate(table.writable if table else ()) if id in ids)
+    return frozenset(partition for partition, ids in enumerate(table.writable if table else ())
+                     if id in ids)

@@ -70,6 +70,7 @@ class Sources:
         if not self._space.may_replicate():
             return 'no space on this disk'
         node = self._node
-        ids = {id: None for it in partitions for id in node.table.readable[it] if id != node.id}
+        ids = {id: None for partition in partitions for id in node.table.readable[partition]
+               if id != node.id}
         return ', '.join('%s: %s' % (id, self._links.describe(id) or self._failures.get(
             id, Failure()).reason or 'not asked yet') for id in ids)

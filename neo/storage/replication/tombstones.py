@@ -49,7 +49,7 @@ class Tombstones:
         """Add a segment of another storage, unless it is already here."""
         ranges = union(ranges)
         packed = _packed(ranges)
-        if tid and not any(at >= tid and it == packed for at, it in self._segments):
+        if tid and not any(at >= tid and known == packed for at, known in self._segments):
             self._add(tid, ranges)
 
     def segments(self, since: int) -> list[TombstoneSegment]:
@@ -58,7 +58,7 @@ class Tombstones:
                 for slot, (tid, _) in enumerate(self._segments) if tid > since]
 
     def ranges(self, since: int) -> Ranges:
-        return union(it for segment in self.segments(since) for it in segment.ranges)
+        return union(span for segment in self.segments(since) for span in segment.ranges)
 
     def _add(self, tid: int, ranges: Ranges) -> int:
         slot = len(self._segments)
@@ -66,7 +66,7 @@ class Tombstones:
             self._segments.append((0, b''))
             self._engine.put(COUNT, slot + 1)
         else:
-            slot, kept = sorted(range(slot), key=lambda it: self._segments[it][0])[:2]
+            slot, kept = sorted(range(slot), key=lambda index: self._segments[index][0])[:2]
             self._put(kept, self._segments[kept][0], _widened(
                 union(self._ranges(slot) + self._ranges(kept)), self._most_ranges))
             if self._open in (slot, kept):

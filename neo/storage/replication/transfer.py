@@ -49,9 +49,9 @@ class Job(Context):
     around = False              # skip the records that are corrupt in the source
     needs = 0                   # the partitions must stay complete up to this tid
 
-    def __init__(self, node: StorageBase, filling: JobOwner, rows: tuple[int, ...],
+    def __init__(self, node: StorageBase, filling: JobOwner, partitions: tuple[int, ...],
                  source: Peer) -> None:
-        self._filling, self.rows, self.source = filling, rows, source
+        self._filling, self.rows, self.source = filling, partitions, source
         self.packed = node.table.last_pack
         self.pages: deque[tuple[Any, Any]] = deque()    # (request, answer)
         self.request: Any = None        # the next one to send
@@ -104,19 +104,19 @@ class Job(Context):
 class Transfer(Job):
     """Replicates the tids from `start` to `upto`, both inclusive."""
 
-    def __init__(self, node: StorageBase, filling: JobOwner, rows: tuple[int, ...], source: Peer,
-                 start: int, upto: int, around: bool) -> None:
-        super().__init__(node, filling, rows, source)
+    def __init__(self, node: StorageBase, filling: JobOwner, partitions: tuple[int, ...],
+                 source: Peer, start: int, upto: int, around: bool) -> None:
+        super().__init__(node, filling, partitions, source)
         self.start, self.upto, self.around = start, upto, around
         self.needs = start - 1
         self._oldest: int | None = None     # the tid of the first record
         self._complete = start - 1          # all records up to this tid are written
         self._origins = ()                  # of the source, which may be lost before the end
-        self.request = ListTransactions(start, upto + 1, rows, around)
+        self.request = ListTransactions(start, upto + 1, partitions, around)
         if start > upto:
-            self.request = RowsTold(upto + 1, rows)
+            self.request = RowsTold(upto + 1, partitions)
         elif start <= self.packed.tid and source.knows(ListTombstones):
-            self.request = ListTombstones(start, rows, self.packed)
+            self.request = ListTombstones(start, partitions, self.packed)
         elif start <= self.packed.tid:
             filling.tombstones.unknown(self.packed.tid)
 
@@ -133,16 +133,18 @@ class Transfer(Job):
             self.request = self._following(asked, answer)
 
     def _following(self, asked: Any, answer: Any) -> Any:
-        stop, rows, around = self.upto + 1, self.rows, self.around
+        stop, partitions, around = self.upto + 1, self.rows, self.around
         if type(asked) is ListTombstones:
-            return ListTransactions(self.start, stop, rows, around)
+            return ListTransactions(self.start, stop, partitions, around)
         if type(asked) is RowsTold:
             return None
         if type(asked) is ListTransactions:
             if answer.next is not None:
-                return ListTransactions(answer.next, stop, rows, around)
+                return ListTransactions(answer.next, stop, partitions, around)
             return self._records_from(self.start, None)
-        return RowsTold(stop, rows) if answer.next is None else self._records_from(*answer.next)
+        if answer.next is None:
+            return RowsTold(stop, partitions)
+        return self._records_from(*answer.next)
 
     def _records_from(self, tid: int, after_oid: int | None) -> ListRecords:
         return ListRecords(tid, after_oid, self.upto + 1, self.rows, self.packed, self.around,
@@ -166,8 +168,8 @@ class Transfer(Job):
 
     def _write_metadata(self, node: StorageBase, asked: Any, answer: Any) -> int:
         found = answer.transactions
-        size = sum([len(it.user) + len(it.description) + len(it.extension) + 9 * len(it.oids)
-                    for it in found])
+        size = sum([len(txn.user) + len(txn.description) + len(txn.extension) + 9 * len(txn.oids)
+                    for txn in found])
         _promise(node, size, len(found) + (answer.broken is not None))
         node.engine.replace_transactions(
             asked.start, asked.stop if answer.next is None else answer.next, node.placement,
@@ -179,7 +181,7 @@ class Transfer(Job):
     def _write_records(self, node: StorageBase, asked: Any, answer: Any) -> int:
         filling, records, next = self._filling, answer.records, answer.next
         tids, data = (answer.columns.tids, answer.columns.data) if answer.columns else ((), b'')
-        size = len(data) + sum([len(it.data) for it in records if it.data])
+        size = len(data) + sum([len(record.data) for record in records if record.data])
         _promise(node, size, len(tids) + len(records) + answer.broken)
         node.engine.replace_records(
             before(asked.start, asked.after_oid), before(*next) if next else (self.upto, MAX_ID),
@@ -188,7 +190,7 @@ class Transfer(Job):
         if _is_huge(node, records):
             self.request = self._following(asked, answer)
         if self._oldest is None:
-            self._oldest = min([*tids[:1], *[it.tid for it in records[:1]]], default=None)
+            self._oldest = min([*tids[:1], *[record.tid for record in records[:1]]], default=None)
         self._complete = self.upto if next is None else next.tid - 1
         filling.cells.raise_to(self.rows, self._complete)
         if self._complete >= self.start:

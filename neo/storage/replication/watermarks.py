@@ -24,19 +24,21 @@ class Cells:
 
     def __init__(self, node: StorageBase) -> None:
         self._node, self._state = node, node.state
-        self.complete = {it: tid for tid, partitions in node.state.cells for it in partitions}
+        self.complete = {partition: tid
+                         for tid, partitions in node.state.cells for partition in partitions}
         # An older release may have changed them if `complete` or the table is different.
         key, groups = node.state.behind
-        self.behind = {it: Behind(since, position) for since, position, partitions in groups
-                       for it in partitions
-                       if self.complete.get(it) == 0 and key == node.state.in_force[:2]}
+        self.behind = {partition: Behind(since, position) for since, position, partitions in groups
+                       for partition in partitions
+                       if self.complete.get(partition) == 0 and key == node.state.in_force[:2]}
         # By partition, in this term: the ranges of tids to replicate, both ends inclusive …
         self.orders: dict[int, list[tuple[int, int]]] = {}
         self.copied: dict[int, int] = {}        # … and the last tid, once all have arrived
 
     def positions(self) -> dict[int, int]:
         """Return the tid above which replication resumes, for each out-of-date partition."""
-        return self.complete | {it: behind.position for it, behind in self.behind.items()}
+        return self.complete | {partition: behind.position
+                                for partition, behind in self.behind.items()}
 
     def current(self) -> set[int]:
         """Return the out-of-date partitions that have the current revision of each object."""
@@ -45,7 +47,7 @@ class Cells:
     def table_written(self, table: Table) -> None:
         """Record, with the table, which partitions must be replicated from scratch: this storage
         may never learn that the table was committed."""
-        corrupted = {it for it, cells in enumerate(table.rows)
+        corrupted = {partition for partition, cells in enumerate(table.rows)
                      if (self._node.id, CellState.CORRUPTED) in cells}
         if not corrupted <= set(self._state.corrupted):
             self._state.put(corrupted=tuple(sorted(corrupted.union(self._state.corrupted))))
@@ -69,13 +71,13 @@ class Cells:
         if removed < MAX_TID:
             # Where the last transaction was removed, nothing else may go missing unnoticed.
             node.engine.raise_told([
-                RowTid(it, self.complete.get(it, removed))
-                for it, storages in enumerate(table.readable)
-                if id in storages and it not in complete])
+                RowTid(partition, self.complete.get(partition, removed))
+                for partition, storages in enumerate(table.readable)
+                if id in storages and partition not in complete])
         corrupted = set(self._state.corrupted)
         was_behind = bool(self.behind)
-        self.behind = {it: self.behind[it] for it in out_of_date
-                       if it in self.behind and it not in corrupted}
+        self.behind = {partition: self.behind[partition] for partition in out_of_date
+                       if partition in self.behind and partition not in corrupted}
         for partition in out_of_date:
             if partition in corrupted:
                 complete[partition] = 0
@@ -105,16 +107,17 @@ class Cells:
         accept it as it is if there is no other."""
         id, previous = self._node.id, dict(self._state.doubted)
         if removed < MAX_TID:
-            self.complete |= {it: max(tid, self.complete.get(it, 0))
-                              for it, tid in previous.items() if id in table.readable[it]}
+            self.complete |= {partition: max(tid, self.complete.get(partition, 0))
+                              for partition, tid in previous.items()
+                              if id in table.readable[partition]}
         doubted = dict(previous)
         for partition in {*self._state.corrupted, *table.corrupted.get(id, ())}:
             if partition in self.complete:
                 doubted[partition] = max(self.complete[partition], previous.get(partition, 0))
             elif before is not None and id in before.readable[partition]:
                 doubted[partition] = self._last_known(before)
-        doubted = {it: tid for it, tid in doubted.items()
-                   if id in table.rows[it] and id not in table.readable[it]}
+        doubted = {partition: tid for partition, tid in doubted.items()
+                   if id in table.rows[partition] and id not in table.readable[partition]}
         if doubted != previous:
             self._state.put(doubted=tuple(sorted(doubted.items())))
 
@@ -127,14 +130,16 @@ class Cells:
         pack = table.last_pack
         # Locked transactions will be dropped, and replicated from a source that has packed them.
         if pack != self._state.cells_packed or any(
-                it.first <= pack.tid for it in self._node.engine.locked()):
-            self.behind |= {it: Behind(complete[it], complete[it])
-                            for it in out_of_date if 0 < complete[it] < pack.tid}
-            complete = {it: tid if tid >= pack.tid else 0 for it, tid in complete.items()}
+                txn.first <= pack.tid for txn in self._node.engine.locked()):
+            self.behind |= {partition: Behind(complete[partition], complete[partition])
+                            for partition in out_of_date if 0 < complete[partition] < pack.tid}
+            complete = {partition: tid if tid >= pack.tid else 0
+                        for partition, tid in complete.items()}
             self._state.put(cells_packed=pack)
         if pack != NO_PACK and any(cut.tid < cut.last and (
                 before is None or cut not in before.cuts) for cut in table.cuts):
-            complete = {it: tid if is_packed(it, pack) else 0 for it, tid in complete.items()}
+            complete = {partition: tid if is_packed(partition, pack) else 0
+                        for partition, tid in complete.items()}
             self.behind = {}
         return complete
 
@@ -143,10 +148,15 @@ class Cells:
         """Return the watermarks of partitions that the table calls readable, but that never caught
         up here: the disk was restored from an old copy.  It may lack what is above `removed`."""
         id = self._node.id
-        return {it: self.complete.get(it, 0) for it, readable in enumerate(table.readable)
-                if id in readable and it not in self._state.claimed and (
-                    it in self.complete or before is not None and id not in before.readable[it])
-                and self.complete.get(it, 0) < removed}
+        found = {}
+        for partition, readable in enumerate(table.readable):
+            if id not in readable or partition in self._state.claimed:
+                continue
+            was_unreadable = partition in self.complete or (
+                before is not None and id not in before.readable[partition])
+            if was_unreadable and self.complete.get(partition, 0) < removed:
+                found[partition] = self.complete.get(partition, 0)
+        return found
 
     def _last_known(self, table: PartitionTable) -> int:
         """Return the tid up to which all that `table` makes readable here is complete.
@@ -155,9 +165,9 @@ class Cells:
         unacknowledged ones are in doubt.  For other partitions, the acknowledged tids may have come
         from other storages, and prove nothing."""
         engine, id = self._node.engine, self._node.id
-        told = max([it.tid for it in engine.told()
-                    if id in table.readable[it.row] and it.row not in self.complete], default=0)
-        locked = min([it.first for it in engine.locked()], default=told + 1)
+        told = max([mark.tid for mark in engine.told()
+                    if id in table.readable[mark.row] and mark.row not in self.complete], default=0)
+        locked = min([txn.first for txn in engine.locked()], default=told + 1)
         return min(told, locked - 1)
 
     def accept_readable(self) -> bool:
@@ -165,20 +175,23 @@ class Cells:
         primary serves them, so they lack nothing that was acknowledged."""
         accepted = self.complete.keys() & self._node.readable
         if accepted:
-            self.complete = {it: tid for it, tid in self.complete.items() if it not in accepted}
+            self.complete = {partition: tid for partition, tid in self.complete.items()
+                             if partition not in accepted}
             self._save()
         return bool(accepted)
 
     def copies(self) -> Copies:
         node, state = self._node, self._state
-        watermarks = tuple(RowTid(*it) for it in sorted(self.complete.items()))
+        watermarks = tuple(RowTid(*mark) for mark in sorted(self.complete.items()))
         if state.in_force is None:
             return Copies(0, watermarks, ())
         table = PartitionTable.unpack(state.in_force)
-        lacks = [it for it, _ in node.engine.told() if it not in state.claimed and (
-            it in self.complete or it >= table.partitions or node.id not in table.readable[it])]
+        lacks = [partition for partition, _ in node.engine.told()
+                 if partition not in state.claimed and (
+                     partition in self.complete or partition >= table.partitions
+                     or node.id not in table.readable[partition])]
         return Copies(self._last_known(table), watermarks, tuple(lacks),
-                      tuple([RowTid(*it) for it in state.doubted]))
+                      tuple([RowTid(*mark) for mark in state.doubted]))
 
     def claim(self, partitions: Iterable[int]) -> None:
         """Record that these are reported as up to date: a table that makes them readable may be
@@ -192,30 +205,32 @@ class Cells:
 
     def lower_to(self, tid: int) -> None:
         """Note that everything above `tid` is truncated."""
-        self._state.put(doubted=tuple([(it, min(had, tid)) for it, had in self._state.doubted]))
+        self._state.put(doubted=tuple([(partition, min(had, tid))
+                                       for partition, had in self._state.doubted]))
         if any(position > tid for position in self.positions().values()):
-            self.behind = {it: Behind(min(since, tid), min(position, tid))
-                           for it, (since, position) in self.behind.items()}
-            self.complete = {it: min(complete, tid) for it, complete in self.complete.items()}
+            self.behind = {partition: Behind(min(since, tid), min(position, tid))
+                           for partition, (since, position) in self.behind.items()}
+            self.complete = {partition: min(complete, tid)
+                             for partition, complete in self.complete.items()}
             self._save()
 
     def raise_to(self, partitions: Iterable[int], tid: int) -> None:
-        for it in partitions:
-            if it in self.behind:
-                self.behind[it] = Behind(self.behind[it].since, tid)
+        for partition in partitions:
+            if partition in self.behind:
+                self.behind[partition] = Behind(self.behind[partition].since, tid)
             else:
-                self.complete[it] = tid
+                self.complete[partition] = tid
         self._save()
 
     def purged(self, partitions: Iterable[int]) -> None:
-        self.complete |= {it: self.behind.pop(it).position for it in partitions
-                          if it in self.behind}
+        self.complete |= {partition: self.behind.pop(partition).position for partition in partitions
+                          if partition in self.behind}
         self._save()
 
     def start_over(self, partitions: Iterable[int]) -> None:
         """Have these partitions, which are behind, replicated from scratch."""
-        for it in partitions:
-            del self.behind[it]
+        for partition in partitions:
+            del self.behind[partition]
         self._save()
 
     def _save(self) -> None:
@@ -224,8 +239,8 @@ class Cells:
             groups.setdefault(tid, []).append(partition)
         self._state.put(cells=tuple((tid, tuple(group)) for tid, group in groups.items()))
         behind: dict[Behind, list[int]] = {}
-        for partition, it in self.behind.items():
-            behind.setdefault(it, []).append(partition)
+        for partition, progress in self.behind.items():
+            behind.setdefault(progress, []).append(partition)
         if behind or self._state.behind[1]:
             self._state.put(behind=(self._state.in_force[:2], tuple(
-                (*it, tuple(group)) for it, group in behind.items())))
+                (*progress, tuple(group)) for progress, group in behind.items())))

@@ -86,7 +86,7 @@ class LockJournal:
                 self.changes.append((ACKNOWLEDGED, partition, tid))
 
     def told(self) -> list[RowTid]:
-        return sorted(RowTid(*it) for it in self._acknowledged.items())
+        return sorted(RowTid(*watermark) for watermark in self._acknowledged.items())
 
     def entry(self) -> tuple[int, Changes, bool]:
         """Return the next entry: its number, its changes, and whether it replaces all others."""
@@ -95,7 +95,7 @@ class LockJournal:
         self._length += len(changes)
         complete = self._length > KEPT + len(self._acknowledged) + len(self.locked)
         if complete:
-            changes = [(ACKNOWLEDGED, *it) for it in self._acknowledged.items()]
+            changes = [(ACKNOWLEDGED, *watermark) for watermark in self._acknowledged.items()]
             changes += [(LOCKED, *locked) for locked in self.locked.values()]
             self._length = len(changes)
         return self.number, changes, complete

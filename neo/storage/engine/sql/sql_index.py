@@ -36,7 +36,7 @@ class SqlIndex:
         if self._hidden.ranges:
             found = [(oid, tid if self._hidden.around(tid) is None else self._below(oid, tid))
                      for oid, tid in found]
-            found = [it for it in found if it[1] is not None]
+            found = [row for row in found if row[1] is not None]
         return found, self._execute(sql.first_oid, (stop,)).fetchone()[0]
 
     def index_block(self, key: int) -> bytes:
