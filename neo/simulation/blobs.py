@@ -29,9 +29,10 @@ from .collecting import Calls, Past
 from .inventory import Thread, record_of
 from .run import Result
 from .simulation import CLUSTER
+from .sites import Site
 from .switchovers import role, table_of
 from .turns import Wait, in_turns
-from .two_sites import Site, TwoSites
+from .two_sites import TwoSites
 
 CONTENTS = 12
 RESUME = SetDeletion(None, False, None)
@@ -145,7 +146,7 @@ class BlobSites(TwoSites):
         def store(wait: Wait) -> Reference:
             bucket = SimulatedClient(self.store, wait)
             return bucket.store(sha256(content).digest(), len(content), generation,
-                                lambda it: bucket.put(it.key, content))
+                                lambda reference: bucket.put(reference.key, content))
         transaction.keep_routing(client)
         generation = transaction.table.policies.blobs.generation
         self._threads.append(thread := in_turns(store))
@@ -167,7 +168,7 @@ class BlobSites(TwoSites):
     def referenced(self, site: Site) -> Thread:
         def scan(wait: Wait) -> set[str]:
             calls = Calls(site.application, wait, lambda wait: None)
-            return {it.reference.key for it in references.scan(
+            return {blob.reference.key for blob in references.scan(
                 SimpleNamespace(_access=calls.ready(), _history=Past(calls)))}
         return in_turns(scan)
 
