@@ -6,13 +6,14 @@ import io
 import shutil
 import tempfile
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import IO, TYPE_CHECKING, Any
+from typing import Any, IO, Protocol
 
 from ...cluster.table.partition_table import PartitionTable
-from ..core.commit.import_batch import Import
+from ..core.commit.import_batch import Import, Importer
+from ..core.operation import Member
 from ..exception import StoreAgain
 from .bucket.buckets import Target, target_of
 from .bucket.content import BLOCK, FileChanged, measure
@@ -20,9 +21,13 @@ from .bucket.names import Reference
 from .bucket.tasks import Task
 from .uploads import BLOBS_AT_ONCE, Uploads
 
-if TYPE_CHECKING:
-    from ..core.client import Client
-    from .imports import ForeignBlob
+
+class Source(Protocol):
+    """What an upload needs of a ForeignBlob."""
+
+    open: Callable[[], IO[bytes]]
+    size: int
+    sha256: bytes | None
 
 
 class Placed:
@@ -37,7 +42,7 @@ class Placed:
     def is_done(self) -> bool:
         return all(task.done.is_set() for task in self.tasks.values())
 
-    def reference(self, blob: 'ForeignBlob') -> Reference | None:
+    def reference(self, blob: Source) -> Reference | None:
         """Return the object of a blob, or None if the blob belongs in the cluster."""
         if self.error is not None:
             raise self.error
@@ -47,7 +52,7 @@ class Placed:
 
 class ImportUploads(Uploads):
 
-    def ahead(self, core: 'Client', batches: Iterable[list[Any]]) -> Iterator[
+    def ahead(self, core: Member, batches: Iterable[list[Any]]) -> Iterator[
             tuple[list[Any], Placed]]:
         """Yield each batch once its uploads have ended; those of the next ones continue."""
         waiting = deque[tuple[list[Any], Placed]]()
@@ -59,7 +64,7 @@ class ImportUploads(Uploads):
         while waiting:
             yield self._finished(core, *waiting.popleft())
 
-    def _finished(self, core: 'Client', batch: list[Any], placed: Placed) -> tuple[
+    def _finished(self, core: Member, batch: list[Any], placed: Placed) -> tuple[
             list[Any], Placed]:
         """Wait for the uploads.  After a pack, some back-pointers need their blobs too."""
         while True:
@@ -81,7 +86,7 @@ class ImportUploads(Uploads):
             placed.error = error
         return placed
 
-    def _start_blob(self, target: Target, blob: 'ForeignBlob') -> Task[Reference]:
+    def _start_blob(self, target: Target, blob: Source) -> Task[Reference]:
         open_file, content = partial(self._regular, blob), None
         if blob.sha256 is None:
             with open_file() as file:
@@ -92,7 +97,7 @@ class ImportUploads(Uploads):
         return self.start(target, blob.sha256, blob.size, open_file, content)
 
     @contextmanager
-    def _regular(self, blob: 'ForeignBlob') -> Iterator[IO[bytes]]:
+    def _regular(self, blob: Source) -> Iterator[IO[bytes]]:
         with blob.open() as file:
             if isinstance(getattr(file, 'raw', file), io.FileIO) and file.seekable():
                 yield file
@@ -103,7 +108,7 @@ class ImportUploads(Uploads):
                 yield copy
 
 
-def _new_blobs(batch: list[Any], packed: int) -> Iterator['ForeignBlob']:
+def _new_blobs(batch: list[Any], packed: int) -> Iterator[Source]:
     """Yield the blobs that are not stored as back-pointers."""
     for _, _, _, _, _, records, *rest in batch:
         blobs = rest and rest[0]
@@ -118,7 +123,7 @@ class BucketImport(Import):
     __slots__ = 'target',
     target: Target | None
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Importer) -> None:
         if client.can_begin() and target_of(client.table) != self.target:
             self.fail(client, StoreAgain('the blob settings changed during an upload',
                                          client.outcomes.era))

@@ -1,14 +1,11 @@
 """Stores the candidates of a garbage collection on all storages, and fetches them from any."""
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...cluster.nodes.node import Peer
 from ...protocol.packets import FetchCandidates, KeepCandidates
 from ...protocol.types import Candidates
-from .reads.failover import Read
-
-if TYPE_CHECKING:
-    from .client import Client
+from .reads.failover import Fetcher, Read
 
 
 class Exchange(Read):
@@ -28,11 +25,11 @@ class Exchange(Read):
     def keep(cls, candidates: Candidates) -> 'Exchange':
         return cls(KeepCandidates(candidates))
 
-    def candidates(self, client: 'Client') -> Sequence[str]:
+    def candidates(self, client: Fetcher) -> Sequence[str]:
         return sorted([id for id in client.table.readers()
                        if id not in self._served and client.links.is_running(id)])
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Fetcher) -> None:
         if client.phase == self.phase:
             for id in self.candidates(client):
                 peer = client.links.reach(id)
@@ -43,14 +40,14 @@ class Exchange(Read):
                 return
         super().resume(client)
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
         found = answer.candidates if type(answer) is FetchCandidates.Answer else None
         if found is not None and found.key == self.packet.key:
             self.succeed(client, found)
         else:
             self.elsewhere(client, peer)
 
-    def elsewhere(self, client: 'Client', peer: Peer) -> None:
+    def elsewhere(self, client: Fetcher, peer: Peer) -> None:
         """Skip a storage that is slow, or refuses: a missing list only delays the collection."""
         self._served.add(peer.id)
         if not self.done:

@@ -17,10 +17,10 @@ from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK, HoldKind
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
 from . import id_blocks
+from .commit.begin import Begin
 from .commit.finish import Finishing
 from .commit.import_batch import Import
 from .commit.states import FINISHING, VOTED
-from .commit.transaction_waits import Begin
 from .holds import HoldRequest
 from .metrics import BackupReport
 from .node import ClientNode
@@ -199,7 +199,7 @@ class Client(ClientNode):
     def hold_history(self, kind, tid, key=0):
         """Hold the history at `tid` for a BACKUP, a STANDBY or an IMPORT, in place of this client's
         previous hold of that HoldKind, also under later primaries.  None ends the hold."""
-        return self.attempt(HoldRequest(HoldHistory(kind, tid, key)))
+        return self.attempt(HoldRequest(self.holds, HoldHistory(kind, tid, key)))
 
     def hold_snapshot(self, snapshot):
         """Hold the history for a Snapshot (holds.py).  Afterwards `table.packed` shows whether a

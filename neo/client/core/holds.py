@@ -1,18 +1,23 @@
 """The history that this client needs, and automatic packs must keep (docs/design/policies.md)."""
 import logging
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 from weakref import ref
 
 from ...cluster.ids import tid_text
 from ...cluster.nodes.node import Peer, handles
 from ...protocol.packets import HoldHistory, OldestSnapshot
 from ...protocol.types import MAX_TID, HoldKind, NodeKind
-from .operation import Operation
-from .primary_requests import PrimaryRequest
+from .operation import Member, Operation
+from .primary_requests import PrimaryRequest, Requester
 
-if TYPE_CHECKING:
-    from .client import Client
+
+class Holder(Member, Protocol):
+    """The client, as its holds need it."""
+
+    holds: 'Holds'
+
+    def next_snapshot(self) -> int: ...
 
 
 class Snapshot:
@@ -53,7 +58,7 @@ class Holds:
     def _open(self) -> list[Snapshot]:
         return [it for it in [weak() for weak in self._snapshots] if it and it.tid < MAX_TID]
 
-    def oldest(self, client: 'Client', wanted: int, limit: int) -> OldestSnapshot.Answer:
+    def oldest(self, client: Holder, wanted: int, limit: int) -> OldestSnapshot.Answer:
         # The next tid is read first: a connection that begins meanwhile does not read below it.
         found = [(client.next_snapshot(), None), *[(tid, None) for tid in self.connections()],
                  *[(it.tid, id(it)) for it in self._open()]]
@@ -70,7 +75,7 @@ class Holds:
             min([it[0] for it in found if it not in expired], default=MAX_TID),
             max(0, int(client.now - since)))
 
-    def repeat(self, client: 'Client') -> None:
+    def repeat(self, client: Member) -> None:
         """Report the standing holds to a new primary."""
         for packet in self.standing.values():
             if client.primary.knows(packet):
@@ -81,12 +86,12 @@ class Unawaited(Operation):
 
     __slots__ = ()
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         pass
 
     refused = answered
 
-    def lost(self, client: 'Client', peer: Peer) -> None:
+    def lost(self, client: Requester, peer: Peer) -> None:
         pass
 
 
@@ -94,20 +99,21 @@ class HoldRequest(PrimaryRequest):
     """When it has succeeded, the client's table shows every pack that ignores the hold.  An older
     primary orders no packs by itself."""
 
-    __slots__ = 'packet',
+    __slots__ = 'holds', 'packet'
 
-    def __init__(self, packet: HoldHistory) -> None:
+    def __init__(self, holds: Holds, packet: HoldHistory) -> None:
         super().__init__()
+        self.holds = holds
         self.packet = packet
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Requester) -> None:
         if self.packet.tid is None:
-            client.holds.standing.pop(self.packet.kind, None)
+            self.holds.standing.pop(self.packet.kind, None)
         elif self.packet.kind != HoldKind.SNAPSHOT:
-            client.holds.standing[self.packet.kind] = self.packet
+            self.holds.standing[self.packet.kind] = self.packet
         super().resume(client)
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         if client.primary.knows(self.packet):
             client.ask(client.primary, self.packet, self)
         else:
@@ -115,5 +121,5 @@ class HoldRequest(PrimaryRequest):
 
 
 @handles(OldestSnapshot, sender=NodeKind.MASTER)
-def oldest_snapshot(client: 'Client', peer: Peer, packet: OldestSnapshot, request_id: int) -> None:
+def oldest_snapshot(client: Holder, peer: Peer, packet: OldestSnapshot, request_id: int) -> None:
     client.answer(peer, request_id, client.holds.oldest(client, packet.wanted, packet.limit))

@@ -1,7 +1,7 @@
 """Ids allocated in advance by the primary, so that `begin` and `new_oid` need no round trip."""
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ...cluster.ids import term_of
 from ...cluster.nodes.context import Context
@@ -11,17 +11,25 @@ from ...protocol.errors import ProtocolError
 from ...protocol.packets import Error, TakeOids, TakeTtids
 from ...protocol.types import MAX_OID, ClusterState
 from .operation import Operation
-from .sites.moving import may_use_ids, wants_ids
+from .wait_timeout import Waiter
 
-if TYPE_CHECKING:
-    from .client import Client
+
+class Allocator(Waiter, Protocol):
+    """The client, as its pools of ids need it."""
+
+    oids: 'Pool'
+    ttids: 'Pool'
+    term: int
+    may_write: bool
+
+    def ttids_in_use(self) -> Iterable[int]: ...
 
 
 class Pool(Context):
     """Blocks of ids.  The next block is requested when less than half of `amount` is left."""
 
     def __init__(self, request: Callable[[int], object], amount: int, maximum: int,
-                 is_valid: Callable[['Client', int, int], bool]) -> None:
+                 is_valid: Callable[[Allocator, int, int], bool]) -> None:
         self.request = request          # the packet that asks for a block
         self.amount = amount            # grows when ids are used faster than they arrive
         self.maximum = maximum
@@ -32,7 +40,7 @@ class Pool(Context):
         self.asked = False
         self._blocks: deque[list[int]] = deque()        # [next id, end, width]
 
-    def take(self, client: 'Client') -> int:
+    def take(self, client: Allocator) -> int:
         """Return the next id; one must be left."""
         block = self._blocks[0]
         id, _, self.width = block
@@ -61,7 +69,7 @@ class Pool(Context):
                         self._blocks.remove(block)
                     break
 
-    def keep_together(self, client: 'Client') -> None:
+    def keep_together(self, client: Allocator) -> None:
         """Skip the rest of the current run of oids if it is too short for another small transaction
         like the last one, whose new objects would otherwise be in two partitions."""
         used, self.used, run = self.used, 0, client.table.run
@@ -76,7 +84,7 @@ class Pool(Context):
         self._blocks.clear()
         self.left = 0
 
-    def refill(self, client: 'Client') -> None:
+    def refill(self, client: Allocator) -> None:
         if self.left * 2 < self.amount and not self.asked and (
                 client.phase == ClusterState.RUNNING and wants_ids(client, self)):
             self.asked = True
@@ -86,7 +94,7 @@ class Pool(Context):
         """Request larger blocks from now on, because a caller had to wait."""
         self.amount = min(self.amount * 2, self.maximum)
 
-    def answered(self, client: 'Client', peer: Peer,
+    def answered(self, client: Allocator, peer: Peer,
                  answer: TakeOids.Answer | TakeTtids.Answer) -> None:
         self.asked = False
         width = answer.width if isinstance(answer, TakeTtids.Answer) else 1
@@ -101,12 +109,24 @@ class Pool(Context):
         client.operations.resume_stalled(client)
         self.refill(client)
 
-    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+    def refused(self, client: Allocator, peer: Peer, error: Error) -> None:
         self.asked = False
         client.operations.retry_soon(client)
 
-    def lost(self, client: 'Client', peer: Peer) -> None:
+    def lost(self, client: Allocator, peer: Peer) -> None:
         self.asked = False
+
+
+def wants_ids(client: Allocator, pool: Pool) -> bool:
+    """Return whether to take such ids from this site.  The commits for which a fenced site waits
+    need oids.  Those of a standby would not be valid upstream."""
+    return bool(client.may_write or pool is client.oids and not client.table.follows)
+
+
+def may_use_ids(client: Allocator, pool: Pool, first: int, end: int) -> bool:
+    """Return whether a new block is usable: no ttid may name a transaction of the other site."""
+    return wants_ids(client, pool) and not (
+        pool is client.ttids and any(first <= ttid < end for ttid in client.ttids_in_use()))
 
 
 def ttids(amount: int) -> Pool:
@@ -127,7 +147,7 @@ class Take(Operation):
         super().__init__()
         self.pool = pool
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Allocator) -> None:
         pool = self.pool
         if pool.left:
             self.succeed(client, pool.take(client))

@@ -1,7 +1,7 @@
 """The connections of a client to storages: one to each that the primary has announced."""
 import logging
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ...cluster.addresses import readable
 from ...cluster.nodes.context import Context
@@ -11,9 +11,6 @@ from ...protocol import limits
 from ...protocol.packets import Abort, CannotReach, Ping
 from ...protocol.types import NodeKind, NodeState, Unreached
 from .reads.preference import FAR, nearness, preferences
-
-if TYPE_CHECKING:
-    from .client import Client
 
 TIMER = 'link '                 # … and the id of a storage
 
@@ -309,6 +306,14 @@ class Links:
             client.set_timer(TIMER + link.id, client.now + link.back_off.next())
 
 
+class Reporter(Protocol):
+
+    now: float
+    read_only: bool
+
+    def report(self, packet: CannotReach) -> None: ...
+
+
 class UnreachableReport:
     """Reports to the primary the storages that have been unreachable for UNREACHABLE_AFTER."""
 
@@ -316,25 +321,25 @@ class UnreachableReport:
         self._failing_since: dict[str, float] = {}      # by storage id
         self.reported: dict[str, str] = {}              # storage id -> reason
 
-    def connecting(self, client: 'Client', id: str) -> None:
+    def connecting(self, client: Reporter, id: str) -> None:
         self._failing_since.setdefault(id, client.now)
 
-    def failed(self, client: 'Client', id: str, reason: str) -> None:
+    def failed(self, client: Reporter, id: str, reason: str) -> None:
         if client.now - self._failing_since.get(id, client.now) >= limits.UNREACHABLE_AFTER:
             self.report(client, id, reason)
 
-    def report(self, client: 'Client', id: str, reason: str) -> None:
+    def report(self, client: Reporter, id: str, reason: str) -> None:
         if self.reported.get(id) != reason:
             self.reported[id] = reason
             self._send(client)
 
-    def withdraw(self, client: 'Client', id: str) -> None:
+    def withdraw(self, client: Reporter, id: str) -> None:
         """Withdraw the report: the storage answers again, or the primary knows that it is down."""
         self._failing_since.pop(id, None)
         if self.reported.pop(id, None) is not None:
             self._send(client)
 
-    def _send(self, client: 'Client') -> None:
+    def _send(self, client: Reporter) -> None:
         client.report(CannotReach(tuple([
             Unreached(id, reason[:limits.MAX_FAILURE])
             for id, reason in self.reported.items()][:limits.MAX_NODES]), client.read_only))

@@ -2,7 +2,7 @@
 from collections import deque
 from collections.abc import Sequence
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ...cluster.monitoring.activity import Histogram, all_since, since
 from ...cluster.monitoring.conflicts import ConflictTable
@@ -10,20 +10,45 @@ from ...cluster.nodes.node import Peer, handles
 from ...cluster.records.references import class_name
 from ...protocol.limits import CONFLICTS_KEPT, CONFLICTS_TOLD, MAX_NAME, SLOW_OF_CLIENT
 from ...protocol.packets import ConflictsMet, ReportBackup, TellActivity
-from ...protocol.types import MAX_ID, Conflicts, NodeKind, SlowOperation, Spent, as_label
-from .commit.transactions import Transaction
-from .primary_requests import PrimaryRequest
-from .reads.cache import Entry
+from ...protocol.types import MAX_ID, Conflicts, NodeKind, Record, SlowOperation, Spent, as_label
+from .commit.part import Part
+from .links import Links
+from .operation import Member
+from .primary_requests import PrimaryRequest, Requester
+from .reads.cache import Cache, Entry
 from .reads.loads import LoadObject
-
-if TYPE_CHECKING:
-    from .client import Client
 
 TIMER = 'conflicts'
 PAUSE = 1.0                     # seconds between two log lines about slow operations
 MB = 1e6
 SHOWN = 0.005                   # seconds: a part that took less would read 0.00 s
 NOTHING = Spent(0, 0, 0)
+
+
+class Metered(Member, Protocol):
+    """The client, as its reports need it."""
+
+    activity: 'Activity'
+    conflicts: 'ConflictReports'
+    slow: 'Slow'
+    cache: Cache
+    links: Links
+
+
+class Timed(Protocol):
+    """What a Transaction has written, and where its time went."""
+
+    records: dict[int, Record]
+    checks: dict[int, int]
+    metadata: tuple[str, bytes, bytes, bytes]
+    size: int
+    parts: dict[str, Part]
+    without: tuple[str, ...]
+    waited: float
+    took: float
+    took_to_conflict: float
+    last_vote: tuple[str | None, Spent | None]
+    behind: tuple[str | None, int]
 
 
 class Activity:
@@ -54,7 +79,7 @@ class Activity:
 
 
 @handles(TellActivity, sender=NodeKind.MASTER)
-def report_activity(client: 'Client', peer: Peer, packet: TellActivity, request_id: int) -> None:
+def report_activity(client: Metered, peer: Peer, packet: TellActivity, request_id: int) -> None:
     client.answer(peer, request_id, client.activity.report(client.slow.drain()))
 
 
@@ -67,7 +92,7 @@ class BackupReport(PrimaryRequest):
         super().__init__()
         self.tid, self.at = tid, at
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         self.ask_if_known(client, ReportBackup(self.tid, max(0, int(client.now - self.at))))
 
 
@@ -80,7 +105,7 @@ class ConflictReports:
         # transactions wait while a conflict is counted.
         self._repeated: dict[int, list[Any]] = {}
 
-    def met(self, client: 'Client', transaction: Transaction,
+    def met(self, client: Metered, transaction: Timed,
             conflicts: Sequence[tuple[Any, ...]]) -> None:
         """Count the conflicts that `Client.vote` returns.  The time that the transaction has waited
         since its previous conflicts is divided among them."""
@@ -99,20 +124,20 @@ class ConflictReports:
             if name and len(self._repeated) < CONFLICTS_KEPT:
                 self._repeated[oid] = [name, 0, 0]
 
-    def not_resolved(self, client: 'Client', transaction: Transaction, oid: int) -> None:
+    def not_resolved(self, client: Metered, transaction: Timed, oid: int) -> None:
         """Record that the transaction fails because of a conflict that it has `met`."""
         self._add(client, Conflicts(oid, _class_of(client, transaction, oid), 0, 1, 0))
 
-    def _add(self, client: 'Client', conflicts: Conflicts) -> None:
+    def _add(self, client: Metered, conflicts: Conflicts) -> None:
         if self._unsent is None:
             self._unsent = ConflictTable(CONFLICTS_KEPT)
             self._send_soon(client)
         self._unsent.add((conflicts, conflicts._replace(oid=None)))
 
-    def _send_soon(self, client: 'Client') -> None:
+    def _send_soon(self, client: Metered) -> None:
         client.set_timer(TIMER, client.now + CONFLICTS_TOLD, self._send)
 
-    def _send(self, client: 'Client') -> None:
+    def _send(self, client: Metered) -> None:
         if client.primary is None:
             self._send_soon(client)
         elif self._unsent is not None:
@@ -124,7 +149,7 @@ class ConflictReports:
             self._unsent = None
 
 
-def _class_of(client: 'Client', transaction: Transaction, oid: int) -> str:
+def _class_of(client: Metered, transaction: Timed, oid: int) -> str:
     """Return the class name from the stored record, or from the cache for a check or an undo."""
     record = transaction.records.get(oid)
     if record is not None and record.data is not None:
@@ -148,7 +173,7 @@ class Slow:
         self._latest.clear()
         return latest
 
-    def commit(self, client: 'Client', transaction: Transaction, finish: float | None = None,
+    def commit(self, client: Metered, transaction: Timed, finish: float | None = None,
                slowest: str | None = None, lock: float = 0.0, spent: Spent | None = None,
                failure: str = '') -> None:
         """Record a slow commit.  `finish` is the time since *finish* was sent, or None if it never
@@ -179,7 +204,7 @@ class Slow:
             client.now, '', int((before + (finish or 0)) * 1e6), None, '', as_label(user),
             as_label(description), where[:MAX_NAME]))
 
-    def read(self, client: 'Client', load: LoadObject, seconds: float) -> None:
+    def read(self, client: Metered, load: LoadObject, seconds: float) -> None:
         _, _, encoding, _, data, _ = load.result
         where = 'with others' if load.peer is None else 'from %s' % load.peer.id
         if load.tried:
@@ -191,16 +216,16 @@ class Slow:
                             missed=bool(load.tried or load.waited))
         self._read(client, load.id, class_name(encoding, data), where, seconds)
 
-    def read_by_reader(self, client: 'Client', entry: Entry, peer: Peer, seconds: float) -> None:
+    def read_by_reader(self, client: Metered, entry: Entry, peer: Peer, seconds: float) -> None:
         self._read(client, entry.oid, class_name(entry.encoding, entry.data),
                    'from a reader of %s' % peer.id, seconds)
 
-    def _read(self, client: 'Client', oid: int, name: str, where: str, seconds: float) -> None:
+    def _read(self, client: Metered, oid: int, name: str, where: str, seconds: float) -> None:
         self._add(client, 'read of object %#x%s' % (oid, name and ' (%s)' % name),
                   SlowOperation(client.now, '', int(seconds * 1e6), oid, name, '', '',
                                 where[:MAX_NAME]))
 
-    def _add(self, client: 'Client', what: str, slow: SlowOperation) -> None:
+    def _add(self, client: Metered, what: str, slow: SlowOperation) -> None:
         self._latest.append(slow)
         if client.now - self._logged < PAUSE:
             self._unlogged += 1

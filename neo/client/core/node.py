@@ -15,9 +15,12 @@ Each part keeps its own state, and receives the client with each call:
     lineage.py                      the timeline under which each blob file is cached
     inherited_state.py              what a client takes over from the one that it replaces
 
+No part imports the client: each declares what it needs of it as a Protocol.
+
 client.py is what applications call.
 """
 import logging
+from collections.abc import Iterator
 
 from ...cluster.nodes import discovery
 from ...cluster.nodes.node import Node, Peer, handler_table
@@ -46,7 +49,7 @@ from .reads.changes import Changes
 from .reads.prefetch import Prefetches
 from .reads.read_ahead import ReadAhead
 from .sites import choice
-from .sites.state import OTHER_SITE
+from .sites.state import OTHER_SITE, SiteState
 from .sites.watch import Watch
 from .wait_timeout import LATE, RETRY, Operations
 
@@ -301,6 +304,9 @@ class ClientNode(Node):
         for transaction in list(self.transactions.values()):
             outages.storage_lost(self, transaction, id, reason)
 
+    def site_described(self, watch: Watch, state: SiteState) -> None:
+        self.sites.observe(self, watch, state)
+
     def hear(self, tid, oids):
         """A transaction has been committed."""
         self.heard = tid
@@ -377,6 +383,12 @@ class ClientNode(Node):
         self.transactions.pop(transaction.ttid, None)
         if transaction.table is not self.table and self.taken is not None:
             self.take_table()
+
+    def ttids_in_use(self) -> Iterator[int]:
+        yield from self.transactions
+        yield from self.outcomes.finishing
+        yield from self.outcomes.inherited
+        yield from [told.operation.ttid for told in list(self.invalidations) if told.operation]
 
     def part_of(self, ttid, peer):
         """(Transaction, Part) of what a storage speaks about, or None twice: it has ended."""

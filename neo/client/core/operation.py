@@ -1,8 +1,45 @@
 """What an application has asked for, and what has become of it."""
+from collections.abc import Callable
+from typing import Protocol, Self
+
 from ...cluster.nodes.context import Context
+from ...cluster.nodes.node import Peer
+from ...cluster.table.partition_table import PartitionTable
+from ...protocol.types import ClusterState
 from ..exception import ClusterUnavailable
 
 LOOK = 1.0                      # seconds between two looks at what waits
+
+
+class Messenger(Protocol):
+    """The clock, the connections and the effects that the client has as a Node."""
+
+    now: float
+    peers: dict[object, Peer]
+
+    def send(self, peer: Peer, packet: object) -> None: ...
+    def ask(self, peer: Peer, packet: object, context: Context) -> None: ...
+    def answer(self, peer: Peer, request_id: int, packet: object) -> None: ...
+    def log(self, message: str, *args: object, level: int = ...) -> None: ...
+    def set_timer(self, name: str, at: float | None,
+                  then: Callable[[Self], object] | None = None) -> None: ...
+
+
+class Member(Messenger, Protocol):
+    """What the client knows about its cluster; node.py explains the fields."""
+
+    cluster: str
+    cluster_id: bytes
+    history: bytes | None
+    phase: ClusterState
+    primary: Peer
+    table: PartitionTable
+    heard: int
+
+    @property
+    def past(self) -> tuple[bytes | None, int]: ...
+    @property
+    def sites(self) -> object | None: ...
 
 
 class Operation(Context):

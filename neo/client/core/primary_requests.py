@@ -1,7 +1,7 @@
 """Requests to the primary: packs, syncs, and the facts of a history
 (neo/cluster/table/facts.py)."""
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ...cluster.ids import tid_text
 from ...cluster.nodes.node import Peer, handles
@@ -12,10 +12,9 @@ from ...protocol.packets import (AdoptFacts, Error, MayBeAhead, NextOid, OrderPa
                                  Ping, SetPackGc, Sync)
 from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ..exception import RequestRefused, exception_for
+from .invalidations import Invalidations
 from .operation import LOOK, Operation
-
-if TYPE_CHECKING:
-    from .client import Client
+from .wait_timeout import Waiter
 
 KEEP = 'keep garbage'           # timer
 AGAIN = 60.0                    # seconds until a refused KeepGarbage is repeated
@@ -25,38 +24,48 @@ REVERTED = ('the pack has stopped: the cluster was reverted to an earlier state,
             ' moved to its other site. Run it again')
 
 
+class Requester(Waiter, Protocol):
+    """The client, as requests to the primary need it."""
+
+    name: str
+    started_at: float
+    lost_at: float
+    told: Invalidations
+    keeping: 'KeepGarbage | None'
+
+
 class PrimaryRequest(Operation):
     """A request that is sent to one primary after another, until one answers."""
 
     __slots__ = ()
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Requester) -> None:
         if client.phase == ClusterState.RUNNING:
             self.send(client)
         else:
             client.operations.stall(self)
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         raise NotImplementedError
 
-    def ask_if_known(self, client: 'Client', packet: Any) -> None:
+    def ask_if_known(self, client: Requester, packet: Any) -> None:
         if client.primary.knows(packet):
             client.ask(client.primary, packet, self)
         else:
             self.fail(client, RequestRefused(
                 '%s runs an older release: upgrade it' % client.primary))
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client)
 
-    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+    def refused(self, client: Requester, peer: Peer, error: Error) -> None:
         if error.error == ErrorCode.NOT_READY:
             client.operations.stall(self)
             client.operations.retry_soon(client)
         else:
             self.fail(client, exception_for(error, peer))
 
-    def lost(self, client: 'Client', peer: Peer) -> None:
+    def lost(self, client: Requester, peer: Peer) -> None:
         client.operations.stall(self)
 
 
@@ -78,7 +87,7 @@ class PackRequest(PrimaryRequest):
         self.part = 0.0                 # progress, from 0 to 1
         self.removed = 0                # revisions so far
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         self.past = self.past or client.past
         if self.garbage and not client.table.collects:
             self.succeed(client)
@@ -87,20 +96,20 @@ class PackRequest(PrimaryRequest):
         else:
             self.fail(client, RequestRefused(REVERTED))
 
-    def waits_for(self, client: 'Client') -> str:
+    def waits_for(self, client: Requester) -> str:
         return client.missing() or 'storages are packing up to %s (%d %%, %d revisions removed)' % (
             tid_text(self.packet.tid), 100 * self.part, self.removed)
 
-    def lacks(self, client: 'Client') -> str | None:
+    def lacks(self, client: Requester) -> str | None:
         return client.missing()
 
-    def is_routine(self, client: 'Client') -> bool:
+    def is_routine(self, client: Requester) -> bool:
         return client.name == WORKER and not self.lacks(client)
 
-    def counts(self, client: 'Client') -> bool:
+    def counts(self, client: Requester) -> bool:
         return client.phase != ClusterState.RUNNING
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.part, self.removed = 1.0, answer.removed
         self.succeed(client, answer.removed)
 
@@ -116,20 +125,20 @@ class KeepGarbage(PrimaryRequest):
         self.urgent = urgent
         self.logged = logged
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Requester) -> None:
         client.keeping = self           # a client that replaces this one continues the request
         super().resume(client)
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         if client.table.collects:
             self.ask_if_known(client, SetPackGc(False))
         else:
             self.succeed(client)
 
-    def counts(self, client: 'Client') -> bool:
+    def counts(self, client: Requester) -> bool:
         return self.urgent
 
-    def finished(self, client: 'Client') -> None:
+    def finished(self, client: Requester) -> None:
         if self.error is not None:
             logged = str(self.error)
             if logged != self.logged:
@@ -140,7 +149,7 @@ class KeepGarbage(PrimaryRequest):
 
 
 @handles(PackAdvanced, sender=NodeKind.MASTER)
-def advanced(client: 'Client', peer: Peer, packet: PackAdvanced, request_id: int) -> None:
+def advanced(client: Requester, peer: Peer, packet: PackAdvanced, request_id: int) -> None:
     for operation in client.operations.unfinished:
         if isinstance(operation, PackRequest):
             operation.part, operation.removed = packet.done / 1000, packet.removed
@@ -150,7 +159,7 @@ class WhenReady(PrimaryRequest):
 
     __slots__ = ()
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         self.succeed(client)
 
 
@@ -159,10 +168,10 @@ class Synchronization(PrimaryRequest):
 
     __slots__ = ()
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         client.ask(client.primary, Sync(), self)
 
-    def answered(self, client: 'Client', peer: Peer, answer: Sync.Answer) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Sync.Answer) -> None:
         if answer.last_tid > client.heard:
             client.operations.stall(self)
             raise ProtocolError('the last transaction is %#x according to a sync, but %#x according'
@@ -172,7 +181,7 @@ class Synchronization(PrimaryRequest):
         else:
             self.succeed(client, answer.last_tid)
 
-    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+    def refused(self, client: Requester, peer: Peer, error: Error) -> None:
         client.operations.stall(self)
         client.operations.retry_soon(client)
 
@@ -183,22 +192,22 @@ class HeldInvalidations(Operation):
 
     __slots__ = ()
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Requester) -> None:
         if client.primary is None or client.primary.silent:
             self.succeed(client)
         else:
             client.ask(client.primary, Ping(), self)
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client)
 
-    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+    def refused(self, client: Requester, peer: Peer, error: Error) -> None:
         self.succeed(client)
 
-    def lost(self, client: 'Client', peer: Peer) -> None:
+    def lost(self, client: Requester, peer: Peer) -> None:
         self.succeed(client)
 
-    def look(self, client: 'Client') -> None:
+    def look(self, client: Requester) -> None:
         if client.now - self.since >= LOOK:     # its transaction still holds locks
             self.succeed(client)
 
@@ -215,26 +224,26 @@ class ConnectionCheck(PrimaryRequest):
         super().__init__()
         self.test = test
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Requester) -> None:
         is_starting = client.table is None and client.now - client.started_at < CHECK
         if self.test or is_starting:
             super().resume(client)
         else:
             self.succeed(client, client.phase == ClusterState.RUNNING and not client.primary.silent)
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         client.ask(client.primary, Ping(), self)
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client, True)
 
-    def lacks(self, client: 'Client') -> None:
+    def lacks(self, client: Requester) -> None:
         return None                     # a health check does not log each of its waits
 
-    def patience(self, client: 'Client') -> float:
+    def patience(self, client: Requester) -> float:
         return CHECK
 
-    def expired(self, client: 'Client') -> None:
+    def expired(self, client: Requester) -> None:
         self.succeed(client, False)
 
 
@@ -244,16 +253,16 @@ class PromotionCheck(Synchronization):
 
     __slots__ = ()
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Requester) -> None:
         if client.phase != ClusterState.RUNNING and client.now - client.lost_at >= PROMOTION:
             self.succeed(client)
         else:
             super().resume(client)
 
-    def patience(self, client: 'Client') -> float:
+    def patience(self, client: Requester) -> float:
         return min(PROMOTION, float(client.wait_timeout))
 
-    def expired(self, client: 'Client') -> None:
+    def expired(self, client: Requester) -> None:
         self.succeed(client)
 
 
@@ -266,10 +275,10 @@ class Question(PrimaryRequest):
         super().__init__()
         self.packet = packet
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         self.ask_if_known(client, self.packet)
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client, answer)
 
 
@@ -278,13 +287,13 @@ class ReadFacts(PrimaryRequest):
 
     __slots__ = ()
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         if client.primary.knows(NextOid):
             client.ask(client.primary, NextOid(), self)
         else:
             self.succeed(client, Facts.of_table(client.table))
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client, Facts.of_table(client.table, answer.next_oid))
 
 
@@ -298,7 +307,7 @@ class Adopt(PrimaryRequest):
         super().__init__()
         self.facts, self.restoring = facts, restoring
 
-    def send(self, client: 'Client') -> None:
+    def send(self, client: Requester) -> None:
         if client.primary.knows(AdoptFacts):
             client.send(client.primary, MayBeAhead())   # another cluster has given out these oids
             client.ask(client.primary, AdoptFacts(
@@ -306,5 +315,5 @@ class Adopt(PrimaryRequest):
         else:
             self.succeed(client, False)
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client, True)

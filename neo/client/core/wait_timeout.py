@@ -1,14 +1,25 @@
 """Unfinished operations: their timeouts, and what is logged while they wait."""
 import logging
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ...protocol import limits
-from .operation import LOOK, Operation
-
-if TYPE_CHECKING:
-    from .client import Client
+from .operation import LOOK, Member, Operation
 
 LATE, RETRY = 'late', 'retry'   # timers
+
+
+class Waiter(Member, Protocol):
+    """The client, as an operation needs it to wait and to explain its wait."""
+
+    operations: 'Operations'
+    completed: list[Operation]
+    wait_timeout: float
+
+    def attempt(self, operation: Operation) -> Operation: ...
+    def stall_write(self, operation: Operation) -> None: ...
+    def missing(self) -> str | None: ...
+    def unavailable(self, waiting: Operation) -> str: ...
+    def advice(self) -> str: ...
 
 
 class Operations:
@@ -20,19 +31,19 @@ class Operations:
         self._checking = self._retrying = False      # timers
         self._logged: float | None = None         # when waiting was last logged
 
-    def attempt(self, client: 'Client', operation: Operation) -> Operation:
+    def attempt(self, client: Waiter, operation: Operation) -> Operation:
         operation.resume(client)
         if not operation.done:
             self.wait_for(client, operation)
         return operation
 
-    def wait_for(self, client: 'Client', operation: Operation) -> None:
+    def wait_for(self, client: Waiter, operation: Operation) -> None:
         operation.since = operation.looked = client.now
         self.unfinished[operation] = None
         if not self._checking:
             self._check_soon(client)
 
-    def ended(self, client: 'Client', operation: Operation) -> None:
+    def ended(self, client: Waiter, operation: Operation) -> None:
         self.stalled.pop(operation, None)
         if self.unfinished.pop(operation, self) is None and not operation.internal:
             client.completed.append(operation)
@@ -43,27 +54,27 @@ class Operations:
         if not operation.done:
             self.stalled[operation] = None
 
-    def resume_stalled(self, client: 'Client') -> None:
+    def resume_stalled(self, client: Waiter) -> None:
         stalled, self.stalled = self.stalled, {}
         for operation in stalled:
             if not operation.done:
                 operation.resume(client)
 
-    def retry_soon(self, client: 'Client') -> None:
+    def retry_soon(self, client: Waiter) -> None:
         """Resume the stalled operations shortly, even if nothing changes."""
         if not self._retrying:
             self._retrying = True
             client.set_timer(RETRY, client.now + limits.RECONNECT_DELAY)
 
-    def retry(self, client: 'Client') -> None:
+    def retry(self, client: Waiter) -> None:
         self._retrying = False
         self.resume_stalled(client)
 
-    def _check_soon(self, client: 'Client') -> None:
+    def _check_soon(self, client: Waiter) -> None:
         self._checking = True
         client.set_timer(LATE, client.now + LOOK)
 
-    def check(self, client: 'Client') -> None:
+    def check(self, client: Waiter) -> None:
         """Handle the LATE timer: expire overdue operations, and log those that still wait."""
         self._checking = False
         waiting: dict[Operation, float | None] = {}     # seconds left
@@ -82,7 +93,7 @@ class Operations:
         if self.unfinished:
             self._check_soon(client)
 
-    def _log_waiting(self, client: 'Client', waiting: dict[Operation, float | None]) -> None:
+    def _log_waiting(self, client: Waiter, waiting: dict[Operation, float | None]) -> None:
         if not waiting:
             self._logged = None
         elif self._logged is None or client.now - self._logged >= limits.WAITING_SAID:

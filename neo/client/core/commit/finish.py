@@ -73,7 +73,7 @@ class Outcomes:
                     if operation.cluster_id == client.cluster_id:
                         client.ask(client.primary, WhatBecameOf(ttid), Inquiry(ttid))
                     else:
-                        Search(client, operation).begin(client)
+                        Search(client, operation, self.known).begin(client)
 
     def ask_again(self, client, ttid):
         self._asked.discard(ttid)

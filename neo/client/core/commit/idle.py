@@ -3,7 +3,6 @@
 The primary requests this (neo/master/serving/commit/blocking_clients.py).  A transaction that has
 already failed is aborted at once, since an application that hangs would never do so."""
 import logging
-from typing import TYPE_CHECKING
 
 from ....cluster.nodes.node import Peer, handles
 from ....cluster.table.facts import packed_so_far
@@ -13,14 +12,11 @@ from ....protocol.packets import EndIdle, UndosTaken
 from ....protocol.types import NodeKind
 from ...exception import PrimaryLost, StoreAgain, TransactionFailed
 from .states import FINISHING, VOTED
-from .transactions import Transaction
-
-if TYPE_CHECKING:
-    from ..client import Client
+from .transactions import Committer, Transaction
 
 
 @handles(EndIdle, sender=NodeKind.MASTER)
-def end_idle(client: 'Client', peer: Peer, packet: EndIdle, request_id: int) -> None:
+def end_idle(client: Committer, peer: Peer, packet: EndIdle, request_id: int) -> None:
     wanted = [transaction for transaction in client.transactions.values()
               if is_waited_for(transaction, packet)]
     wanted += [promise.holder for promise in client.promises.open
@@ -51,7 +47,7 @@ def has_failed(transaction: Transaction) -> bool:
         transaction.promise is not None and isinstance(transaction.error, StoreAgain))
 
 
-def is_from_before_standby(client: 'Client', transaction: Transaction) -> bool:
+def is_from_before_standby(client: Committer, transaction: Transaction) -> bool:
     """Return whether it predates the standby: it cannot commit, and must not block replication."""
     return bool(client.table.follows and not transaction.table.follows)
 
@@ -64,7 +60,7 @@ def timeout_of(transaction: Transaction, packet: EndIdle) -> int:
     return packet.timeout and packet.vote_timeout and max(packet.timeout, packet.vote_timeout)
 
 
-def report_undos(client: 'Client', table: PartitionTable) -> None:
+def report_undos(client: Committer, table: PartitionTable) -> None:
     """Report the oldest table that still routes an undo: a pending pack waits for this."""
     if table.packed > packed_so_far(table.last_pack):
         key = min([transaction.table.key for transaction in client.transactions.values()
@@ -83,7 +79,7 @@ def is_waited_for(transaction: Transaction, packet: EndIdle) -> bool:
             or transaction.ttid in packet.blocking)
 
 
-def end(client: 'Client', transaction: Transaction) -> None:
+def end(client: Committer, transaction: Transaction) -> None:
     error = transaction.error if has_failed(transaction) else None
     error = error or TransactionFailed(
         'the cluster has become a standby' if is_from_before_standby(client, transaction) else

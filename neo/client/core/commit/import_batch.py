@@ -1,7 +1,7 @@
 """Importing a batch of existing transactions, with their tids, in one commit."""
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ....cluster.ids import without_chunks
 from ....cluster.table.partition_table import PartitionTable
@@ -11,11 +11,7 @@ from ...exception import NEOStorageError, StoreAgain, TransactionFailed
 from ..operation import Operation, failed
 from .retry import TIMES
 from .states import VOTED
-from .transaction_waits import Waiting
-from .transactions import Transaction
-
-if TYPE_CHECKING:
-    from ..client import Client
+from .transactions import Committer, Importing, Transaction, Waiting
 
 Batch = Sequence[tuple[int, str, bytes, bytes, bytes, Sequence[Record]]]
 FOLLOWS_FAILED = 'an earlier import has failed'
@@ -25,15 +21,24 @@ WINDOW = 4              # concurrent imports, so that storages always have one t
 LARGE = 4 << 20         # bytes in flight above which two imports are enough
 
 
+class Importer(Committer, Protocol):
+    """The client, as imports need it."""
+
+    restoring: 'Batching'
+
+    @property
+    def imports(self) -> 'ImportQueue': ...
+
+
 class Giving(Operation):
     """Ends when the storages have accepted a blob chunk."""
 
     __slots__ = ()
 
-    def waits_for(self, client: 'Client') -> str:
+    def waits_for(self, client: Importer) -> str:
         return 'waiting for storages to accept a blob chunk'
 
-    def counts(self, client: 'Client') -> bool:
+    def counts(self, client: Importer) -> bool:
         return False                    # the import has its own limits
 
 
@@ -66,7 +71,7 @@ class Import(Operation):
     def ttid(self) -> int | None:
         return None if self.transaction is None else self.transaction.ttid
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Importer) -> None:
         if client.can_begin():
             self.past = self.past or client.past
             if self.past != client.past:
@@ -81,7 +86,7 @@ class Import(Operation):
             client.stall_write(self)
             client.ttids.refill(client)
 
-    def _describe(self, client: 'Client', transaction: Transaction) -> None:
+    def _describe(self, client: Importer, transaction: Transaction) -> None:
         imports = []
         for tid, status, user, description, extension, records in self.batch:
             oids = tuple(dict.fromkeys([record.oid for record in records]))
@@ -91,7 +96,7 @@ class Import(Operation):
             imports.append(Imported(tid, oids + later))
         transaction.imports = tuple(imports)
 
-    def _store(self, client: 'Client', transaction: Transaction) -> None:
+    def _store(self, client: Committer, transaction: Transaction) -> None:
         """Store as fast as the storages accept, then vote."""
         records = self.records
         if transaction.error is not None:       # it failed while no operation was waiting
@@ -107,20 +112,20 @@ class Import(Operation):
             if transaction.error is not None:   # a fenced site refuses it at once
                 self.fail(client, transaction.error)
 
-    def give(self, client: 'Client', record: Record) -> Operation:
+    def give(self, client: Importer, record: Record) -> Operation:
         """Add the next chunk.  Return an operation that ends when it has been accepted."""
         self.missing -= 1
         self.records.append(record)
         return self._pass_on(client)
 
-    def _pass_on(self, client: 'Client') -> Operation:
+    def _pass_on(self, client: Importer) -> Operation:
         self.giving = giving = Giving()
         client.operations.wait_for(client, giving)
         if self.transaction is not None and not self.transaction.does_wait():
             self._store(client, self.transaction)
         return giving
 
-    def vote_ended(self, client: 'Client', operation: Waiting) -> None:
+    def vote_ended(self, client: Committer, operation: Waiting) -> None:
         """Continue after the transaction has room again, has voted and is next, or has failed."""
         transaction = operation.transaction
         if operation.error is not None:
@@ -132,25 +137,25 @@ class Import(Operation):
         else:
             self._store(client, transaction)
 
-    def finish_ended(self, client: 'Client', operation: Operation) -> None:
+    def finish_ended(self, client: Importer, operation: Operation) -> None:
         if operation.error is not None:
             self.fail(client, operation.error)
         else:
             self.succeed(client, operation.result)
 
-    def finished(self, client: 'Client') -> None:
+    def finished(self, client: Importer) -> None:
         if self.giving is not None and self.error is not None:
             self.giving.fail(client, self.error)
         if self.error is not None and self.transaction is not None:
             client.abort(self.transaction)
         client.imports.ended(client, self)
 
-    def waits_for(self, client: 'Client') -> str:
+    def waits_for(self, client: Importer) -> str:
         if self.transaction is None:
             return super().waits_for(client)
         return 'waiting for imported transactions to be committed'
 
-    def counts(self, client: 'Client') -> bool:
+    def counts(self, client: Importer) -> bool:
         return self.transaction is None     # its vote and its finish have their own limits
 
 
@@ -167,7 +172,7 @@ class StreamedImport(Import):
         self.missing = 1                # the last portion
         self.described: Sequence[tuple[StoredMetadata, Imported]] = ()
 
-    def add(self, client: 'Client', records: Sequence[Record],
+    def add(self, client: Importer, records: Sequence[Record],
             described: Sequence[tuple[StoredMetadata, Imported]]) -> Operation:
         """Add a portion; only the last one has `described`.  Return an operation that ends when
         the records have been accepted."""
@@ -177,13 +182,13 @@ class StreamedImport(Import):
         self.described, self.missing = described, int(not described)
         return self._pass_on(client)
 
-    def _describe(self, client: 'Client', transaction: Transaction) -> None:
+    def _describe(self, client: Importer, transaction: Transaction) -> None:
         transaction.keep_routing(client)
         if not self.is_suitable(transaction.table):
             transaction.fail(client, StoreAgain('the blob settings changed during an upload',
                                                 client.outcomes.era))
 
-    def _store(self, client: 'Client', transaction: Transaction) -> None:
+    def _store(self, client: Committer, transaction: Transaction) -> None:
         if self.described and transaction.error is None:
             for (tid, _, status, user, description, extension, oids), _ in self.described:
                 transaction.set_metadata(client, (status, user, description, extension), tid, oids)
@@ -197,7 +202,7 @@ class ImportQueue:
     def __init__(self) -> None:
         self.queue: list[Import] = []
 
-    def begin(self, client: 'Client', importing: Import, after: Import | None = None) -> Import:
+    def begin(self, client: Importer, importing: Import, after: Import | None = None) -> Import:
         """Start an import; `after` is its predecessor, which may have ended meanwhile."""
         self.queue.append(importing)
         fault = _fault(importing.batch)
@@ -209,10 +214,10 @@ class ImportQueue:
             client.attempt(importing)
         return importing
 
-    def is_next(self, importing: Import) -> bool:
+    def is_next(self, importing: Importing) -> bool:
         return self.queue[0] is importing
 
-    def ended(self, client: 'Client', importing: Import) -> None:
+    def ended(self, client: Importer, importing: Import) -> None:
         if importing not in self.queue:
             return                      # it failed together with a predecessor
         i = self.queue.index(importing)
@@ -271,10 +276,10 @@ class Gathered(Operation):
     def is_full(self) -> bool:
         return self.size >= RESTORE_BATCH
 
-    def waits_for(self, client: 'Client') -> str:
+    def waits_for(self, client: Importer) -> str:
         return 'waiting for restored transactions to be committed'
 
-    def counts(self, client: 'Client') -> bool:
+    def counts(self, client: Importer) -> bool:
         return False                    # the import has its own limits
 
 
@@ -288,7 +293,7 @@ class Batching:
         self._under_way: dict[Import, Gathered] = {}
         self._lost = 0                  # batches lost since the last commit
 
-    def add(self, client: 'Client', transaction: Any, size: int,
+    def add(self, client: Importer, transaction: Any, size: int,
             after: Gathered | None) -> Gathered:
         """Add a transaction; `after` is what this method returned for the previous one."""
         if after is not None and after.error is not None:
@@ -304,7 +309,7 @@ class Batching:
         self._start_imports(client)
         return gathered
 
-    def _start_imports(self, client: 'Client') -> None:
+    def _start_imports(self, client: Importer) -> None:
         while self._waiting and (
                 not client.imports.queue or self._waiting[0].is_full and not are_enough(
                     [gathered.size for gathered in self._under_way.values()])):
@@ -313,7 +318,7 @@ class Batching:
             self._under_way[importing] = gathered
             client.imports.begin(client, importing)
 
-    def imports_ended(self, client: 'Client', ended: list[Import]) -> None:
+    def imports_ended(self, client: Importer, ended: list[Import]) -> None:
         """Handle imports that have ended together, in order; some may be those of others."""
         error = ended[0].error
         own = [importing for importing in ended if importing in self._under_way]

@@ -1,26 +1,83 @@
 """How an open transaction handles storages that fail, refuse or are late: it waits for those that
 it needs according to the current table, and continues without the others."""
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Protocol, TypeVar
 
 from ....cluster.nodes.node import Peer
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol import limits
 from ....protocol.packets import Error
-from ....protocol.types import ErrorCode
+from ....protocol.types import ErrorCode, Imported, Record
 from ...exception import StoreAgain, TransactionFailed, exception_for
-from .states import VOTED, VOTING
-
-if TYPE_CHECKING:
-    from ..client import Client
-    from ..links import Link
-    from .part import Part
-    from .transactions import Transaction
+from ..links import Link, Links
+from ..operation import Member, Operation
+from .part import Part
+from .states import VOTED, VOTING, TransactionState
+from .write_routing import Routing
 
 DEADLINE = 'deadline '          # timer name, followed by a ttid
 
 
-def touched(transaction: 'Transaction') -> Iterator[int]:
+class HasEra(Protocol):
+
+    era: int                            # see Outcomes
+
+
+class Router(Member, Protocol):
+    """The client, as a transaction needs it to reach its storages."""
+
+    routing: Routing
+    links: Links
+    amounts: limits.Amounts
+
+    @property
+    def outcomes(self) -> HasEra: ...
+
+
+# The client.  It is passed on to the transaction, which needs more of it than a Router has.
+C = TypeVar('C', bound=Router, contravariant=True)
+
+
+class Routed(Protocol):
+    """What a Transaction touches, and where it is sent."""
+
+    ttid: int
+    imposed: int | None
+    imports: tuple[Imported, ...]
+    records: dict[int, Record]
+    chunks: list[int]
+    checks: dict[int, int]
+    described: bool
+    is_routed: bool
+    routing: Routing
+    table: PartitionTable
+    parts: dict[str, Part]
+    without: tuple[str, ...]
+
+
+class Open(Routed, Protocol[C]):
+    """How far a Transaction has got, and how it continues or fails."""
+
+    state: TransactionState
+    error: Exception | None
+    held_back: bool
+    may_choose: bool
+
+    @property
+    def operation(self) -> Operation | None: ...
+    @property
+    def importing(self) -> object | None: ...
+
+    def waits_for_storages(self) -> bool: ...
+    def cells_of(self, client: C, partition: int) -> Sequence[str]: ...
+    def choose_ttid(self, client: C) -> None: ...
+    def check_room(self, client: C) -> None: ...
+    def report_conflicts(self, client: C) -> None: ...
+    def end_vote(self, client: C) -> None: ...
+    def fail(self, client: C, error: Exception) -> None: ...
+
+
+def touched(transaction: Routed) -> Iterator[int]:
     """Yield the partition of everything that is written or checked, with repetitions."""
     placement = transaction.table.placement
     if not transaction.imports:
@@ -33,20 +90,20 @@ def touched(transaction: 'Transaction') -> Iterator[int]:
         yield from placement.of_oids(oids)
 
 
-def needs(transaction: 'Transaction', storage: str, table: PartitionTable) -> bool:
+def needs(transaction: Routed, storage: str, table: PartitionTable) -> bool:
     """Return whether the storage has a readable cell of a touched partition in this table."""
     readable = table.readable
     return any(storage in readable[partition] for partition in touched(transaction))
 
 
-def must_wait_for(client: 'Client', transaction: 'Transaction', part: 'Part') -> bool:
+def must_wait_for(client: Router, transaction: Routed, part: Part) -> bool:
     routing = transaction.routing
     if routing is client.routing and part.storage not in routing.blind:
         return True
     return needs(transaction, part.storage, client.table)
 
 
-def can_do_without(transaction: 'Transaction', storage: str, table: PartitionTable) -> bool:
+def can_do_without(transaction: Routed, storage: str, table: PartitionTable) -> bool:
     """Return whether, in each touched partition that the storage serves, its cell was not readable
     when the transaction was routed, and another readable cell has all of the transaction.
 
@@ -58,7 +115,7 @@ def can_do_without(transaction: 'Transaction', storage: str, table: PartitionTab
         id in routed[p] and id not in without for id in readable[p]) for p in partitions)
 
 
-def has_complete_copy(client: 'Client', transaction: 'Transaction') -> bool:
+def has_complete_copy(client: C, transaction: Open[C]) -> bool:
     """Return whether each touched partition has a readable cell with all of the transaction.  One
     storage may have been left out while another was down, and that other one later."""
     readable, without = client.table.readable, transaction.without
@@ -67,7 +124,7 @@ def has_complete_copy(client: 'Client', transaction: 'Transaction') -> bool:
         for p in set(touched(transaction)))
 
 
-def hold_back(client: 'Client', transaction: 'Transaction') -> bool:
+def hold_back(client: C, transaction: Open[C]) -> bool:
     """Return whether a vote must wait before it asks any storage, because it needs one that is
     unreachable.  Its locks on the others would stall well connected clients meanwhile."""
     if transaction.importing is not None or not any(
@@ -81,7 +138,7 @@ def hold_back(client: 'Client', transaction: 'Transaction') -> bool:
     return True
 
 
-def resume_vote(client: 'Client', transaction: 'Transaction') -> None:
+def resume_vote(client: C, transaction: Open[C]) -> None:
     """Ask for the votes that were held back, if the reason is gone."""
     if transaction.held_back and transaction.state == VOTING and transaction.error is None and (
             not hold_back(client, transaction)):
@@ -90,7 +147,7 @@ def resume_vote(client: 'Client', transaction: 'Transaction') -> None:
             part.vote(client)
 
 
-def set_deadline(client: 'Client', transaction: 'Transaction', parts: 'Iterable[Part]',
+def set_deadline(client: C, transaction: Open[C], parts: Iterable[Part],
                  seconds: float) -> None:
     """Give these parts a deadline in `seconds`, unless they have one already."""
     for part in parts:
@@ -99,7 +156,7 @@ def set_deadline(client: 'Client', transaction: 'Transaction', parts: 'Iterable[
     _set_timer(client, transaction)
 
 
-def _set_timer(client: 'Client', transaction: 'Transaction') -> None:
+def _set_timer(client: C, transaction: Open[C]) -> None:
     ends = [part.until for part in transaction.parts.values() if part.until is not None]
     if ends:
         if transaction.may_choose:
@@ -107,7 +164,7 @@ def _set_timer(client: 'Client', transaction: 'Transaction') -> None:
         client.set_timer(DEADLINE + str(transaction.ttid), min(ends))
 
 
-def deadline_passed(client: 'Client', transaction: 'Transaction') -> None:
+def deadline_passed(client: C, transaction: Open[C]) -> None:
     for part in list(transaction.parts.values()):
         if part.until is not None and part.until <= client.now:
             part.until = None
@@ -116,7 +173,7 @@ def deadline_passed(client: 'Client', transaction: 'Transaction') -> None:
     _set_timer(client, transaction)
 
 
-def _give_up(client: 'Client', transaction: 'Transaction', part: 'Part') -> None:
+def _give_up(client: C, transaction: Open[C], part: Part) -> None:
     if must_wait_for(client, transaction, part):
         if part.trouble is not None:
             _has_failed(client, transaction, part, part.trouble)
@@ -131,7 +188,7 @@ def _give_up(client: 'Client', transaction: 'Transaction', part: 'Part') -> None
         client.links.is_late(client, part.storage)
 
 
-def _has_failed(client: 'Client', transaction: 'Transaction', part: 'Part',
+def _has_failed(client: C, transaction: Open[C], part: Part,
                 error: Exception) -> None:
     """Handle the final failure of a storage that is needed according to the table."""
     if can_do_without(transaction, part.storage, client.table):
@@ -140,7 +197,7 @@ def _has_failed(client: 'Client', transaction: 'Transaction', part: 'Part',
         transaction.fail(client, error)
 
 
-def drop(client: 'Client', transaction: 'Transaction', part: 'Part') -> None:
+def drop(client: C, transaction: Open[C], part: Part) -> None:
     """Continue without this storage, which is not needed."""
     part.dropped = True
     del transaction.parts[part.storage]
@@ -153,7 +210,7 @@ def drop(client: 'Client', transaction: 'Transaction', part: 'Part') -> None:
         transaction.check_room(client)
 
 
-def table_changed(client: 'Client', transaction: 'Transaction', previous: PartitionTable) -> None:
+def table_changed(client: C, transaction: Open[C], previous: PartitionTable) -> None:
     """Handle a new table.  A connected storage that is not needed for what was stored so far is
     kept, since later stores may need it."""
     if not transaction.is_routed:
@@ -170,7 +227,7 @@ def table_changed(client: 'Client', transaction: 'Transaction', previous: Partit
         resume_vote(client, transaction)
 
 
-def part_refused(client: 'Client', transaction: 'Transaction', part: 'Part', peer: Peer,
+def part_refused(client: C, transaction: Open[C], part: Part, peer: Peer,
                  error: Error) -> None:
     if part.dropped or not transaction.waits_for_storages():
         return
@@ -184,13 +241,13 @@ def part_refused(client: 'Client', transaction: 'Transaction', part: 'Part', pee
         _has_failed(client, transaction, part, exception_for(error, peer))
 
 
-def suspend(client: 'Client', transaction: 'Transaction', part: 'Part', trouble: TransactionFailed,
+def suspend(client: C, transaction: Open[C], part: Part, trouble: TransactionFailed,
             seconds: float) -> None:
     part.suspend(trouble, client.now + seconds)
     _set_timer(client, transaction)
 
 
-def check_silent(client: 'Client', transaction: 'Transaction') -> None:
+def check_silent(client: C, transaction: Open[C]) -> None:
     """Give a deadline to silent or unreachable storages that the cluster can do without, rather
     than wait for their connections to time out.  Called periodically during a wait."""
     resume_vote(client, transaction)
@@ -202,13 +259,13 @@ def check_silent(client: 'Client', transaction: 'Transaction') -> None:
         set_deadline(client, transaction, silent, limits.SUSPENSION)
 
 
-def _may_be_left(transaction: 'Transaction', storage: str, table: PartitionTable) -> bool:
+def _may_be_left(transaction: Routed, storage: str, table: PartitionTable) -> bool:
     readable = table.readable
     return all(storage not in readable[partition] or len(readable[partition]) > 1
                for partition in touched(transaction))
 
 
-def storage_found(client: 'Client', transaction: 'Transaction', link: 'Link') -> None:
+def storage_found(client: C, transaction: Open[C], link: Link) -> None:
     part = transaction.parts.get(link.id)
     if part is None or not transaction.waits_for_storages():
         return
@@ -229,7 +286,7 @@ def storage_found(client: 'Client', transaction: 'Transaction', link: 'Link') ->
             part.vote(client)
 
 
-def storage_lost(client: 'Client', transaction: 'Transaction', storage: str, reason: str) -> None:
+def storage_lost(client: C, transaction: Open[C], storage: str, reason: str) -> None:
     part = transaction.parts.get(storage)
     if part is None or part.peer is None or (
             transaction.error is not None or transaction.state > VOTED):

@@ -5,7 +5,6 @@ from ....protocol.errors import ProtocolError
 from ....protocol.packets import GaveWay, MayBeAhead, Store, Vote
 from ....protocol.types import Encoding
 from ...exception import TransactionFailed
-from . import outages
 
 RECORD_OVERHEAD = 64            # of a record or check beside its data, in a packet
 
@@ -175,7 +174,7 @@ class Part(Context):
 
     def refused(self, client, peer, error):
         self.asked = False
-        outages.part_refused(client, self.transaction, self, peer, error)
+        self.transaction.part_refused(client, self, peer, error)
 
 
 def size_of(record):
@@ -204,4 +203,4 @@ class Batch(Context):
         self.part.transaction.acknowledged(client, self.part)
 
     def refused(self, client, peer, error):
-        outages.part_refused(client, self.part.transaction, self.part, peer, error)
+        self.part.transaction.part_refused(client, self.part, peer, error)

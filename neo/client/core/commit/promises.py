@@ -3,16 +3,34 @@ promise").
 
 Storages reserve their locks (neo/storage/commit/reservations.py) until the retried transaction
 votes, or until the promise ends."""
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ....cluster.nodes.node import Peer, handles
 from ....protocol.packets import HasVoted
-from ....protocol.types import NodeKind
-from .states import FINISHING, VOTED
-from .transactions import Transaction
+from ....protocol.types import NodeKind, TableKey
+from .outages import Routed, Router
+from .states import FINISHING, VOTED, TransactionState
 
-if TYPE_CHECKING:
-    from ..client import Client
+
+class Promiser(Router, Protocol):
+    """The client, as its promises need it."""
+
+    promises: 'Promises'
+    taken: TableKey
+
+    def take_table(self) -> None: ...
+
+
+class Voter(Routed, Protocol):
+    """A Transaction that may have voted."""
+
+    state: TransactionState
+    error: Exception | None
+    abandoned: bool
+    promise: 'Promise | None'
+
+    @property
+    def importing(self) -> object | None: ...
 
 
 class Promise:
@@ -25,7 +43,7 @@ class Promise:
         self.ttids: tuple[int, ...] = ()        # under which storages may have reserved locks
         self.claimed: dict[tuple[str, int], None] = {}      # (storage, ttid) of actual reservations
 
-    def add(self, transaction: Transaction) -> None:
+    def add(self, transaction: Voter) -> None:
         # An older storage would not let the successor go first, and all must agree on the order.
         if transaction.ttid not in self.ttids and all(
                 part.peer is None or part.peer.knows(HasVoted)
@@ -38,18 +56,18 @@ class Promises:
     def __init__(self) -> None:
         self.open: dict[Promise, None] = {}     # an ordered set
 
-    def primary_lost(self, client: 'Client', transaction: Transaction) -> None:
+    def primary_lost(self, client: Promiser, transaction: Voter) -> None:
         """Make a promise if the transaction has voted.  Call this before it fails."""
         self._make(client, transaction)
 
-    def finish_refused(self, client: 'Client', transaction: Transaction) -> bool:
+    def finish_refused(self, client: Promiser, transaction: Voter) -> bool:
         """Handle a vote that some storages have lost.  Return whether it may be retried."""
         if self._make(client, transaction) is None:
             return False
         self.keep_locks(client, transaction)
         return True
 
-    def keep_locks(self, client: 'Client', transaction: Transaction) -> None:
+    def keep_locks(self, client: Promiser, transaction: Voter) -> None:
         """Leave the locks to the successor, when retrying under the same primary."""
         promise = transaction.promise
         assert promise is not None
@@ -63,7 +81,7 @@ class Promises:
                 client.links.abort(client, storage, transaction.ttid)
         transaction.parts.clear()
 
-    def _make(self, client: 'Client', transaction: Transaction) -> Promise | None:
+    def _make(self, client: Promiser, transaction: Voter) -> Promise | None:
         if transaction.error is not None or transaction.abandoned:
             return None
         if transaction.promise is None:
@@ -75,7 +93,7 @@ class Promises:
         transaction.promise.add(transaction)
         return transaction.promise
 
-    def end(self, client: 'Client', promise: Promise | None, holder: object) -> None:
+    def end(self, client: Promiser, promise: Promise | None, holder: object) -> None:
         """Release what is still reserved, unless `holder` has passed the promise on."""
         if promise is not None and promise.holder is holder and promise in self.open:
             del self.open[promise]
@@ -86,7 +104,7 @@ class Promises:
 
 
 @handles(HasVoted, sender=NodeKind.STORAGE)
-def asked_what_has_voted(client: 'Client', peer: Peer, packet: HasVoted, request_id: int) -> None:
+def asked_what_has_voted(client: Promiser, peer: Peer, packet: HasVoted, request_id: int) -> None:
     asked, needed = set(packet.ttids), []
     for promise in client.promises.open:
         for ttid in promise.ttids:

@@ -4,20 +4,15 @@
 The client still has all that was written: records and checks in the previous Transaction, blobs in
 their files.  The driver stores them again with the same base serials, which storages compare with
 the current ones."""
-from typing import TYPE_CHECKING
-
 from ...exception import PrimaryLost, StoreAgain, TransactionFailed
+from .begin import Begin
 from .states import FINISHING
-from .transaction_waits import Begin, patience
-from .transactions import Transaction
-
-if TYPE_CHECKING:
-    from ..client import Client
+from .transactions import Committer, Transaction, patience
 
 TIMES = 10                      # attempts, if one primary after another is lost
 
 
-def primary_lost(client: 'Client', reason: str) -> None:
+def primary_lost(client: Committer, reason: str) -> None:
     """Fail all open transactions; they may be retried under the next primary."""
     error = PrimaryLost('the primary was lost: %s' % reason, client.outcomes.era)
     for transaction in list(client.transactions.values()):
@@ -37,7 +32,7 @@ class BeginAgain(Begin):
         if previous.promise is not None and isinstance(previous.error, StoreAgain):
             previous.promise.holder = self
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Committer) -> None:
         if client.can_begin():
             fault = _fault(client, self.previous)
             if fault is not None:
@@ -59,17 +54,17 @@ class BeginAgain(Begin):
                 self.result.keep_routing(client)
                 self.result.undoes, self.result.undone = self.previous.undoes, self.previous.undone
 
-    def finished(self, client: 'Client') -> None:
+    def finished(self, client: Committer) -> None:
         if self.error is None:
             client.activity.retries += 1
         else:
             client.promises.end(client, self.previous.promise, self)
 
-    def patience(self, client: 'Client') -> float:
+    def patience(self, client: Committer) -> float:
         return patience(client, self.previous)
 
 
-def _fault(client: 'Client', previous: Transaction) -> str | None:
+def _fault(client: Committer, previous: Transaction) -> str | None:
     if not isinstance(previous.error, StoreAgain):
         return 'it had already ended'
     if previous.error.era != client.outcomes.era:

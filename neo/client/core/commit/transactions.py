@@ -4,31 +4,58 @@ Stores are batched per storage, and the last batch travels with the vote, so a s
 takes one message per storage before *finish*.  The application resolves conflicts: `vote` returns
 them, and is called again after the resolved data has been stored."""
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
 from ....cluster.ids import without_chunks
 from ....cluster.nodes.node import Peer, handles
 from ....cluster.table.partition_table import read_only_text
 from ....protocol import limits
-from ....protocol.packets import Conflict, DoesWait, GiveWay, Vote
+from ....protocol.packets import Conflict, DoesWait, Error, GiveWay, Vote
 from ....protocol.types import Ballot, Imported, Metadata, NodeKind, ObjectSerial, Record, Spent
-from ...exception import NEOStorageError, PrimaryLost, ReadOnlyError, StoreAgain, TransactionFailed
+from ...exception import (ClusterUnavailable, NEOStorageError, PrimaryLost, ReadOnlyError,
+                          StoreAgain, TransactionFailed)
+from ..id_blocks import Allocator
+from ..metrics import Metered
 from ..operation import DONE, Operation, failed, succeeded
 from ..reads.loads import keep
 from ..sites.state import OTHER_SITE
 from . import outages
 from .part import RECORD_OVERHEAD, Part, pointer, size_of
+from .promises import Promise, Promiser
 from .states import ENDED, FINISHING, MAY_BECOME, OPEN, VOTED, VOTING, TransactionState
-from .transaction_waits import Waiting
 from .write_routing import Routing
-
-if TYPE_CHECKING:
-    from ..client import Client
-    from .import_batch import Import
-    from .promises import Promise
 
 Description = tuple[str, bytes, bytes, bytes]   # status, user, description, extension
 Unresolved = tuple[int, int | None, int, bool]  # oid, base, current serial, whether it is a check
+
+
+class Committer(Allocator, Promiser, Metered, Protocol):
+    """The client, as transactions need it from begin to end."""
+
+    transactions: dict[int, 'Transaction']
+
+    @property
+    def imports(self) -> 'ImportOrder': ...
+
+    def can_begin(self) -> bool: ...
+    def new_transaction(self, imposed: int | None = None) -> 'Transaction': ...
+    def finish(self, transaction: 'Transaction') -> Operation: ...
+    def abort(self, transaction: 'Transaction') -> Operation: ...
+
+    def part_of(self, ttid: int, peer: Peer) -> tuple['Transaction', Part | None]:
+        """Check the Part first: if it is None, so is the Transaction."""
+
+
+class Importing(Protocol):
+    """The Import that drives a transaction in place of the application."""
+
+    def vote_ended(self, client: Committer, operation: 'Waiting') -> None: ...
+    def fail(self, client: Committer, error: Exception) -> None: ...
+
+
+class ImportOrder(Protocol):
+
+    def is_next(self, importing: Importing) -> bool: ...
 
 
 class Transaction:
@@ -58,7 +85,7 @@ class Transaction:
         self.waited = 0.0               # seconds spent waiting for missing nodes …
         self.took = 0.0                 # … and for any reason
         self.took_to_conflict = 0.0     # `took` at its last conflict
-        self.importing: Import | None = None    # that it belongs to
+        self.importing: Importing | None = None         # that it belongs to
         self.imports: tuple[Imported, ...] = ()         # one for each imported transaction
         self.described = False          # its metadata is known
         self.metadata: Description = '', b'', b'', b''
@@ -89,14 +116,14 @@ class Transaction:
         assert state in MAY_BECOME[self.state], '%r becomes %s' % (self, state.name)
         self.state = state
 
-    def keep_routing(self, client: 'Client') -> None:
+    def keep_routing(self, client: Committer) -> None:
         """Pin the transaction to the current table, unless it is pinned already."""
         self.worked = client.now
         if not self.is_routed:
             self.routing, self.table = client.routing, client.table
             self.is_routed, self.began = True, client.now
 
-    def choose_ttid(self, client: 'Client') -> None:
+    def choose_ttid(self, client: Committer) -> None:
         """Choose the ttid that puts the metadata into a partition that is written anyway.  Call
         this before the ttid is first used (docs/design/placement.md)."""
         self.may_choose = False
@@ -110,11 +137,11 @@ class Transaction:
         self.ttid = placement.tid_like(like, self.ttid)
         client.transactions[self.ttid] = self
 
-    def idle(self, client: 'Client') -> float:
+    def idle(self, client: Committer) -> float:
         """Return the seconds for which it has been waiting for its application."""
         return 0.0 if self.does_wait() else max(0.0, client.now - self.worked)
 
-    def cells_of(self, client: 'Client', partition: int) -> Sequence[str]:
+    def cells_of(self, client: Committer, partition: int) -> Sequence[str]:
         """Return the storages to write to: those of its table that still have this partition."""
         cells = self.routing.cells[partition]
         if self.table is client.table:
@@ -129,7 +156,7 @@ class Transaction:
         part = self.parts[storage] = Part(self, storage)
         return part
 
-    def route(self, client: 'Client', oid: int, record: Record | None, check: ObjectSerial | None,
+    def route(self, client: Committer, oid: int, record: Record | None, check: ObjectSerial | None,
               size: int, internal: bool = False) -> Operation:
         """Pass a record or check to its storages.  The operation ends when they have room again."""
         self.worked = client.now
@@ -147,16 +174,16 @@ class Transaction:
             return self.waiting_for_window(client, internal)
         return DONE
 
-    def store(self, client: 'Client', record: Record) -> Operation:
+    def store(self, client: Committer, record: Record) -> Operation:
         self.records[record.oid] = record
         return self.add(client, record)
 
-    def store_chunk(self, client: 'Client', record: Record) -> Operation:
+    def store_chunk(self, client: Committer, record: Record) -> Operation:
         """Store a blob chunk, without keeping its data once the storages have it."""
         self.chunks.append(record.oid)
         return self.add(client, record)
 
-    def add(self, client: 'Client', record: Record, internal: bool = False) -> Operation:
+    def add(self, client: Committer, record: Record, internal: bool = False) -> Operation:
         """Route a record.  If it has both data and a `data_tid`, store a back-pointer, unless a
         pack may be about to remove that revision."""
         if record.data_tid is not None:
@@ -169,15 +196,15 @@ class Transaction:
         self.size += size
         return self.route(client, record.oid, record, None, size, internal)
 
-    def check(self, client: 'Client', oid: int, serial: int) -> Operation:
+    def check(self, client: Committer, oid: int, serial: int) -> Operation:
         self.checks[oid] = serial
         return self.route(client, oid, None, ObjectSerial(oid, serial), RECORD_OVERHEAD)
 
-    def _without_room(self, client: 'Client') -> list[Part]:
+    def _without_room(self, client: Committer) -> list[Part]:
         window = client.amounts.store_window
         return [part for part in self.parts.values() if part.unacked + part.size > window]
 
-    def waiting_for_window(self, client: 'Client', internal: bool) -> Operation:
+    def waiting_for_window(self, client: Committer, internal: bool) -> Operation:
         parts = self._without_room(client)
         if not parts:
             return DONE
@@ -185,12 +212,12 @@ class Transaction:
         self._wait_for_room(client, parts)
         return operation
 
-    def _wait_for_room(self, client: 'Client', parts: list[Part]) -> None:
+    def _wait_for_room(self, client: Committer, parts: list[Part]) -> None:
         """Wait for room in these parts; only briefly if none of them is needed."""
         if not any(outages.must_wait_for(client, self, part) for part in parts):
             outages.set_deadline(client, self, parts, limits.BLIND_GRACE)
 
-    def wait(self, client: 'Client', internal: bool) -> Operation:
+    def wait(self, client: Committer, internal: bool) -> Operation:
         previous, operation = self.operation, Waiting(self, internal)
         self.operation = operation
         if previous is not None and not previous.done:      # its thread may have been interrupted
@@ -198,13 +225,13 @@ class Transaction:
         client.operations.wait_for(client, operation)
         return operation
 
-    def acknowledged(self, client: 'Client', part: Part) -> None:
+    def acknowledged(self, client: Committer, part: Part) -> None:
         """Handle an acknowledged batch: a storage that makes progress is not late."""
         if self.state == OPEN and part.trouble is None:
             part.until = None
         self.check_room(client)
 
-    def check_room(self, client: 'Client') -> None:
+    def check_room(self, client: Committer) -> None:
         if self.operation is not None and self.state == OPEN:
             parts = self._without_room(client)
             if parts:
@@ -213,7 +240,7 @@ class Transaction:
                 self.operation.succeed(client)
 
     # -- the vote -------------------------------------------------------------------------
-    def describe(self, client: 'Client', metadata: Description) -> None:
+    def describe(self, client: Committer, metadata: Description) -> None:
         self.described, self.metadata = True, metadata
         if self.may_choose:
             self.choose_ttid(client)
@@ -221,7 +248,7 @@ class Transaction:
             client.oids.keep_together(client)
         self.set_metadata(client, metadata, self.imposed, without_chunks(self.records))
 
-    def set_metadata(self, client: 'Client', metadata: Description, tid: int | None,
+    def set_metadata(self, client: Committer, metadata: Description, tid: int | None,
                      oids: Iterable[int]) -> None:
         """Pass the metadata to the storages of the transaction's own partition."""
         self.keep_routing(client)
@@ -232,7 +259,7 @@ class Transaction:
             if part is not None:
                 part.metadata.append(described)
 
-    def vote(self, client: 'Client', internal: bool = False) -> Operation:
+    def vote(self, client: Committer, internal: bool = False) -> Operation:
         conflicts = self.unresolved(client)
         if conflicts:
             client.conflicts.met(client, self, conflicts)
@@ -259,7 +286,7 @@ class Transaction:
         self.end_vote(client)
         return operation
 
-    def unresolved(self, client: 'Client') -> list[Unresolved]:
+    def unresolved(self, client: Committer) -> list[Unresolved]:
         """Return all conflicts.  Those from an out-of-date cell count only once it is readable,
         since it may not know the current revision."""
         found: dict[int, int] = {}
@@ -279,7 +306,7 @@ class Transaction:
         elif oid in self.records and self.records[oid].base != serial:
             yield oid, self.records[oid].base, serial, False
 
-    def part_has_voted(self, client: 'Client', part: Part, round: int, for_all: bool) -> None:
+    def part_has_voted(self, client: Committer, part: Part, round: int, for_all: bool) -> None:
         part.asked = False
         if self.state != VOTING and self.state != OPEN or self.error is not None:
             return
@@ -292,7 +319,10 @@ class Transaction:
         part.conflicts.clear()          # otherwise it would not have voted
         self.end_vote(client)
 
-    def end_vote(self, client: 'Client') -> None:
+    def part_refused(self, client: Committer, part: Part, peer: Peer, error: Error) -> None:
+        outages.part_refused(client, self, part, peer, error)
+
+    def end_vote(self, client: Committer) -> None:
         """Complete the vote if no storage is awaited.  An import also waits for its turn: until
         then it must be able to yield its locks, which the previous import may need."""
         if self.state != VOTING or self.error is not None or (
@@ -315,12 +345,12 @@ class Transaction:
             assert self.operation is not None
             self.operation.succeed(client, [])
 
-    def met_conflicts(self, client: 'Client', part: Part,
+    def met_conflicts(self, client: Committer, part: Part,
                       conflicts: Iterable[ObjectSerial]) -> None:
         part.conflicts.update(conflicts)
         self.report_conflicts(client)
 
-    def report_conflicts(self, client: 'Client') -> None:
+    def report_conflicts(self, client: Committer) -> None:
         if self.state == VOTING and self.error is None:
             unresolved = self.unresolved(client)
             if unresolved:
@@ -329,12 +359,12 @@ class Transaction:
                 self.operation.succeed(client, unresolved)
                 client.conflicts.met(client, self, unresolved)
 
-    def give_way(self, client: 'Client', part: Part) -> None:
+    def give_way(self, client: Committer, part: Part) -> None:
         part.give_way(client)
         if self.state == VOTING:
             part.vote(client)
 
-    def ballots(self, client: 'Client') -> tuple[Ballot, ...]:
+    def ballots(self, client: Committer) -> tuple[Ballot, ...]:
         """Return the ballots of the storages still in the table; abort on those that are not."""
         parts: Iterable[Part] = self.parts.values()
         if self.table is not client.table:
@@ -349,7 +379,7 @@ class Transaction:
         return self.error is None and self.state in (OPEN, VOTING)
 
     # -- how it may end without finish ----------------------------------------------------
-    def fail(self, client: 'Client', error: Exception) -> None:
+    def fail(self, client: Committer, error: Exception) -> None:
         if self.error is None and self.state not in (FINISHING, ENDED):
             self.error = error
             operation, self.operation = self.operation, None
@@ -361,7 +391,7 @@ class Transaction:
             # The primary makes storages forget the transactions of a client that is gone.
             self.parts.clear()
 
-    def abort(self, client: 'Client') -> None:
+    def abort(self, client: Committer) -> None:
         self.fail(client, TransactionFailed('aborted'))
         self.become(ENDED)
         if self.promise is not None and self.promise.holder is not self:    # it is being retried
@@ -375,8 +405,78 @@ class Transaction:
                 client.links.abort(client, part.storage, self.ttid)
 
 
+class Waiting(Operation):
+    """The application waits for a transaction.  Waiting for locks has no time limit.  Waiting for
+    missing storages has the usual timeout, which covers the whole transaction."""
+
+    __slots__ = 'transaction', 'internal', '_reached'
+
+    def __init__(self, transaction: Transaction, internal: bool = False) -> None:
+        super().__init__()
+        self.transaction = transaction
+        self.internal = internal
+        self._reached: float | None = None      # since when all its storages are connected
+
+    def _missing(self) -> list[str]:
+        return [part.storage for part in self.transaction.parts.values() if part.peer is None]
+
+    def look(self, client: Committer) -> None:
+        outages.check_silent(client, self.transaction)
+        if self.transaction.promise is not None and self.transaction.state == VOTING:
+            self._check_second_vote(client)
+
+    def _check_second_vote(self, client: Committer) -> None:
+        """Limit the duration of a repeated vote.  It waits for a lock only if a storage has lost
+        its reservation, and the new holder may be waiting for this transaction in another
+        database."""
+        if self._reached is None or self._missing():
+            self._reached = client.now
+        elif client.now - self._reached >= limits.REVOTE_PATIENCE:
+            self.transaction.fail(client, TransactionFailed(
+                'the vote was lost in a failure, and could not be repeated in %.0f s: %s'
+                % (limits.REVOTE_PATIENCE, self.waits_for(client))))
+
+    def patience(self, client: Committer) -> float:
+        return patience(client, self.transaction)
+
+    def counts(self, client: Committer) -> bool:
+        return bool(self._missing())
+
+    def account(self, seconds: float) -> float:
+        self.transaction.waited += seconds
+        return self.transaction.waited
+
+    def lacks(self, client: Committer) -> Any:
+        missing = self._missing()
+        return missing and (
+            client.links.missing(missing) or client.missing()
+            or 'waiting for ' + ', '.join(missing))
+
+    def waits_for(self, client: Committer) -> str:
+        transaction = self.transaction
+        parts = transaction.parts.values()
+        return self.lacks(client) or 'waiting for %s in transaction %#x' % (client.links.describe(
+            [part.storage for part in parts if part.is_cut_off()]
+            or [part.storage for part in parts if part.asked or part.unacked])
+            or 'an earlier import', transaction.ttid)
+
+    def expired(self, client: Committer) -> None:
+        self.transaction.fail(client, ClusterUnavailable(client.unavailable(self)))
+
+    def finished(self, client: Committer) -> None:
+        self.transaction.worked = client.now
+        self.transaction.took += client.now - self.since
+        if self.transaction.importing is not None:
+            self.transaction.importing.vote_ended(client, self)
+
+
+def patience(client: Committer, transaction: Transaction) -> float:
+    """Return how many seconds it may wait for the cluster: after a vote, as long as *finish*."""
+    return max(client.wait_timeout, 0 if transaction.promise is None else limits.OUTCOME_TIMEOUT)
+
+
 @handles(Conflict, sender=NodeKind.STORAGE)
-def conflicted(client: 'Client', peer: Peer, packet: Conflict, request_id: int) -> None:
+def conflicted(client: Committer, peer: Peer, packet: Conflict, request_id: int) -> None:
     transaction, part = client.part_of(packet.ttid, peer)
     if part is not None and packet.round >= part.round:
         readable = client.table.readable
@@ -389,14 +489,14 @@ def conflicted(client: 'Client', peer: Peer, packet: Conflict, request_id: int) 
 
 
 @handles(GiveWay, sender=NodeKind.STORAGE)
-def asked_to_give_way(client: 'Client', peer: Peer, packet: GiveWay, request_id: int) -> None:
+def asked_to_give_way(client: Committer, peer: Peer, packet: GiveWay, request_id: int) -> None:
     transaction, part = client.part_of(packet.ttid, peer)
     if part is not None and transaction.state in (OPEN, VOTING):
         transaction.give_way(client, part)
 
 
 @handles(DoesWait, sender=NodeKind.STORAGE)
-def asked_what_it_waits_for(client: 'Client', peer: Peer, packet: DoesWait,
+def asked_what_it_waits_for(client: Committer, peer: Peer, packet: DoesWait,
                             request_id: int) -> None:
     transaction = client.transactions.get(packet.ttid)
     client.answer(peer, request_id, DoesWait.Answer(

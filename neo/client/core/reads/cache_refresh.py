@@ -4,16 +4,24 @@ disk").
 The saved cache is valid at the last transaction that its process knew of.  While already serving,
 the client asks which objects have changed since, then adds the others to its cache."""
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from ....protocol import limits
 from ....protocol.types import ClusterState
 from ...exception import NEOStorageError
 from ..operation import Operation
+from .cache import Cache
 from .catching_up import Missing
+from .changes import Changes
+from .failover import Fetcher
 
-if TYPE_CHECKING:
-    from ..client import Client
+
+class CacheOwner(Fetcher, Protocol):
+    """The client, as the revalidation needs it."""
+
+    cache: Cache
+    changes: Changes
+    replaces: bool
 
 
 class AsOf(NamedTuple):
@@ -29,14 +37,14 @@ class Changed(NamedTuple):
     oids: Collection[int]
 
 
-def as_of(client: 'Client') -> AsOf | None:
+def as_of(client: CacheOwner) -> AsOf | None:
     """Return the AsOf of the current cache, or None if the client has not joined the cluster."""
     if client.history is None or client.replaces:
         return None
     return AsOf(client.cluster_id, client.history, client.heard)
 
 
-def add(client: 'Client', changed: Changed, revisions: Iterable[tuple[Any, ...]]) -> bool:
+def add(client: CacheOwner, changed: Changed, revisions: Iterable[tuple[Any, ...]]) -> bool:
     """Add the `revisions` (from `Cache.saved`) that are still current to the cache.  Return False
     if too much has changed meanwhile to add any more."""
     past, last, oids = changed
@@ -58,7 +66,7 @@ class Revalidation(Missing, Operation):
         self._saved = saved
         self._begun = False
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: CacheOwner) -> None:
         if client.phase != ClusterState.RUNNING:
             client.operations.stall(self)
             return
@@ -72,23 +80,23 @@ class Revalidation(Missing, Operation):
             self._begun, self._past = True, client.past
             self.ask_all(client, heard, client.heard)
 
-    def _succeed(self, client: 'Client') -> None:
+    def _succeed(self, client: CacheOwner) -> None:
         oids = {oid for oids in self._found.values() for oid in oids}
         self.succeed(client, Changed(self._past, self.last, oids))
 
-    def give_up(self, client: 'Client', reason: str) -> None:
+    def give_up(self, client: CacheOwner, reason: str) -> None:
         self.fail(client, NEOStorageError(reason))
 
-    def finished(self, client: 'Client') -> None:
+    def finished(self, client: CacheOwner) -> None:
         if self._begun:
             self.stop(client)
 
-    def counts(self, client: 'Client') -> bool:
+    def counts(self, client: CacheOwner) -> bool:
         return self._begun
 
-    def patience(self, client: 'Client') -> float:
+    def patience(self, client: CacheOwner) -> float:
         return limits.CATCH_UP_TIME
 
-    def expired(self, client: 'Client') -> None:
+    def expired(self, client: CacheOwner) -> None:
         self.give_up(client, 'the cluster did not report within %.0f s what has changed'
                      % limits.CATCH_UP_TIME)

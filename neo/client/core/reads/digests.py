@@ -1,5 +1,5 @@
 """The reads with which a restore is made exact, verified and resumed."""
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ....cluster.nodes.node import Peer
 from ....cluster.records import digests
@@ -8,10 +8,8 @@ from ....protocol.errors import ProtocolError
 from ....protocol.packets import (CopyHistory, DigestHistory, FindExisting, ListRecords,
                                   ListTransactions)
 from ....protocol.types import RecordPosition
+from .failover import Fetcher
 from .scans import Chunk, RecordsChunk, RowsRead
-
-if TYPE_CHECKING:
-    from ..client import Client
 
 
 class Inflating(Chunk):
@@ -19,7 +17,7 @@ class Inflating(Chunk):
 
     __slots__ = ()
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
         if type(answer) is CopyHistory.Answer:
             try:
                 answer = inflated(answer.parts, peer.version)
@@ -56,7 +54,7 @@ class DigestChunk(Inflating):
                  position: tuple[int, int | None], stop: int) -> None:
         super().__init__(DigestHistory(metadata, *position, stop, partitions))
 
-    def sent(self, client: 'Client') -> None:
+    def sent(self, client: Fetcher) -> None:
         assert self.peer is not None
         kind = DigestHistory if self.peer.knows(DigestHistory) else CopyHistory
         self.packet = kind(*self.packet.values())
@@ -71,7 +69,7 @@ class DigestChunk(Inflating):
         position = RecordPosition(self.packet.start, self.packet.after_oid)
         return answer.next is None or answer.next.place > position.place
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (int.from_bytes(answer.digest), answer.next))
 
 
@@ -89,5 +87,5 @@ class Existing(RowsRead):
     def makes_sense(self, answer: Any) -> bool:
         return set(self.packet.oids).issuperset(answer.oids)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, answer.oids)

@@ -1,7 +1,7 @@
 """Failover of reads: a client asks a storage with a readable cell.  If that one cannot serve the
 read, the client asks another, or the same one a little later."""
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ....cluster.nodes.context import Context
 from ....cluster.nodes.node import Peer
@@ -10,23 +10,32 @@ from ....protocol.errors import ProtocolError
 from ....protocol.packets import Error
 from ....protocol.types import MAX_ID, ClusterState, ErrorCode
 from ...exception import BrokenData, RequestRefused, exception_for
+from ..links import Links
 from ..operation import Operation
-
-if TYPE_CHECKING:
-    from ..client import Client
+from ..wait_timeout import Waiter
 
 # After these errors the request is sent elsewhere, or repeated.
 ELSEWHERE = frozenset([ErrorCode.NOT_READY, ErrorCode.NOT_HERE, ErrorCode.BROKEN_DATA])
+
+
+class Fetcher(Waiter, Protocol):
+    """The client, as reads need it to choose a storage."""
+
+    links: Links
+    table_of: bytes
+
+    def group(self, partitions: Sequence[int]) -> tuple[int, ...]: ...
+    def groups(self, partitions: Sequence[int], /) -> list[tuple[int, ...]]: ...
 
 
 class Discard(Context):
 
     __slots__ = ()
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
         pass
 
-    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+    def refused(self, client: Fetcher, peer: Peer, error: Error) -> None:
         pass
 
 
@@ -51,17 +60,17 @@ class Read(Operation):
         self.asked = 0.0                # … and when
         self.patient = limits.READ_PATIENCE     # seconds until another storage is tried
 
-    def partition(self, client: 'Client') -> int:
+    def partition(self, client: Fetcher) -> int:
         return client.table.placement.of_oid(self.id)
 
-    def candidates(self, client: 'Client') -> Sequence[str]:
+    def candidates(self, client: Fetcher) -> Sequence[str]:
         return client.table.readable[self.partition(client)]
 
     def ids(self) -> tuple[int, ...]:
         """Return the ids in the request, which is not sent if one is out of range."""
         return self.id,
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Fetcher) -> None:
         if client.phase != self.phase:
             client.operations.stall(self)
             return
@@ -81,7 +90,7 @@ class Read(Operation):
             self.sent(client)
             client.ask(peer, self.packet, self)
 
-    def nowhere(self, client: 'Client', candidates: Sequence[str]) -> None:
+    def nowhere(self, client: Fetcher, candidates: Sequence[str]) -> None:
         """Handle the case that no untried candidate is connected."""
         if self.broken and candidates and self.broken.keys() >= set(candidates):
             self.fail(client, BrokenData('all copies are corrupt: '
@@ -94,7 +103,7 @@ class Read(Operation):
             self.tried = set(self.broken) if self.broken else None
             client.operations.retry_soon(client)
 
-    def look(self, client: 'Client') -> None:
+    def look(self, client: Fetcher) -> None:
         """Fail over if the storage is slow: it, or a node that it waits for, may be cut off."""
         peer = self.peer
         if peer is None or client.now - self.asked < self.patient or client.phase != self.phase:
@@ -105,12 +114,12 @@ class Read(Operation):
             self.patient *= 2           # all of them may be busy
             self.elsewhere(client, peer)
 
-    def has_choice(self, client: 'Client', peer: Peer) -> bool:
+    def has_choice(self, client: Fetcher, peer: Peer) -> bool:
         """Return whether there is an alternative to waiting for the storage that was asked."""
         candidates = self.candidates(client)
         return peer.id not in candidates or self.is_elsewhere(client, peer, candidates)
 
-    def is_elsewhere(self, client: 'Client', peer: Peer, candidates: Sequence[str]) -> bool:
+    def is_elsewhere(self, client: Fetcher, peer: Peer, candidates: Sequence[str]) -> bool:
         reach, tried = client.links.reach, self.tried or ()
         return any(id != peer.id and id not in tried and reach(id) is not None
                    for id in candidates)
@@ -123,15 +132,15 @@ class Read(Operation):
                 requests[request_id] = code, DISCARD
                 return
 
-    def sent(self, client: 'Client') -> None:
+    def sent(self, client: Fetcher) -> None:
         """Called just before sending to `peer`, while `packet` can still be changed."""
 
-    def lacks(self, client: 'Client') -> Any:
+    def lacks(self, client: Fetcher) -> Any:
         if client.phase != self.phase:
             return client.missing()
         return client.links.missing(self.candidates(client))
 
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
         if self.done:
             return
         if not self.makes_sense(answer):
@@ -142,10 +151,10 @@ class Read(Operation):
     def makes_sense(self, answer: Any) -> bool:
         return True
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, answer.values())
 
-    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+    def refused(self, client: Fetcher, peer: Peer, error: Error) -> None:
         if self.done:
             return
         if error.error not in ELSEWHERE:
@@ -155,10 +164,10 @@ class Read(Operation):
             self.broken = {**(self.broken or {}), peer.id: '%s: %s' % (peer, error.message)}
         self.elsewhere(client, peer)
 
-    def elsewhere(self, client: 'Client', peer: Peer) -> None:
+    def elsewhere(self, client: Fetcher, peer: Peer) -> None:
         self.tried = (self.tried or set()) | {peer.id}
         self.resume(client)
 
-    def lost(self, client: 'Client', peer: Peer) -> None:
+    def lost(self, client: Fetcher, peer: Peer) -> None:
         if not self.done:
             self.resume(client)

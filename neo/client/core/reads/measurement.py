@@ -1,15 +1,11 @@
 """The number of objects and bytes in the cluster, as its storages measure them."""
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from ....protocol.packets import Measure
 from ....protocol.types import ClusterState
 from ...exception import RequestRefused
 from ..operation import Operation
-from .failover import Read
-
-if TYPE_CHECKING:
-    from ..client import Client
+from .failover import Fetcher, Read
 
 
 class MeasureStorage(Read):
@@ -22,24 +18,24 @@ class MeasureStorage(Read):
         self.whole = whole
         self.storage = storage
 
-    def candidates(self, client: 'Client') -> Sequence[str]:
+    def candidates(self, client: Fetcher) -> Sequence[str]:
         return (self.storage,)
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Fetcher) -> None:
         if self._is_readable(client):
             super().resume(client)
 
-    def look(self, client: 'Client') -> None:
+    def look(self, client: Fetcher) -> None:
         if self._is_readable(client):
             super().look(client)
 
-    def _is_readable(self, client: 'Client') -> bool:
+    def _is_readable(self, client: Fetcher) -> bool:
         if client.phase != self.phase or self.storage in client.table.readers():
             return True
         self.whole.restart(client)
         return False
 
-    def finished(self, client: 'Client') -> None:
+    def finished(self, client: Fetcher) -> None:
         self.whole.measured(client, self)
 
 
@@ -54,7 +50,7 @@ class Measurement(Operation):
         self.copies = 0.0               # of each object, on average
         self.objects = self.bytes = 0
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Fetcher) -> None:
         if client.phase != ClusterState.RUNNING:
             client.operations.stall(self)
         elif self.parts is None:
@@ -65,7 +61,7 @@ class Measurement(Operation):
             for part in list(self.parts):
                 client.attempt(part)
 
-    def restart(self, client: 'Client') -> None:
+    def restart(self, client: Fetcher) -> None:
         """Start over, since a storage is no longer readable: the others have all of its data."""
         if self.done:
             return
@@ -75,7 +71,7 @@ class Measurement(Operation):
             part.fail(client, RequestRefused('the answer is no longer needed'))
         self.resume(client)
 
-    def measured(self, client: 'Client', part: MeasureStorage) -> None:
+    def measured(self, client: Fetcher, part: MeasureStorage) -> None:
         if self.parts is None or part not in self.parts:
             return                      # it is not needed any more
         self.parts.remove(part)

@@ -1,7 +1,7 @@
 """`prefetch`: loading into the cache, in the background, objects that the application will need."""
 from collections import deque
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ....cluster.nodes.node import Peer
 from ....protocol import limits
@@ -9,11 +9,16 @@ from ....protocol.errors import ProtocolError
 from ....protocol.packets import Error, LoadSome
 from ....protocol.types import CHUNKS, ClusterState
 from ..operation import Operation
-from .cache import OVERHEAD
+from .cache import OVERHEAD, Cache
+from .failover import Fetcher
 from .loads import LoadObject, keep, make_sense
 
-if TYPE_CHECKING:
-    from ..client import Client
+
+class Prefetcher(Fetcher, Protocol):
+    """The client, as prefetching needs it."""
+
+    cache: Cache
+    prefetches: 'Prefetches'
 
 
 class Prefetches:
@@ -22,17 +27,17 @@ class Prefetches:
         self.coming: dict[int, Fetch] = {}              # by oid
         self.later: deque[tuple[Sequence[int], int]] = deque()      # to prefetch, and `before`
 
-    def prefetch(self, client: 'Client', oids: Sequence[int], before: int) -> None:
+    def prefetch(self, client: Prefetcher, oids: Sequence[int], before: int) -> None:
         """Start loading these objects, unless they would only evict earlier prefetched ones."""
         if sum([len(some) for some, _ in self.later]) * OVERHEAD < client.cache.max_size:
             self.later.append((oids, before))
             self.send_queued(client)
 
-    def send_queued(self, client: 'Client') -> None:
+    def send_queued(self, client: Prefetcher) -> None:
         while self.later and len(self.coming) + limits.PREFETCHED_AT_ONCE <= limits.AHEAD_WINDOW:
             self.fetch(client, *self.later.popleft())
 
-    def fetch(self, client: 'Client', oids: Iterable[int], before: int) -> None:
+    def fetch(self, client: Prefetcher, oids: Iterable[int], before: int) -> None:
         """Start loading the objects that are neither cached nor requested; singly those that
         cannot be batched."""
         cache, heard, table = client.cache, client.heard, client.table
@@ -56,7 +61,7 @@ class Prefetches:
                 load_each(client, some, before)
 
 
-def load_each(client: 'Client', oids: Iterable[int], before: int) -> None:
+def load_each(client: Prefetcher, oids: Iterable[int], before: int) -> None:
     """Load objects singly in the background; beyond a limit, leave the rest until it is needed."""
     for oid in oids:
         if len(client.operations.unfinished) >= limits.LOAD_WINDOW:
@@ -78,24 +83,24 @@ class Fetch(Operation):
         self.oids, self.before = oids, before
         self.waiting: list[LoadObject] = []
 
-    def send(self, client: 'Client', peer: Peer) -> None:
+    def send(self, client: Prefetcher, peer: Peer) -> None:
         self.known = min(self.before, client.heard + 1)
         self.peer, self.asked = peer, client.now
         client.prefetches.coming.update(dict.fromkeys(self.oids, self))
         client.operations.wait_for(client, self)
         client.ask(peer, LoadSome(tuple(self.oids), self.before, 0), self)
 
-    def wait(self, client: 'Client', load: LoadObject) -> LoadObject:
+    def wait(self, client: Prefetcher, load: LoadObject) -> LoadObject:
         self.waiting.append(load)
         client.operations.wait_for(client, load)
         return load
 
-    def look(self, client: 'Client') -> None:
+    def look(self, client: Prefetcher) -> None:
         if client.now - self.asked >= limits.READ_PATIENCE:
             client.links.keeps_waiting(client, self.peer)
             self.succeed(client)        # other storages may serve the waiting loads
 
-    def finished(self, client: 'Client') -> None:
+    def finished(self, client: Prefetcher) -> None:
         coming = client.prefetches.coming
         for oid in self.oids:
             if coming.get(oid) is self:
@@ -104,7 +109,7 @@ class Fetch(Operation):
             load.came(client)
         client.prefetches.send_queued(client)
 
-    def answered(self, client: 'Client', peer: Peer, answer: LoadSome.Answer) -> None:
+    def answered(self, client: Prefetcher, peer: Peer, answer: LoadSome.Answer) -> None:
         if self.done:
             return
         came = {loaded.oid for loaded in answer.records}
@@ -118,9 +123,9 @@ class Fetch(Operation):
         load_each(client, [oid for oid in self.oids[:answer.looked_at] if oid not in came],
                   self.before)
 
-    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+    def refused(self, client: Prefetcher, peer: Peer, error: Error) -> None:
         self.succeed(client)
 
-    def lost(self, client: 'Client', peer: Peer) -> None:
+    def lost(self, client: Prefetcher, peer: Peer) -> None:
         client.prefetches.later.clear()      # the rest is loaded when it is needed
         self.succeed(client)

@@ -1,16 +1,14 @@
 """The requests of a garbage collection that avoids reading every record."""
 from array import array
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ....cluster.records import columns
 from ....protocol.limits import INDEX_LOADED, INDEX_SPAN
 from ....protocol.packets import ListCurrent, ListObjects, LoadObjects
 from ....protocol.types import CHUNKS
 from ...exception import NEOStorageError
+from .failover import Fetcher
 from .scans import ObjectsChunk, RowsRead
-
-if TYPE_CHECKING:
-    from ..client import Client
 
 LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot exceed
 
@@ -28,7 +26,7 @@ class BlobsChunk(ObjectsChunk):
                  storage: str | None) -> None:
         super().__init__(ListObjects(start, before, partitions, True, True), storage)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, ([it for it in answer.records if it.oid < CHUNKS],
                               answer.next if answer.next and answer.next < CHUNKS else None))
 
@@ -41,7 +39,7 @@ class IndexRead(RowsRead):
     def ids(self) -> tuple[int, ...]:
         return ()
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Fetcher) -> None:
         if client.phase == self.phase and not self.fail_if_moved(client):
             for storage in self.candidates(client):
                 peer = client.links.any_of((storage,), self.partitions[0])
@@ -69,7 +67,7 @@ class SerialsChunk(IndexRead):
         return len(slots) == len(tids) and max(slots, default=0) < INDEX_SPAN and (
             answer.next is None or answer.next > self.packet.start)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (self._serials, answer.next))
 
 
@@ -91,7 +89,7 @@ class ObjectsLoad(IndexRead):
         return bool(min(1, len(oids)) <= answer.covered <= len(oids)) and all([
             record.oid in covered and record.tid < before for record in answer.records])
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         left = self._oids[answer.covered:]
         self.succeed(client, (answer.records, left[0] if left else None))
 
@@ -107,7 +105,7 @@ class BlockRequest(IndexRead):
         super().__init__(packet, (partition,), storage)
         self._past = past
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Fetcher) -> None:
         if client.phase == self.phase and client.past != self._past:
             self.succeed(client)
         else:

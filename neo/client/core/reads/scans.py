@@ -2,16 +2,13 @@
 from collections.abc import Sequence
 from itertools import islice
 from operator import attrgetter, lt
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ....cluster.nodes.node import Peer
 from ....protocol.packets import FindEarlier, PrepareUndo
 from ....protocol.types import MAX_ID
 from ...exception import SiteChanged
-from .failover import Read
-
-if TYPE_CHECKING:
-    from ..client import Client
+from .failover import Fetcher, Read
 
 PLACE = attrgetter('tid', 'oid')     # of a record in the history
 
@@ -46,11 +43,11 @@ class RowsRead(Read):
         self.partitions, self.storage = partitions, storage
         self.cluster_id = getattr(partitions, 'cluster_id', None)
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Fetcher) -> None:
         if not self.fail_if_moved(client):
             super().resume(client)
 
-    def fail_if_moved(self, client: 'Client') -> bool:
+    def fail_if_moved(self, client: Fetcher) -> bool:
         """Fail if these partitions are those of the other site."""
         if client.sites is not None:
             self.cluster_id = self.cluster_id or client.table_of
@@ -59,10 +56,10 @@ class RowsRead(Read):
                 self.fail(client, SiteChanged())
         return bool(self.done)
 
-    def partition(self, client: 'Client') -> int:
+    def partition(self, client: Fetcher) -> int:
         return self.partitions[0]
 
-    def candidates(self, client: 'Client') -> Sequence[str]:
+    def candidates(self, client: Fetcher) -> Sequence[str]:
         readable, partitions = client.table.readable, self.partitions
         found = [s for s in readable[partitions[0]] if all(s in readable[p] for p in partitions)]
         storage = self.storage
@@ -71,14 +68,14 @@ class RowsRead(Read):
             return [storage]
         return found
 
-    def has_choice(self, client: 'Client', peer: Peer) -> bool:
+    def has_choice(self, client: Fetcher, peer: Peer) -> bool:
         if peer.id == self.storage and self.candidates(client) == [self.storage]:
             return False
         readable = client.table.readable
         return super().has_choice(client, peer) or all(
             self.is_elsewhere(client, peer, readable[partition]) for partition in self.partitions)
 
-    def nowhere(self, client: 'Client', candidates: Sequence[str]) -> None:
+    def nowhere(self, client: Fetcher, candidates: Sequence[str]) -> None:
         partitions = self.partitions
         if len(partitions) == 1:
             super().nowhere(client, candidates)
@@ -118,7 +115,7 @@ class TransactionsChunk(Chunk):
         return _within(tids, packet.start, packet.stop) and _ascending(tids) and (
             answer.next is None or packet.start < answer.next <= packet.stop)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (answer.transactions, answer.next))
 
 
@@ -133,7 +130,7 @@ class RecordsChunk(Chunk):
             _ascending(places)) and (answer.next is None or _place(*answer.next) > _place(
                 packet.start, packet.after_oid))
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (answer.records, answer.next))
 
 
@@ -162,7 +159,7 @@ class SerialsChunk(ObjectsChunk):
     def makes_sense(self, answer: Any) -> bool:
         return self._is_page(answer.serials, answer.next)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (answer.serials, answer.next))
 
 
@@ -195,7 +192,7 @@ class Preparation(RowsRead):
             undone.oid in oids and undone.current >= tid
             and (undone.before is None or undone.before < tid) for undone in answer.objects)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, list(answer.objects))
 
 
@@ -213,5 +210,5 @@ class Earlier(RowsRead):
     def makes_sense(self, answer: Any) -> bool:
         return answer.tid is None or answer.tid < self.packet.before
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, answer.tid)

@@ -1,15 +1,13 @@
 """The pages of `neoctl top`: sums from a storage, or records from one that is older than 2.2."""
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ....cluster.records import usage
 from ....cluster.records.references import class_name
 from ....protocol.packets import ListObjects, ListRecords, SumObjects, SumRecords
 from ....protocol.types import CHUNKS, NO_PACK, Encoding, RecordPosition, StoredRecord
+from .failover import Fetcher
 from .scans import Chunk
-
-if TYPE_CHECKING:
-    from ..client import Client
 
 PLACE = attrgetter('tid', 'oid')
 
@@ -34,7 +32,7 @@ class SumsChunk(Chunk):
         super().__init__(summing)
         self._summing, self._listing = summing, listing
 
-    def sent(self, client: 'Client') -> None:
+    def sent(self, client: Fetcher) -> None:
         assert self.peer is not None
         self.packet = self._summing if self.peer.knows(self._summing) else self._listing
 
@@ -67,7 +65,7 @@ class ObjectSums(SumsChunk):
     def makes_sense(self, answer: Any) -> bool:
         return self._are_named(answer) and (answer.next is None or answer.next > self.packet.start)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         sums = (usage.of_objects(answer.records) if self.packet is self._listing
                 else answer.values()[:3])
         is_last = answer.next is None or answer.next >= CHUNKS
@@ -88,7 +86,7 @@ class RevisionSums(SumsChunk):
         return self._are_named(answer) and (
             answer.next is None or answer.next.place > position.place)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         sums = (usage.of_revisions(answer.records) if self.packet is self._listing
                 else answer.values()[:3])
         self.succeed(client, (self._sums(sums, True), answer.next))

@@ -2,7 +2,7 @@
 import logging
 from collections.abc import Sequence
 from math import inf
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from ....cluster.table.sites import SiteRole, claim_of, outranks
 from ....cluster.table.timelines import history_of
@@ -12,11 +12,9 @@ from ....protocol.types import NO_SITE, Claim, ClusterState, Site
 from ...exception import ClusterRefused
 from ..operation import Operation
 from . import moving
+from .moving import Mover
 from .state import SiteState, are_related, is_survivor
 from .watch import Address, Watch
-
-if TYPE_CHECKING:
-    from ..client import Client
 
 TIMER = 'sites'
 UNRELATED = ('neither of the clusters %s and %s is or was a standby of the other: set up the'
@@ -56,20 +54,20 @@ class Sites:
             watch.seek.know(old.seek.masters)
             watch.state, watch.answered_at = old.state, old.answered_at
 
-    def start(self, client: 'Client') -> None:
+    def start(self, client: Mover) -> None:
         if client.now - self._looked > limits.SITE_SILENCE:     # what was inherited is stale
             self._patient_until = client.now + limits.SITE_GRACE
             self._lacking_since = client.now
         self.poll(client)
 
-    def poll(self, client: 'Client') -> None:
+    def poll(self, client: Mover) -> None:
         self._looked = client.now
         for watch in self.watches:
             watch.poll(client)
         self.decide(client)
         self._set_timer(client)
 
-    def _set_timer(self, client: 'Client') -> None:
+    def _set_timer(self, client: Mover) -> None:
         since = self._lacking_since
         if since is None and client.primary is None:
             since = client.lost_at
@@ -89,7 +87,7 @@ class Sites:
         return 0 if anchor is None else anchor[0]
 
     # -- what the sites report ------------------------------------------------------------------
-    def table_arrived(self, client: 'Client') -> None:
+    def table_arrived(self, client: Mover) -> None:
         """Use the client's own table, which shows a fence sooner than the next poll."""
         table = client.table
         assert self.current is not None
@@ -97,7 +95,7 @@ class Sites:
             client.cluster_id, history_of(table.cuts, client.history), table.key, table.site,
             table.upstream, not client.heard))
 
-    def observe(self, client: 'Client', watch: Watch, state: SiteState) -> None:
+    def observe(self, client: Mover, watch: Watch, state: SiteState) -> None:
         known = watch.state
         if known is not None and known.cluster_id == state.cluster_id and state.key < known.key:
             state = known               # it was overtaken on the other connection
@@ -114,7 +112,7 @@ class Sites:
             self._set_timer(client)
         self._report_takeover(client, watch)
 
-    def _report_takeover(self, client: 'Client', watch: Watch) -> None:
+    def _report_takeover(self, client: Mover, watch: Watch) -> None:
         """Have a superseded site fence itself: its admin nodes may not reach the other site."""
         claim, state = self._claim, watch.state
         if claim is not None and state is not None and watch.primary is not None and (
@@ -136,12 +134,12 @@ class Sites:
             return SAME % names[0]
         return '' if are_related(one, other) else UNRELATED % names
 
-    def _answers(self, client: 'Client', watch: Watch) -> bool:
+    def _answers(self, client: Mover, watch: Watch) -> bool:
         return watch.answers(client) or (
             watch is self.current and client.primary is not None and not client.primary.silent)
 
     # -- the decision ---------------------------------------------------------------------------
-    def decide(self, client: 'Client') -> None:
+    def decide(self, client: Mover) -> None:
         self._ignore_replacement(client)
         refusal = self._refusal()
         if refusal:
@@ -155,7 +153,7 @@ class Sites:
     def _states(self) -> list[SiteState]:
         return [watch.state for watch in self.watches if watch.state is not None]
 
-    def _ignore_replacement(self, client: 'Client') -> None:
+    def _ignore_replacement(self, client: Mover) -> None:
         """Let an application start while a lost site is being rebuilt."""
         states = self._states()
         if self.anchor is not None or len(states) < 2 or are_related(*states):
@@ -175,7 +173,7 @@ class Sites:
         states = self._states()
         return self._why_no_pair(*states) if len(states) == 2 else ''
 
-    def _choose(self, client: 'Client') -> None:
+    def _choose(self, client: Mover) -> None:
         self._learn()
         writable = [watch for watch in self.watches if self._accepts_writes(watch)]
         if len(writable) > 1:
@@ -219,7 +217,7 @@ class Sites:
             self._has_role(watch, SiteRole.TRIAL) and upstream is not None
             and upstream.ended == self._endorsed)
 
-    def _for_reading(self, client: 'Client', lacking: float) -> Watch | None:
+    def _for_reading(self, client: Mover, lacking: float) -> Watch | None:
         """Return the site to read from after `lacking` seconds without one that accepts writes."""
         current = self.current
         falls_back = self.fallback and (lacking >= limits.SITE_GRACE or self.anchor is None)
@@ -236,7 +234,7 @@ class Sites:
         return self._has_role(watch, SiteRole.FENCED) and watch.state is not None and (
             watch.state.site.offer is not None)
 
-    def _use(self, client: 'Client', chosen: Watch | None, writes: bool, why: str = '') -> None:
+    def _use(self, client: Mover, chosen: Watch | None, writes: bool, why: str = '') -> None:
         if chosen is not self.current and self._lingers(client):
             moving.allow_writes(client, False)
             return
@@ -253,7 +251,7 @@ class Sites:
         if client.phase == ClusterState.RUNNING and self.is_falling_back(client):
             client.operations.resume_stalled(client)
 
-    def _lingers(self, client: 'Client') -> bool:
+    def _lingers(self, client: Mover) -> bool:
         """Return whether to stay a moment at a site that no longer accepts writes, because it knows
         best what became of the commits that are under way."""
         watch = self.current
@@ -266,24 +264,24 @@ class Sites:
         client.set_timer(TIMER, self._looked + limits.SITE_POLL_HURRIED)
         return client.now - self._leaving_since < limits.SITE_LINGER
 
-    def is_falling_back(self, client: 'Client') -> bool:
+    def is_falling_back(self, client: Mover) -> bool:
         """Return whether the client reads from a standby, and no switchover is in sight."""
         current = self.current
         return self.fallback and self._has_role(current, SiteRole.STANDBY) and not any(
             watch is not current and watch.state is not None and watch.answers(client)
             for watch in self.watches)
 
-    def has_joined_writer(self, client: 'Client') -> bool:
+    def has_joined_writer(self, client: Mover) -> bool:
         """Return whether the client is on the timeline of the site that accepts writes.  The
         watcher can learn of a promotion while the client is still connected to the standby."""
         state = None if self.current is None else self.current.state
         return client.may_write and state is not None and state.history == client.history
 
     # -- in words -------------------------------------------------------------------------------
-    def describe(self, client: 'Client') -> str:
+    def describe(self, client: Mover) -> str:
         return '; '.join([self._describe(client, watch) for watch in self.watches])
 
-    def _describe(self, client: 'Client', watch: Watch) -> str:
+    def _describe(self, client: Mover, watch: Watch) -> str:
         state = watch.state
         if not self._answers(client, watch):
             return '%s is not available (%s)' % (watch.name, watch.trouble())
@@ -293,7 +291,7 @@ class Sites:
             watch.name, ROLES[state.role], state.site.epoch,
             ', and superseded' * outranks(self.highest, state.site))
 
-    def _say(self, client: 'Client', chosen: Watch | None, writes: bool, why: str) -> None:
+    def _say(self, client: Mover, chosen: Watch | None, writes: bool, why: str) -> None:
         """Log each change of the choice, and of which sites answer."""
         answering = [self._answers(client, watch) for watch in self.watches]
         said = chosen, writes, why, answering
@@ -309,7 +307,7 @@ class WhenWritable(Operation):
 
     __slots__ = ()
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Mover) -> None:
         if client.may_write:
             self.succeed(client)
         else:

@@ -2,23 +2,38 @@
 
 A standby does not keep the ttids of its upstream, so the client looks among the replicated
 transactions for one that could be its own."""
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import Protocol
 
 from ....cluster.ids import without_chunks
+from ..commit.outages import Routed
+from ..operation import Member
 from ..reads.catching_up import Missing
 
-if TYPE_CHECKING:
-    from ..client import Client
-    from ..commit.finish import Finishing
+
+class InDoubt(Protocol):
+    """The Finishing of the commit."""
+
+    ttid: int
+    oids: tuple[int, ...]
+    lowest: int
+    imposed: int | None
+    cluster_id: bytes | None
+
+    @property
+    def transaction(self) -> Routed | None: ...
 
 
 class Search(Missing):
+    """Ends by calling `known(client, ttid, tid or None, doubt)`."""
 
-    def __init__(self, client: 'Client', finishing: 'Finishing') -> None:
+    def __init__(self, client: Member, finishing: InDoubt,
+                 known: Callable[[Member, int, int | None, str], None]) -> None:
         self._finishing = finishing
+        self._known = known
         self._primary = client.primary
 
-    def begin(self, client: 'Client') -> None:
+    def begin(self, client: Member) -> None:
         finishing, upstream = self._finishing, client.table.upstream
         last = client.heard
         if upstream is not None and upstream.cluster_id == finishing.cluster_id:
@@ -30,7 +45,7 @@ class Search(Missing):
         else:
             self.ask_all(client, finishing.lowest - 1, last)
 
-    def _succeed(self, client: 'Client') -> None:
+    def _succeed(self, client: Member) -> None:
         finishing = self._finishing
         transaction, written = finishing.transaction, set(without_chunks(finishing.oids))
         tids = sorted([tid for tid, oids in self._found.items() if set(oids) == written])
@@ -45,11 +60,11 @@ class Search(Missing):
         else:
             self._conclude(client, tids[0] if tids else None)
 
-    def give_up(self, client: 'Client', reason: str) -> None:
+    def give_up(self, client: Member, reason: str) -> None:
         self.stop(client)
         self._conclude(client, None, reason)
 
-    def _conclude(self, client: 'Client', tid: int | None, doubt: str = '') -> None:
+    def _conclude(self, client: Member, tid: int | None, doubt: str = '') -> None:
         if client.primary is self._primary:     # otherwise there is a new Search with the next one
-            client.outcomes.known(client, self._finishing.ttid, tid, doubt and (
+            self._known(client, self._finishing.ttid, tid, doubt and (
                 'its site was lost meanwhile, and at site %s, %s' % (client.cluster, doubt)))

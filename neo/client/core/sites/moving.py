@@ -1,21 +1,37 @@
 """Moving a client from one site to the other.  To its parts this is the loss of a primary, followed
 by a new one that has either the same timeline or another."""
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ....cluster.nodes import discovery
-from ..primary_requests import KeepGarbage
+from ....cluster.nodes.node import Peer
+from ..commit.finish import Outcomes
+from ..commit.promises import Promises
+from ..id_blocks import Allocator
+from ..lineage import Lineage
+from ..primary_requests import KeepGarbage, Requester
 from .state import SiteState, continues
-from .watch import Watch
-
-if TYPE_CHECKING:
-    from ..client import Client
-    from ..id_blocks import Pool
+from .watch import Watch, Watcher
 
 LEFT = 'the site no longer accepts writes'
 
 
-def allow_writes(client: 'Client', allowed: bool) -> None:
+class Mover(Requester, Allocator, Watcher, Protocol):
+    """The client, with all that ties it to one site."""
+
+    id: str | None
+    has_moved: bool
+    seek: discovery.Seek
+    lineage: Lineage
+    outcomes: Outcomes
+    promises: Promises
+
+    def master_peer(self) -> Peer | None: ...
+    def running(self) -> None: ...
+    def without_primary(self, reason: str) -> None: ...
+    def give_up(self, error: Exception) -> None: ...
+
+
+def allow_writes(client: Mover, allowed: bool) -> None:
     """Let transactions begin, or keep them waiting: without ttids, none can."""
     if allowed != client.may_write:
         client.may_write = allowed
@@ -26,7 +42,7 @@ def allow_writes(client: 'Client', allowed: bool) -> None:
             client.ttids.clear()
 
 
-def leave(client: 'Client') -> None:
+def leave(client: Mover) -> None:
     """Disconnect from the current site, and forget the ids that it has given."""
     allow_writes(client, False)
     client.oids.clear()
@@ -43,7 +59,7 @@ def leave(client: 'Client') -> None:
     client.told.release()       # they belong before whatever the next site announces
 
 
-def enter(client: 'Client', watch: Watch, previous: SiteState | None) -> None:
+def enter(client: Mover, watch: Watch, previous: SiteState | None) -> None:
     """Connect to a site.  If it continues the `previous` one, the client keeps its cache and its
     open transactions, and catches up as after any lost connection."""
     state = watch.state
@@ -62,22 +78,3 @@ def enter(client: 'Client', watch: Watch, previous: SiteState | None) -> None:
     keeping = client.keeping
     if keeping is not None and keeping.done and keeping.error is None:
         client.attempt(KeepGarbage(False))      # the site that was told may have been the standby
-
-
-def wants_ids(client: 'Client', pool: 'Pool') -> bool:
-    """Return whether to take such ids from this site.  The commits for which a fenced site waits
-    need oids.  Those of a standby would not be valid upstream."""
-    return bool(client.may_write or pool is client.oids and not client.table.follows)
-
-
-def may_use_ids(client: 'Client', pool: 'Pool', first: int, end: int) -> bool:
-    """Return whether a new block is usable: no ttid may name a transaction of the other site."""
-    return wants_ids(client, pool) and not (
-        pool is client.ttids and any(first <= ttid < end for ttid in _ttids_in_use(client)))
-
-
-def _ttids_in_use(client: 'Client') -> Iterator[int]:
-    yield from client.transactions
-    yield from client.outcomes.finishing
-    yield from client.outcomes.inherited
-    yield from [told.operation.ttid for told in list(client.invalidations) if told.operation]

@@ -1,7 +1,7 @@
 """Watching one site: a connection of its own to the primary, which is asked for the site's role."""
 from collections.abc import Sequence
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ....cluster.addresses import readable
 from ....cluster.nodes.context import Context
@@ -11,12 +11,22 @@ from ....cluster.nodes.roles import WATCHER
 from ....protocol import limits
 from ....protocol.packets import DescribeRole, Error, Identify
 from ....protocol.types import NodeKind
+from ..operation import Messenger
 from .state import SiteState
 
-if TYPE_CHECKING:
-    from ..client import Client
-
 Address = tuple[str, int]
+
+
+class Watcher(Messenger, Protocol):
+    """The client, as a Watch needs it for its own connections."""
+
+    name: str
+    identity: bytes
+
+    def connect(self, address: Address) -> None: ...
+    def accept(self, peer: Peer, kind: NodeKind, id: str) -> None: ...
+    def close(self, peer: Peer) -> None: ...
+    def site_described(self, watch: 'Watch', state: SiteState) -> None: ...
 
 
 class Watch(Context):
@@ -34,7 +44,7 @@ class Watch(Context):
         self._reasons: dict[Address, str] = {}          # why each master is of no use
         self._final: set[Address] = set()               # retrying cannot change these
 
-    def poll(self, client: 'Client') -> None:
+    def poll(self, client: Watcher) -> None:
         for address in self.seek.masters if self.primary is None else ():
             if address not in self._peers:
                 self._peers[address] = None
@@ -55,7 +65,7 @@ class Watch(Context):
     def is_connecting(self, address: Address) -> bool:
         return address in self._peers and self._peers[address] is None
 
-    def connected(self, client: 'Client', peer: Peer) -> None:
+    def connected(self, client: Watcher, peer: Peer) -> None:
         peer.kind, peer.data = NodeKind.MASTER, self
         self._peers[peer.address] = peer
         client.ask(peer, Identify(NodeKind.CLIENT, None, client.identity, self.name, None, None, 0,
@@ -68,12 +78,12 @@ class Watch(Context):
         self._reasons[address] = reason
         (self._final.add if final else self._final.discard)(address)
 
-    def _close(self, client: 'Client', peer: Peer, reason: str, final: bool = False) -> None:
+    def _close(self, client: Watcher, peer: Peer, reason: str, final: bool = False) -> None:
         client.close(peer)
         self.failed(peer.address, reason, final)
 
     # -- as the context of Identify and DescribeRole --------------------------------------------
-    def answered(self, client: 'Client', peer: Peer, answer: Any) -> None:
+    def answered(self, client: Watcher, peer: Peer, answer: Any) -> None:
         if type(answer) is DescribeRole.Answer:
             self._described(client, peer, SiteState(*answer.values()))
         elif peer.knows(DescribeRole):
@@ -84,7 +94,7 @@ class Watch(Context):
         else:
             self._close(client, peer, 'it is older than NEO 2.2: upgrade it', final=True)
 
-    def _described(self, client: 'Client', peer: Peer, state: SiteState) -> None:
+    def _described(self, client: Watcher, peer: Peer, state: SiteState) -> None:
         known = self.state
         if known is not None and known.cluster_id == state.cluster_id and (
                 state.key.term < known.key.term):
@@ -95,9 +105,9 @@ class Watch(Context):
             if other is not None and other is not peer:
                 self._close(client, other, 'it is not the primary')
         self._reasons.pop(peer.address, None)
-        client.sites.observe(client, self, state)
+        client.site_described(self, state)
 
-    def refused(self, client: 'Client', peer: Peer, error: Error) -> None:
+    def refused(self, client: Watcher, peer: Peer, error: Error) -> None:
         if not peer.identified:
             self._close(client, peer, error.message, error.error in FINAL)
             return
@@ -105,9 +115,9 @@ class Watch(Context):
         if peer is self.primary:
             self.primary = None
 
-    def lost(self, client: 'Client', peer: Peer) -> None:
+    def lost(self, client: Watcher, peer: Peer) -> None:
         pass
 
-    def answers(self, client: 'Client') -> bool:
+    def answers(self, client: Watcher) -> bool:
         """Return whether the site has described itself lately."""
         return client.now - self.answered_at < limits.SITE_SILENCE
