@@ -33,7 +33,7 @@ WITHOUT_ZSTD = """
 import sys
 sys.modules['zstandard'] = sys.modules['compression.zstd'] = None
 import pytest
-from neo.client import compression
+from neo.client.encoding import compression
 with pytest.raises(ValueError, match='zstandard'):
     compression.parse('zstd')
 with pytest.raises(compression.BrokenData, match='zstandard'):
