@@ -19,25 +19,26 @@ LABELS = 'cluster', 'storage'
 # Name, help text, and how to get the value from `Storage.statistics()`.
 Values = list[tuple[str, str, Callable[[dict[str, Any]], float]]]
 GAUGES: Values = [
-    ('connected', '1 while connected to a primary master', lambda it: it['connected']),
-    ('cache_bytes', 'Memory used by the cache', lambda it: it['cache']['bytes']),
-    ('cache_max_bytes', 'Memory limit of the cache', lambda it: it['cache']['max_bytes']),
+    ('connected', '1 while connected to a primary master', lambda stats: stats['connected']),
+    ('cache_bytes', 'Memory used by the cache', lambda stats: stats['cache']['bytes']),
+    ('cache_max_bytes', 'Memory limit of the cache', lambda stats: stats['cache']['max_bytes']),
 ]
 COUNTERS: Values = [
-    ('reconnections', 'Reconnections to a primary master', lambda it: it['reconnections']),
-    ('conflicts', 'Conflicts, resolved ones included', lambda it: it['conflicts']),
-    ('retries', 'Transactions retried transparently after a failure', lambda it: it['retries']),
-    ('written_bytes', 'Bytes committed', lambda it: it['bytes_written']),
-    ('cache_hits', 'Loads served from the cache', lambda it: it['cache']['hits']),
-    ('cache_misses', 'Loads that missed the cache', lambda it: it['cache']['misses']),
+    ('reconnections', 'Reconnections to a primary master', lambda stats: stats['reconnections']),
+    ('conflicts', 'Conflicts, resolved ones included', lambda stats: stats['conflicts']),
+    ('retries', 'Transactions retried transparently after a failure',
+     lambda stats: stats['retries']),
+    ('written_bytes', 'Bytes committed', lambda stats: stats['bytes_written']),
+    ('cache_hits', 'Loads served from the cache', lambda stats: stats['cache']['hits']),
+    ('cache_misses', 'Loads that missed the cache', lambda stats: stats['cache']['misses']),
     ('bucket_uploaded_bytes', 'Bytes of blobs uploaded to a bucket',
-     lambda it: it['bucket']['bytes_uploaded']),
+     lambda stats: stats['bucket']['bytes_uploaded']),
     ('bucket_downloaded_bytes', 'Bytes of blobs downloaded from a bucket',
-     lambda it: it['bucket']['bytes_downloaded']),
+     lambda stats: stats['bucket']['bytes_downloaded']),
     ('bucket_retries', 'Requests to a bucket that were repeated',
-     lambda it: it['bucket']['retries']),
+     lambda stats: stats['bucket']['retries']),
     ('bucket_failures', 'Requests to a bucket that failed after all retries',
-     lambda it: it['bucket']['failures']),
+     lambda stats: stats['bucket']['failures']),
 ]
 HISTOGRAMS = [
     ('commit_duration_seconds', 'Time spent waiting for the cluster in a commit', 'commits'),
@@ -48,7 +49,7 @@ HISTOGRAMS = [
 class Collector:
 
     def collect(self) -> Iterator[Metric]:
-        found = [((it['cluster'], number), it) for number, it in all_statistics()]
+        found = [((stats['cluster'], number), stats) for number, stats in all_statistics()]
         for kind, values in (GaugeMetricFamily, GAUGES), (CounterMetricFamily, COUNTERS):
             for name, help, value in values:
                 family = kind('neo_client_' + name, help, labels=LABELS)

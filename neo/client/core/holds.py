@@ -53,27 +53,28 @@ class Holds:
         self._since, self._expired = parent._since, parent._expired
 
     def add(self, snapshot: Snapshot) -> None:
-        self._snapshots = [*[ref(it) for it in self._open()], ref(snapshot)]
+        self._snapshots = [*[ref(older) for older in self._open()], ref(snapshot)]
 
     def _open(self) -> list[Snapshot]:
-        return [it for it in [weak() for weak in self._snapshots] if it and it.tid < MAX_TID]
+        snapshots = [weak() for weak in self._snapshots]
+        return [snapshot for snapshot in snapshots if snapshot and snapshot.tid < MAX_TID]
 
     def oldest(self, client: Holder, wanted: int, limit: int) -> OldestSnapshot.Answer:
         # The next tid is read first: a connection that begins meanwhile does not read below it.
         found = [(client.next_snapshot(), None), *[(tid, None) for tid in self.connections()],
-                 *[(it.tid, id(it)) for it in self._open()]]
-        self._since = {it: self._since.get(it, client.now) for it in found
-                       if it[0] < wanted or it in self._since}
-        expired = {it for it, since in self._since.items() if client.now - since >= limit}
+                 *[(snapshot.tid, id(snapshot)) for snapshot in self._open()]]
+        self._since = {hold: self._since.get(hold, client.now) for hold in found
+                       if hold[0] < wanted or hold in self._since}
+        expired = {hold for hold, since in self._since.items() if client.now - since >= limit}
         for tid in sorted({tid for tid, _ in expired - self._expired}):
             client.log('the snapshot at %s has held back packs for %d s, and is no longer'
                        ' protected: close idle connections, or abort their transactions',
                        tid_text(tid), limit, level=logging.WARNING)
         self._expired = expired
-        since = min([at for it, at in self._since.items() if it not in expired], default=client.now)
-        return OldestSnapshot.Answer(
-            min([it[0] for it in found if it not in expired], default=MAX_TID),
-            max(0, int(client.now - since)))
+        since = min([at for hold, at in self._since.items() if hold not in expired],
+                    default=client.now)
+        oldest = min([hold[0] for hold in found if hold not in expired], default=MAX_TID)
+        return OldestSnapshot.Answer(oldest, max(0, int(client.now - since)))
 
     def repeat(self, client: Member) -> None:
         """Report the standing holds to a new primary."""

@@ -99,8 +99,8 @@ class Pool(Context):
         self.asked = False
         width = answer.width if isinstance(answer, TakeTtids.Answer) else 1
         end = answer.first + answer.count * width
-        if not (answer.count <= self.amount and self.is_valid(client, answer.first, end)
-                and (width == 1 or client.table and width == client.table.partitions)):
+        is_in_range = answer.count <= self.amount and self.is_valid(client, answer.first, end)
+        if not (is_in_range and (width == 1 or client.table and width == client.table.partitions)):
             client.operations.retry_soon(client)
             raise ProtocolError('the ids from %#x to %#x are not valid for this client'
                                 % (answer.first, end))

@@ -242,11 +242,15 @@ def _parts(seconds: float, spent: Spent | None, behind: str | None = None,
            missed: bool = False) -> str:
     """Break `seconds` down, into parts that never exceed it whatever storages claim.  Time that no
     storage has measured is attributed to the network or a queue, unless nodes were `missed`."""
-    lock, disk, fsync = [it / 1e6 for it in spent or NOTHING]
+    lock, disk, fsync = [microseconds / 1e6 for microseconds in spent or NOTHING]
     found = []
-    for name, part in {'for a lock held by %s' % (behind or 'others'): lock, 'disk': disk,
-                       'fsync': fsync,
-                       'for missing nodes' if missed else 'network or queue': inf}.items():
+    claimed = {
+        'for a lock held by %s' % (behind or 'others'): lock,
+        'disk': disk,
+        'fsync': fsync,
+        'for missing nodes' if missed else 'network or queue': inf,
+    }
+    for name, part in claimed.items():
         part = min(part, seconds)
         seconds -= part
         if part >= SHOWN:

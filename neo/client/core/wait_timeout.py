@@ -85,9 +85,10 @@ class Operations:
                 left = operation.left(client)
                 if left is not None and left <= 0:
                     operation.expired(client)
-                elif (client.now - operation.since >= limits.WAITING_SAID
-                      and not operation.is_routine(client)
-                      or left is not None and operation.lacks(client)):
+                    continue
+                is_long = client.now - operation.since >= limits.WAITING_SAID
+                is_unusual = is_long and not operation.is_routine(client)
+                if is_unusual or left is not None and operation.lacks(client):
                     waiting[operation] = left
         self._log_waiting(client, waiting)
         if self.unfinished:

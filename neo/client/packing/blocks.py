@@ -28,7 +28,7 @@ class Block:
     """The entries are sorted by slot, which is the offset of an oid in the range."""
 
     def __init__(self, found: Iterable['array[int]'] | None = None) -> None:
-        self._columns: list[array[int]] = list(found or [array(it) for it in TYPES])
+        self._columns: list[array[int]] = list(found or [array(typecode) for typecode in TYPES])
         self.slots, self.tids, self.kinds, self.sizes, self.counts, self.targets = self._columns
         self._starts: list[int] | None = None
 
@@ -54,7 +54,8 @@ class Block:
         if not changes:
             return self
         if not self:
-            return _block_of({slot: it for slot, it in sorted(changes.items()) if it is not None})
+            entries = {slot: entry for slot, entry in sorted(changes.items()) if entry is not None}
+            return _block_of(entries)
         new, done, slots = Block(), 0, self.slots
         for slot in sorted(changes):
             i = bisect_left(slots, slot, done)
@@ -103,7 +104,7 @@ class Block:
 def _block_of(entries: Mapping[int, Entry]) -> Block:
     """Build a block column by column, which is several times faster than entry by entry."""
     tids, kinds, sizes, references = zip(*entries.values()) if entries else ((),) * 4
-    counts = [len(it) >> 3 for it in references]
+    counts = [len(packed) >> 3 for packed in references]
     return Block([*map(array, TYPES, (entries, tids, kinds, sizes, counts)),
                   _swapped(array('Q', b''.join(references)))])
 

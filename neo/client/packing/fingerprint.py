@@ -46,7 +46,8 @@ def _is_standard(module: object) -> bool:
 
 def _names(code: CodeType) -> tuple[str, ...]:
     """Return the globals and attributes that this code, or a function within it, mentions."""
-    inner = [name for it in code.co_consts if isinstance(it, CodeType) for name in _names(it)]
+    inner = [name for constant in code.co_consts if isinstance(constant, CodeType)
+             for name in _names(constant)]
     return tuple(sorted({*code.co_names, *inner, '__call__'}))
 
 

@@ -159,14 +159,15 @@ class Index:
         partitions = table.placement.of_oids(oids)
         needed = set(partitions)
         groups = self._history.groups() if storage is None else [
-            [it for it in sorted(needed) if storage in table.readable[it]]]
+            [partition for partition in sorted(needed) if storage in table.readable[partition]]]
 
         def fetch(core: Any, group: tuple[int, ...], start: int) -> Any:
             first, wanted = bisect_left(oids, start), set(group).__contains__
             some = compress(oids[first:], map(wanted, partitions[first:]))
             return core.attempt(ObjectsLoad(group, [*islice(some, INDEX_LOADED + 1)], self._before,
                                             self._background, storage))
-        groups = [tuple(it for it in group if it in needed) for group in groups]
+        groups = [tuple(partition for partition in group if partition in needed)
+                  for group in groups]
         for records in chunks(self._access, fetch, filter(None, groups), base):
             self.loaded += len(records)
             described = {oid: _new(Entry, (tid, LIVE, size, references))

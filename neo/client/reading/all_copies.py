@@ -43,7 +43,7 @@ class HistoryReader:
                     last < record.tid < metadata.tid and record.tid <= self._pruned):
                 last = record.tid
                 found = self._union(range(len(self._readable)), last, last + 1)
-                oids = without_chunks(tuple([it.oid for it in found]))
+                oids = without_chunks(tuple([stored.oid for stored in found]))
                 yield StoredMetadata(last, 0, ' ', b'', b'', b'', oids)
             last = metadata.tid
             yield metadata

@@ -80,8 +80,8 @@ class OpenConnections:
 
     def _starts(self) -> list[bytes]:
         """Return what each open connection passes to `loadBefore`."""
-        starts = [start for it in list(getattr(self.adapter, '_instances', ()))
-                  if (start := it._start) is not vars(it).get('_neo_ended')]
+        starts = [start for instance in list(getattr(self.adapter, '_instances', ()))
+                  if (start := instance._start) is not vars(instance).get('_neo_ended')]
         for key, weak in list(self._historical.items()):
             if (instance := weak()) is None:
                 self._historical.pop(key, None)
@@ -98,8 +98,11 @@ class OpenConnections:
         table = self._table()
         if table is None or not removes_history(table.policies):
             return
-        if u64(start) <= table.packed and any(start is it for it in [*self._starts(), *[
-                it._start for it in list(getattr(self.adapter, '_instances', ()))]]):
+        if u64(start) > table.packed:
+            return
+        starts = self._starts()
+        starts += [instance._start for instance in list(getattr(self.adapter, '_instances', ()))]
+        if any(start is known for known in starts):
             raise SnapshotExpired(
                 'the history was packed up to %s, after the snapshot that this connection reads:'
                 ' abort the transaction and retry it' % tid_text(table.packed))

@@ -30,7 +30,8 @@ class Snapshots:
         """Mark every snapshot that exists now as stale; `db` is what `registerDB` was given."""
         instances = list(getattr(find_adapter(db), '_instances', ()))
         # The previous snapshots stay, since another thread may be about to check one of them.
-        self._stale.update({id(start): start for start in [it._start for it in instances] if start})
+        starts = [instance._start for instance in instances]
+        self._stale.update({id(start): start for start in starts if start})
         for instance in instances:
             if not vars(instance).get('_neo_guarded'):
                 for name in GUARDED:

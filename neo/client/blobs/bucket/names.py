@@ -22,9 +22,10 @@ class Reference(NamedTuple):
 
     def checked(self) -> 'Reference':
         """Return this reference; raise ValueError if a field has the wrong type or size."""
-        if ((type(self.bucket), type(self.digest), type(self.generation)) != (bytes, bytes, int)
-                or (len(self.bucket), len(self.digest)) != (8, 32)
-                or not 0 <= self.generation <= MAX_ID):
+        types = type(self.bucket), type(self.digest), type(self.generation)
+        is_well_formed = (types == (bytes, bytes, int)
+                          and (len(self.bucket), len(self.digest)) == (8, 32))
+        if not (is_well_formed and 0 <= self.generation <= MAX_ID):
             raise ValueError('its reference to a bucket is invalid')
         return self
 

@@ -94,7 +94,7 @@ class BucketClient:
                 raise
             # A listing reports a missing bucket, and renews expired credentials.
             if is_listed or not any(
-                    it.key == key for it in islice(self.list(key, scope=scope, page=1), 1)):
+                    listed.key == key for listed in islice(self.list(key, scope=scope, page=1), 1)):
                 raise MissingObject('%s does not exist' % self.url(key)) from error
         return self._get(key, attempt, scope, True)
 
@@ -116,7 +116,7 @@ class BucketClient:
             if error.may_be_unsupported:
                 return keys
             raise
-        deleted = {it.get('Key') for it in answer.get('Deleted', ())}
+        deleted = {entry.get('Key') for entry in answer.get('Deleted', ())}
         return [key for key in keys if self._prefix + key not in deleted]
 
     def list(self, start: str = '', after: str = '', scope: Scope | None = None,
@@ -125,18 +125,19 @@ class BucketClient:
         for found in self._pages('list_objects_v2', start, ['ContinuationToken'], scope,
                                  {'StartAfter': self._prefix + after} if after else {},
                                  MaxKeys=page):
-            for it in found.get('Contents', ()):
-                yield Listed(it['Key'][len(self._prefix):], it['Size'],
-                             it['LastModified'].timestamp())
+            for entry in found.get('Contents', ()):
+                yield Listed(entry['Key'][len(self._prefix):], entry['Size'],
+                             entry['LastModified'].timestamp())
 
     def unfinished(self, start: str = '') -> Iterator[Unfinished]:
         """Yield the multipart uploads whose keys begin with `start`, also those in progress."""
         for page in self._pages('list_multipart_uploads', start, ['KeyMarker', 'UploadIdMarker'],
                                 None, {}):
-            for it in page.get('Uploads', ()):
-                if it['Key'].startswith(self._prefix + start):
-                    yield Unfinished(it['Key'][len(self._prefix):], it['UploadId'],
-                                     it['Initiated'].timestamp() if 'Initiated' in it else None)
+            for upload in page.get('Uploads', ()):
+                if upload['Key'].startswith(self._prefix + start):
+                    key, upload_id = upload['Key'][len(self._prefix):], upload['UploadId']
+                    began = upload['Initiated'].timestamp() if 'Initiated' in upload else None
+                    yield Unfinished(key, upload_id, began)
 
     def abort(self, upload: Unfinished) -> None:
         """Discard a multipart upload.  If it is still in progress, its transaction is retried."""
@@ -167,7 +168,7 @@ class BucketClient:
         """Return an object with this content; `upload` is called unless one can be reused.
 
         Only a transaction whose table has this `generation` may commit the result."""
-        listed = {it.key: it.size for it in self.list(keys_of(digest), scope=scope)}
+        listed = {entry.key: entry.size for entry in self.list(keys_of(digest), scope=scope)}
         marked = {key.partition(CONDEMNED)[0] for key in listed if CONDEMNED in key}
         own = Reference(self.bucket.id, digest, generation)
         while own.key in marked:        # by an owner that does not know this generation

@@ -124,7 +124,8 @@ class S3:
             return _of_answer(url, message, error.response)
         if 'CERTIFICATE_VERIFY_FAILED' in message:
             return BucketRefused(message + '. Name its certificate authority in AWS_CA_BUNDLE')
-        if isinstance(error, exceptions.SSLError) and any(it in message for it in BAD_BUNDLE):
+        if isinstance(error, exceptions.SSLError) and any(
+                symptom in message for symptom in BAD_BUNDLE):
             return BucketRefused(message + '. Check the file that AWS_CA_BUNDLE names')
         if isinstance(error, (
                 exceptions.ConnectionError, exceptions.HTTPClientError, parsers.ResponseParserError,

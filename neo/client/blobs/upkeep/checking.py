@@ -57,8 +57,8 @@ class BucketCheck:
             with closing(sqlite3.connect('')) as db:
                 db.executescript(SCHEMA)
                 db.executemany('INSERT OR IGNORE INTO needed VALUES (?, ?, ?, ?, ?)', (
-                    (it.reference.bucket, it.reference.key, it.size, it.oid, it.tid)
-                    for it in self._counted('revisions read', references.scan(self._storage))))
+                    (blob.reference.bucket, blob.reference.key, blob.size, blob.oid, blob.tid)
+                    for blob in self._counted('revisions read', references.scan(self._storage))))
                 self.others = {id for id, in db.execute('SELECT DISTINCT bucket FROM needed')}
                 for bucket in self._buckets:
                     if bucket.id in self.others:
@@ -77,8 +77,8 @@ class BucketCheck:
         try:
             client = self._storage._blobs.buckets.client_of(bucket)
             db.executemany('INSERT OR REPLACE INTO listed VALUES (?, ?, ?)', (
-                (bucket.id, it.key, it.size)
-                for it in self._counted('objects listed', client.list(BLOBS))))
+                (bucket.id, entry.key, entry.size)
+                for entry in self._counted('objects listed', client.list(BLOBS))))
             rows = db.execute(
                 'SELECT key, max(needed.size), listed.size FROM needed LEFT JOIN listed'
                 ' USING (bucket, key) WHERE bucket=? GROUP BY key', (bucket.id,))
@@ -115,7 +115,8 @@ class BucketCheck:
                  revisions: Iterable[tuple[int, int]]) -> None:
         """Note a fault, unless a pack or a truncation has removed its revisions since the scan."""
         reference = reference_of(client.bucket, key)
-        left = [*islice((it for it in revisions if self._exists(reference, *it)), REVISIONS)]
+        existing = (revision for revision in revisions if self._exists(reference, *revision))
+        left = [*islice(existing, REVISIONS)]
         if left:
             self.faults += 1
             if len(self.listed) < LISTED:
@@ -123,8 +124,8 @@ class BucketCheck:
                     Revision(oid, tid, self._is_current(oid, tid)) for oid, tid in left]))
 
     def _exists(self, reference: Reference | None, oid: int, tid: int) -> bool:
-        return any((it.reference, it.oid) == (reference, oid)
-                   for it in references.between(self._storage, tid, tid + 1))
+        return any((blob.reference, blob.oid) == (reference, oid)
+                   for blob in references.between(self._storage, tid, tid + 1))
 
     def _is_current(self, oid: int, tid: int) -> bool:
         with suppress(POSKeyError):

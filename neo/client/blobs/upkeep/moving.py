@@ -52,9 +52,9 @@ class Tally:
     sizes: Counter[bytes | None] = field(default_factory=Counter)
 
     def add(self, revisions: Iterable[Misplaced]) -> 'Tally':
-        for it in revisions:
-            self.blobs[it.place] += 1
-            self.sizes[it.place] += it.size
+        for revision in revisions:
+            self.blobs[revision.place] += 1
+            self.sizes[revision.place] += revision.size
         return self
 
     def __sub__(self, other: 'Tally') -> 'Tally':
@@ -63,8 +63,8 @@ class Tally:
 
 class CurrentBlobs(Objects):
 
-    def __call__(self, core: Client, rows: tuple[int, ...], position: int) -> Any:
-        return core.list_objects(rows, position, core.last_tid + 1, True, True)
+    def __call__(self, core: Client, partitions: tuple[int, ...], position: int) -> Any:
+        return core.list_objects(partitions, position, core.last_tid + 1, True, True)
 
 
 class Move:
@@ -96,8 +96,9 @@ class Move:
                 return
             done, total = 0, self.left.sizes.total()
             self._progress(done, total)
-            for batch in _batches(it for it in self._current() if it.oid not in self.unreadable):
-                began, size = time.monotonic(), sum([it.size for it in batch])
+            movable = (blob for blob in self._current() if blob.oid not in self.unreadable)
+            for batch in _batches(movable):
+                began, size = time.monotonic(), sum([blob.size for blob in batch])
                 self._move(batch)
                 done += size
                 self._progress(done, total)
@@ -110,7 +111,7 @@ class Move:
         access = self._storage._access
         access.run(Client.sync)
         records = merged(partial(Asked, access), self._storage._history.groups(), CurrentBlobs(), 0)
-        return self._misplaced(takewhile(lambda it: it.oid < CHUNKS, records))
+        return self._misplaced(takewhile(lambda record: record.oid < CHUNKS, records))
 
     def _misplaced(self, records: Iterable[StoredRecord]) -> Iterator[Misplaced]:
         storage = self._storage
@@ -144,15 +145,15 @@ class Move:
             with TemporaryDirectory(dir=storage.temporaryDirectory(),
                                     ignore_cleanup_errors=True) as directory:
                 ready = self._prepared(batch, directory, partial(pinned_table, pending))
-                wraps = [storage._blobs.upload(transaction, p64(it.oid), path)
-                         for it, path in ready]
+                wraps = [storage._blobs.upload(transaction, p64(blob.oid), path)
+                         for blob, path in ready]
             # A transfer is long, and one conflict would waste all of it.
             storage._access.run(Client.sync)
             stored = []
-            for (it, _), wrap in zip(ready, wraps):
-                if (data := self._pickle(it)) is not None:
-                    storage._commits.store(transaction, p64(it.oid), p64(it.tid), data, wrap)
-                    stored.append(it)
+            for (blob, _), wrap in zip(ready, wraps):
+                if (data := self._pickle(blob)) is not None:
+                    storage._commits.store(transaction, p64(blob.oid), p64(blob.tid), data, wrap)
+                    stored.append(blob)
             # Unlike tpc_vote, this does not try to resolve a conflict by loading the pickle.
             if not stored or pending.vote():
                 return not stored
@@ -160,8 +161,8 @@ class Move:
             tid = u64(storage.tpc_finish(transaction))
         finally:
             storage.tpc_abort(transaction)
-        for it, _ in ready:
-            discard(storage._blobs.place(it.oid, tid))
+        for blob, _ in ready:
+            discard(storage._blobs.place(blob.oid, tid))
         self.moved.add(stored)
         return True
 
@@ -173,17 +174,17 @@ class Move:
         try:
             while waiting or running:
                 while waiting and len(running) < AT_ONCE:
-                    it = waiting.popleft()
-                    running.append((it, Task(partial(
-                        self._prepare, it, directory, target_of(table(), it.size), scope))))
-                it, task = running.popleft()
+                    blob = waiting.popleft()
+                    running.append((blob, Task(partial(
+                        self._prepare, blob, directory, target_of(table(), blob.size), scope))))
+                blob, task = running.popleft()
                 try:
                     if path := task.result(table):
-                        ready.append((it, path))
+                        ready.append((blob, path))
                 except (BrokenData, MissingObject) as error:
                     if len(self.unreadable) >= LISTED:
                         raise
-                    self.unreadable[it.oid] = str(error)
+                    self.unreadable[blob.oid] = str(error)
         finally:
             scope.cancel()
         return ready
@@ -219,7 +220,7 @@ def _upload(client: BucketClient, target: Target, path: str, scope: Scope) -> No
         def attempt() -> None:
             for _ in client.read(client.store(
                     content.digest, content.size, target.generation,
-                    lambda it: client.upload(it, file, content, scope), scope)):
+                    lambda reference: client.upload(reference, file, content, scope), scope)):
                 scope.check()
         try:
             attempt()
@@ -229,9 +230,9 @@ def _upload(client: BucketClient, target: Target, path: str, scope: Scope) -> No
 
 def _batches(blobs: Iterable[Misplaced]) -> Iterator[list[Misplaced]]:
     batch, size = [], 0
-    for it in blobs:
-        batch.append(it)
-        size += it.size
+    for blob in blobs:
+        batch.append(blob)
+        size += blob.size
         if len(batch) == BATCH_BLOBS or size >= BATCH_BYTES:
             yield batch
             batch, size = [], 0

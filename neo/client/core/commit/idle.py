@@ -31,10 +31,14 @@ def end_idle(client: Committer, peer: Peer, packet: EndIdle, request_id: int) ->
         end(client, transaction)
     left = max([transaction for transaction in wanted if transaction not in ended],
                key=lambda transaction: transaction.idle(client), default=None)
-    client.answer(peer, request_id, EndIdle.Answer(
-        tuple([transaction.ttid for transaction in ended]),
-        *((None, 0, 0) if left is None else (
-            left.ttid, int(left.idle(client)), max(0, int(client.now - left.began))))))
+    ttids = tuple([transaction.ttid for transaction in ended])
+    if left is None:
+        answer = EndIdle.Answer(ttids, None, 0, 0)
+    else:
+        idle = int(left.idle(client))
+        age = max(0, int(client.now - left.began))
+        answer = EndIdle.Answer(ttids, left.ttid, idle, age)
+    client.answer(peer, request_id, answer)
 
 
 def has_voted(transaction: Transaction) -> bool:

@@ -111,8 +111,13 @@ def can_do_without(transaction: Routed, storage: str, table: PartitionTable) -> 
     (neo/master/outdating.py).  While more may be stored, every partition counts as touched."""
     readable, routed, without = table.readable, transaction.table.readable, transaction.without
     partitions = set(touched(transaction)) if transaction.described else range(len(readable))
-    return all(storage not in readable[p] or storage not in routed[p] and any(
-        id in routed[p] and id not in without for id in readable[p]) for p in partitions)
+    for partition in partitions:
+        if storage not in readable[partition]:
+            continue
+        now, then = readable[partition], routed[partition]
+        if storage in then or not any(id in then and id not in without for id in now):
+            return False
+    return True
 
 
 def has_complete_copy(client: C, transaction: Open[C]) -> bool:
@@ -120,8 +125,9 @@ def has_complete_copy(client: C, transaction: Open[C]) -> bool:
     storage may have been left out while another was down, and that other one later."""
     readable, without = client.table.readable, transaction.without
     return not without or all(
-        any(id in readable[p] and id not in without for id in transaction.cells_of(client, p))
-        for p in set(touched(transaction)))
+        any(id in readable[partition] and id not in without
+            for id in transaction.cells_of(client, partition))
+        for partition in set(touched(transaction)))
 
 
 def hold_back(client: C, transaction: Open[C]) -> bool:
@@ -140,8 +146,8 @@ def hold_back(client: C, transaction: Open[C]) -> bool:
 
 def resume_vote(client: C, transaction: Open[C]) -> None:
     """Ask for the votes that were held back, if the reason is gone."""
-    if transaction.held_back and transaction.state == VOTING and transaction.error is None and (
-            not hold_back(client, transaction)):
+    is_held = transaction.held_back and transaction.state == VOTING and transaction.error is None
+    if is_held and not hold_back(client, transaction):
         transaction.held_back = False
         for part in transaction.parts.values():
             part.vote(client)
@@ -219,8 +225,8 @@ def table_changed(client: C, transaction: Open[C], previous: PartitionTable) -> 
     elif transaction.waits_for_storages():
         for part in list(transaction.parts.values()):
             part.keep_rows(client.table)
-            if (part.trouble is not None or transaction.state == VOTING and not part.voted) and (
-                    needs(transaction, part.storage, previous)
+            is_awaited = part.trouble is not None or transaction.state == VOTING and not part.voted
+            if (is_awaited and needs(transaction, part.storage, previous)
                     and not needs(transaction, part.storage, client.table)):
                 drop(client, transaction, part)
         transaction.report_conflicts(client)

@@ -69,7 +69,7 @@ def _fault(client: Committer, previous: Transaction) -> str | None:
         return 'it had already ended'
     if previous.error.era != client.outcomes.era:
         return 'the cluster was reverted to an earlier state'
-    if previous.undoes and previous.table.packed != client.table.packed and (
-            previous.undone <= client.table.packed or previous.imposed is not None):
+    packed_since = previous.undoes and previous.table.packed != client.table.packed
+    if packed_since and (previous.undone <= client.table.packed or previous.imposed is not None):
         return 'the transaction that it undoes may have been packed since'
     return None

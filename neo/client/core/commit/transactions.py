@@ -455,10 +455,12 @@ class Waiting(Operation):
     def waits_for(self, client: Committer) -> str:
         transaction = self.transaction
         parts = transaction.parts.values()
-        return self.lacks(client) or 'waiting for %s in transaction %#x' % (client.links.describe(
-            [part.storage for part in parts if part.is_cut_off()]
-            or [part.storage for part in parts if part.asked or part.unacked])
-            or 'an earlier import', transaction.ttid)
+        if lacking := self.lacks(client):
+            return lacking
+        cut_off = [part.storage for part in parts if part.is_cut_off()]
+        storages = cut_off or [part.storage for part in parts if part.asked or part.unacked]
+        awaited = client.links.describe(storages) or 'an earlier import'
+        return 'waiting for %s in transaction %#x' % (awaited, transaction.ttid)
 
     def expired(self, client: Committer) -> None:
         self.transaction.fail(client, ClusterUnavailable(client.unavailable(self)))

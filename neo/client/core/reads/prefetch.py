@@ -48,7 +48,8 @@ class Prefetches:
         by_peer: dict[Peer | None, list[int]] = {}
         if client.phase == ClusterState.RUNNING:
             partitions = table.placement.of_oids(missing)
-            peers = {it: client.links.any_of(table.readable[it], it) for it in set(partitions)}
+            peers = {partition: client.links.any_of(table.readable[partition], partition)
+                     for partition in set(partitions)}
             for oid, partition in zip(missing, partitions):
                 by_peer.setdefault(peers[partition], []).append(oid)
         else:

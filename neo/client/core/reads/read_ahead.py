@@ -96,8 +96,8 @@ class ReadAhead:
         else:
             last = oid
             block = oid // BLOCK
-            if (oid == walk.block_end or block in walk.blocks or block - 1 in walk.blocks) and (
-                    self.neighbors.balance > 0 or self.neighbors.is_due(misses)):
+            is_near = oid == walk.block_end or block in walk.blocks or block - 1 in walk.blocks
+            if is_near and (self.neighbors.balance > 0 or self.neighbors.is_due(misses)):
                 walk.block_end = oid + SCAN if oid == walk.block_end else (block + 1) * BLOCK
                 self._add(guesses, self.neighbors, range(block * BLOCK, walk.block_end), cached)
             walk.blocks.append(block)

@@ -27,7 +27,7 @@ class BlobsChunk(ObjectsChunk):
         super().__init__(ListObjects(start, before, partitions, True, True), storage)
 
     def take(self, client: Fetcher, answer: Any) -> None:
-        self.succeed(client, ([it for it in answer.records if it.oid < CHUNKS],
+        self.succeed(client, ([record for record in answer.records if record.oid < CHUNKS],
                               answer.next if answer.next and answer.next < CHUNKS else None))
 
 

@@ -61,7 +61,8 @@ class RowsRead(Read):
 
     def candidates(self, client: Fetcher) -> Sequence[str]:
         readable, partitions = client.table.readable, self.partitions
-        found = [s for s in readable[partitions[0]] if all(s in readable[p] for p in partitions)]
+        found = [id for id in readable[partitions[0]]
+                 if all(id in readable[partition] for partition in partitions)]
         storage = self.storage
         if storage and storage in found and client.links.is_running(storage) and (
                 storage not in (self.broken or ())):
@@ -126,9 +127,9 @@ class RecordsChunk(Chunk):
     def makes_sense(self, answer: Any) -> bool:
         packet = self.packet
         places = list(map(PLACE, answer.records))
-        return _within(places, (packet.start,), (packet.stop,)) and (
-            _ascending(places)) and (answer.next is None or _place(*answer.next) > _place(
-                packet.start, packet.after_oid))
+        if not (_within(places, (packet.start,), (packet.stop,)) and _ascending(places)):
+            return False
+        return answer.next is None or _place(*answer.next) > _place(packet.start, packet.after_oid)
 
     def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (answer.records, answer.next))
@@ -147,9 +148,10 @@ class ObjectsChunk(Chunk):
     def _is_page(self, records: Sequence[Any], next: int | None) -> bool:
         start, before = self.ids()
         oids = [record.oid for record in records]
-        return _within(oids, start, MAX_ID) and _ascending(oids) and (
-            all([record.tid < before for record in records])) and (
-                next is None or next > (oids[-1] if oids else start))
+        is_ordered = _within(oids, start, MAX_ID) and _ascending(oids)
+        if not (is_ordered and all([record.tid < before for record in records])):
+            return False
+        return next is None or next > (oids[-1] if oids else start)
 
 
 class SerialsChunk(ObjectsChunk):

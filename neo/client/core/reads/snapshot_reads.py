@@ -32,8 +32,9 @@ def plan(client: 'Client', walk: Walk, oid: int, before: int,
     the table are read after the primary, which `accept` checks again; so the table is at least as
     new as the snapshot, and both belong to that primary's term."""
     primary = client.primary
-    if client.phase != RUNNING or oid >= CHUNKS or oid in client.prefetches.coming or not (
-            client.changes.since <= before <= client.last_tid + 1 and before <= client.heard + 1):
+    if client.phase != RUNNING or oid >= CHUNKS or oid in client.prefetches.coming:
+        return None
+    if not (client.changes.since <= before <= client.last_tid + 1 and before <= client.heard + 1):
         return None
     table, for_reading = client.table, client.links.for_reading
     peer = for_reading(table, table.placement.of_oid(oid))
@@ -46,15 +47,15 @@ def plan(client: 'Client', walk: Walk, oid: int, before: int,
     if last is None or not guesses and last == oid:
         return primary, [(peer, ReadSnapshot(before, oid, (), last))]
     partitions = table.placement.of_oids([*guesses, last])
-    peers = {it: for_reading(table, it) for it in dict.fromkeys(partitions)}
-    by_peer: dict[Peer | None, list[int]] = {it: [] for it in (peer, *peers.values())}
+    peers = {partition: for_reading(table, partition) for partition in dict.fromkeys(partitions)}
+    by_peer: dict[Peer | None, list[int]] = {storage: [] for storage in (peer, *peers.values())}
     for guess, partition in zip(guesses, partitions):
         by_peer[peers[partition]].append(guess)
     tells = peers[partitions[-1]]
     return primary, [
-        (it, ReadSnapshot(before, oid if it is peer else None, tuple(others),
-                          last if it is tells else None))
-        for it, others in by_peer.items() if it is not None and serves(it)]
+        (storage, ReadSnapshot(before, oid if storage is peer else None, tuple(others),
+                               last if storage is tells else None))
+        for storage, others in by_peer.items() if storage is not None and serves(storage)]
 
 
 def peek(client: 'Client', planned: tuple[Peer, Requests],
@@ -137,7 +138,8 @@ def trails(client: 'Client', walk: Walk, serves: Serves,
         if walk.news > 0 and table is not None:
             walk.news -= len(part) - 1
             packet = LeaveTrail(part.tobytes())
-            ids = {id for it in set(table.placement.of_oids(part)) for id in table.readable[it]}
+            partitions = set(table.placement.of_oids(part))
+            ids = {id for partition in partitions for id in table.readable[partition]}
             reports += [(peer, packet) for peer in map(client.links.reach, sorted(ids))
                         if peer is not None and serves(peer)]
     if is_over:

@@ -38,16 +38,18 @@ class SumsChunk(Chunk):
 
     def _are_named(self, answer: Any) -> bool:
         return self.packet is self._listing or all([
-            it.name is None or it.name < len(answer.names) for it in answer.subtotals])
+            subtotal.name is None or subtotal.name < len(answer.names)
+            for subtotal in answer.subtotals])
 
     @staticmethod
     def _sums(sums: usage.Sums, with_tids: bool) -> list[Sum]:
         names, subtotals, records = sums
         found = [Sum(tid, oid, None if name is None else names[name], count, size)
                  for tid, oid, name, count, size in subtotals]
-        found += [Sum(it.tid if with_tids else 0, it.oid, class_name(it.encoding, it.data), 1,
-                      len(it.data), it if it.encoding == Encoding.BLOB else None)
-                  for it in records if it.data is not None]
+        found += [Sum(record.tid if with_tids else 0, record.oid,
+                      class_name(record.encoding, record.data), 1, len(record.data),
+                      record if record.encoding == Encoding.BLOB else None)
+                  for record in records if record.data is not None]
         return sorted(found, key=PLACE)
 
 

@@ -31,7 +31,7 @@ class Sites:
     from a standby while no site accepts writes."""
 
     def __init__(self, listed: Sequence[tuple[str, Sequence[Address]]], fallback: bool) -> None:
-        self.watches = [Watch(*it) for it in listed]
+        self.watches = [Watch(*site) for site in listed]
         self.fallback = fallback
         self.current: Watch | None = None       # the client connects to this one
         self.highest: Site = NO_SITE            # with the highest epoch that was seen
@@ -76,7 +76,7 @@ class Sites:
             limits.SITE_POLL_HURRIED if hurries else limits.SITE_POLL))
 
     def connecting_to(self, address: Address) -> Watch | None:
-        return next((it for it in self.watches if it.is_connecting(address)), None)
+        return next((watch for watch in self.watches if watch.is_connecting(address)), None)
 
     def position_of(self, address: Address | None) -> int:
         """Return which of the sites an address belongs to.  Any thread may call this."""
@@ -115,8 +115,9 @@ class Sites:
     def _report_takeover(self, client: Mover, watch: Watch) -> None:
         """Have a superseded site fence itself: its admin nodes may not reach the other site."""
         claim, state = self._claim, watch.state
-        if claim is not None and state is not None and watch.primary is not None and (
-                not state.follows and outranks(claim.site, state.site)):
+        if claim is None or state is None or watch.primary is None:
+            return
+        if not state.follows and outranks(claim.site, state.site):
             client.send(watch.primary, ReportTakeover(claim))
 
     def _why_foreign(self, watch: Watch, state: SiteState) -> str:
@@ -146,7 +147,7 @@ class Sites:
             self._use(client, None, False, refusal)
             client.give_up(ClusterRefused(refusal))
         elif client.now >= self._patient_until or all(
-                it.answers(client) or it.refuses() for it in self.watches):
+                watch.answers(client) or watch.refuses() for watch in self.watches):
             self._patient_until = -inf
             self._choose(client)
 
@@ -255,9 +256,12 @@ class Sites:
         """Return whether to stay a moment at a site that no longer accepts writes, because it knows
         best what became of the commits that are under way."""
         watch = self.current
-        if watch is None or watch.state is None or not self._answers(client, watch) or (
-                watch.state.role not in (SiteRole.FENCED, SiteRole.STANDBY)) or not any(
-                it.cluster_id == client.cluster_id for it in client.outcomes.finishing.values()):
+        if watch is None or watch.state is None or not self._answers(client, watch):
+            return False
+        if watch.state.role not in (SiteRole.FENCED, SiteRole.STANDBY):
+            return False
+        finishing = client.outcomes.finishing.values()
+        if not any(commit.cluster_id == client.cluster_id for commit in finishing):
             return False
         if self._leaving_since is None:
             self._leaving_since = client.now
@@ -297,9 +301,12 @@ class Sites:
         said = chosen, writes, why, answering
         if said != self._said:
             self._said = said
-            client.log('%s: %s', 'using no site' if chosen is None else 'using site %s%s' % (
-                chosen.name, '' if writes else ' for reads only'), why or self.describe(client),
-                level=logging.INFO if writes and all(answering) else logging.WARNING)
+            if chosen is None:
+                choice = 'using no site'
+            else:
+                choice = 'using site %s%s' % (chosen.name, '' if writes else ' for reads only')
+            level = logging.INFO if writes and all(answering) else logging.WARNING
+            client.log('%s: %s', choice, why or self.describe(client), level=level)
 
 
 class WhenWritable(Operation):

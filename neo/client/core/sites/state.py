@@ -35,8 +35,8 @@ class SiteState(NamedTuple):
 
 def are_related(one: SiteState, other: SiteState) -> bool:
     """Return whether one is or was a standby of the other, and neither follows a third cluster."""
-    named = [it.upstream is not None and it.upstream.cluster_id == peer.cluster_id
-             for it, peer in ((one, other), (other, one))]
+    named = [site.upstream is not None and site.upstream.cluster_id == peer.cluster_id
+             for site, peer in ((one, other), (other, one))]
     return any(named) and (named[0] or not one.follows) and (named[1] or not other.follows)
 
 
