@@ -2,16 +2,13 @@
 from collections.abc import Sequence
 from itertools import islice
 from operator import attrgetter, lt
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ....cluster.nodes.node import Peer
 from ....protocol.packets import FindEarlier, PrepareUndo
 from ....protocol.types import MAX_ID
 from ...exception import SiteChanged
-from .failover import Read
-
-if TYPE_CHECKING:
-    from ..client import Client
+from .failover import Fetcher, Read
 
 PLACE = attrgetter('tid', 'oid')     # of a record in the history
 
@@ -46,11 +43,11 @@ class RowsRead(Read):
         self.partitions, self.storage = partitions, storage
         self.cluster_id = getattr(partitions, 'cluster_id', None)
 
-    def resume(self, client: 'Client') -> None:
+    def resume(self, client: Fetcher) -> None:
         if not self.fail_if_moved(client):
             super().resume(client)
 
-    def fail_if_moved(self, client: 'Client') -> bool:
+    def fail_if_moved(self, client: Fetcher) -> bool:
         """Fail if these partitions are those of the other site."""
         if client.sites is not None:
             self.cluster_id = self.cluster_id or client.table_of
@@ -59,26 +56,27 @@ class RowsRead(Read):
                 self.fail(client, SiteChanged())
         return bool(self.done)
 
-    def partition(self, client: 'Client') -> int:
+    def partition(self, client: Fetcher) -> int:
         return self.partitions[0]
 
-    def candidates(self, client: 'Client') -> Sequence[str]:
+    def candidates(self, client: Fetcher) -> Sequence[str]:
         readable, partitions = client.table.readable, self.partitions
-        found = [s for s in readable[partitions[0]] if all(s in readable[p] for p in partitions)]
+        found = [id for id in readable[partitions[0]]
+                 if all(id in readable[partition] for partition in partitions)]
         storage = self.storage
         if storage and storage in found and client.links.is_running(storage) and (
                 storage not in (self.broken or ())):
             return [storage]
         return found
 
-    def has_choice(self, client: 'Client', peer: Peer) -> bool:
+    def has_choice(self, client: Fetcher, peer: Peer) -> bool:
         if peer.id == self.storage and self.candidates(client) == [self.storage]:
             return False
         readable = client.table.readable
         return super().has_choice(client, peer) or all(
             self.is_elsewhere(client, peer, readable[partition]) for partition in self.partitions)
 
-    def nowhere(self, client: 'Client', candidates: Sequence[str]) -> None:
+    def nowhere(self, client: Fetcher, candidates: Sequence[str]) -> None:
         partitions = self.partitions
         if len(partitions) == 1:
             super().nowhere(client, candidates)
@@ -118,7 +116,7 @@ class TransactionsChunk(Chunk):
         return _within(tids, packet.start, packet.stop) and _ascending(tids) and (
             answer.next is None or packet.start < answer.next <= packet.stop)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (answer.transactions, answer.next))
 
 
@@ -129,11 +127,11 @@ class RecordsChunk(Chunk):
     def makes_sense(self, answer: Any) -> bool:
         packet = self.packet
         places = list(map(PLACE, answer.records))
-        return _within(places, (packet.start,), (packet.stop,)) and (
-            _ascending(places)) and (answer.next is None or _place(*answer.next) > _place(
-                packet.start, packet.after_oid))
+        if not (_within(places, (packet.start,), (packet.stop,)) and _ascending(places)):
+            return False
+        return answer.next is None or _place(*answer.next) > _place(packet.start, packet.after_oid)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (answer.records, answer.next))
 
 
@@ -150,9 +148,10 @@ class ObjectsChunk(Chunk):
     def _is_page(self, records: Sequence[Any], next: int | None) -> bool:
         start, before = self.ids()
         oids = [record.oid for record in records]
-        return _within(oids, start, MAX_ID) and _ascending(oids) and (
-            all([record.tid < before for record in records])) and (
-                next is None or next > (oids[-1] if oids else start))
+        is_ordered = _within(oids, start, MAX_ID) and _ascending(oids)
+        if not (is_ordered and all([record.tid < before for record in records])):
+            return False
+        return next is None or next > (oids[-1] if oids else start)
 
 
 class SerialsChunk(ObjectsChunk):
@@ -162,7 +161,7 @@ class SerialsChunk(ObjectsChunk):
     def makes_sense(self, answer: Any) -> bool:
         return self._is_page(answer.serials, answer.next)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (answer.serials, answer.next))
 
 
@@ -195,7 +194,7 @@ class Preparation(RowsRead):
             undone.oid in oids and undone.current >= tid
             and (undone.before is None or undone.before < tid) for undone in answer.objects)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, list(answer.objects))
 
 
@@ -213,5 +212,5 @@ class Earlier(RowsRead):
     def makes_sense(self, answer: Any) -> bool:
         return answer.tid is None or answer.tid < self.packet.before
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, answer.tid)

@@ -1,15 +1,13 @@
 """The pages of `neoctl top`: sums from a storage, or records from one that is older than 2.2."""
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ....cluster.records import usage
 from ....cluster.records.references import class_name
 from ....protocol.packets import ListObjects, ListRecords, SumObjects, SumRecords
 from ....protocol.types import CHUNKS, NO_PACK, Encoding, RecordPosition, StoredRecord
+from .failover import Fetcher
 from .scans import Chunk
-
-if TYPE_CHECKING:
-    from ..client import Client
 
 PLACE = attrgetter('tid', 'oid')
 
@@ -34,22 +32,24 @@ class SumsChunk(Chunk):
         super().__init__(summing)
         self._summing, self._listing = summing, listing
 
-    def sent(self, client: 'Client') -> None:
+    def sent(self, client: Fetcher) -> None:
         assert self.peer is not None
         self.packet = self._summing if self.peer.knows(self._summing) else self._listing
 
     def _are_named(self, answer: Any) -> bool:
         return self.packet is self._listing or all([
-            it.name is None or it.name < len(answer.names) for it in answer.subtotals])
+            subtotal.name is None or subtotal.name < len(answer.names)
+            for subtotal in answer.subtotals])
 
     @staticmethod
     def _sums(sums: usage.Sums, with_tids: bool) -> list[Sum]:
         names, subtotals, records = sums
         found = [Sum(tid, oid, None if name is None else names[name], count, size)
                  for tid, oid, name, count, size in subtotals]
-        found += [Sum(it.tid if with_tids else 0, it.oid, class_name(it.encoding, it.data), 1,
-                      len(it.data), it if it.encoding == Encoding.BLOB else None)
-                  for it in records if it.data is not None]
+        found += [Sum(record.tid if with_tids else 0, record.oid,
+                      class_name(record.encoding, record.data), 1, len(record.data),
+                      record if record.encoding == Encoding.BLOB else None)
+                  for record in records if record.data is not None]
         return sorted(found, key=PLACE)
 
 
@@ -67,7 +67,7 @@ class ObjectSums(SumsChunk):
     def makes_sense(self, answer: Any) -> bool:
         return self._are_named(answer) and (answer.next is None or answer.next > self.packet.start)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         sums = (usage.of_objects(answer.records) if self.packet is self._listing
                 else answer.values()[:3])
         is_last = answer.next is None or answer.next >= CHUNKS
@@ -88,7 +88,7 @@ class RevisionSums(SumsChunk):
         return self._are_named(answer) and (
             answer.next is None or answer.next.place > position.place)
 
-    def take(self, client: 'Client', answer: Any) -> None:
+    def take(self, client: Fetcher, answer: Any) -> None:
         sums = (usage.of_revisions(answer.records) if self.packet is self._listing
                 else answer.values()[:3])
         self.succeed(client, (self._sums(sums, True), answer.next))
