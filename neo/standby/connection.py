@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from ..client.core.client import Client
 from ..client.core.operation import Operation
 from ..client.core.primary_requests import Adopt, ReadFacts
+from ..client.core.reads.failover import Fetcher
 from ..client.core.reads.scans import Chunk, RecordsChunk, SerialsChunk, TransactionsChunk
 from ..client.exception import RequestRefused, TransactionFailed
 from ..client.reading.all_copies import by_storage
@@ -133,7 +134,7 @@ class BriefRequest(Request):
         return SITE_TIMEOUT
 
 
-def _too_old(client: Client, peer: Peer) -> RequestRefused:
+def _too_old(client: Fetcher, peer: Peer) -> RequestRefused:
     return RequestRefused('%s of cluster %s runs an older release: upgrade it'
                           % (peer, client.cluster))
 
@@ -143,17 +144,17 @@ class Deflated(Chunk):
 
     __slots__ = ()
 
-    def resume(self, client: Client) -> None:
+    def resume(self, client: Fetcher) -> None:
         for peer in client.peers.values():
             if peer.kind == NodeKind.STORAGE and not peer.knows(CopyHistory):
                 self.fail(client, _too_old(client, peer))
                 return
         super().resume(client)
 
-    def counts(self, client: Client) -> bool:
+    def counts(self, client: Fetcher) -> bool:
         return bool(self.lacks(client))
 
-    def answered(self, client: Client, peer: Peer, answer: Any) -> None:
+    def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
         try:
             inner = inflated(answer.parts, peer.version)
             wanted = ListTransactions.Answer if self.packet.metadata else ListRecords.Answer
@@ -177,7 +178,7 @@ class Serials(SerialsChunk):
 
     __slots__ = ()
 
-    def resume(self, client: Client) -> None:
+    def resume(self, client: Fetcher) -> None:
         for peer in client.peers.values():
             if peer.kind == NodeKind.STORAGE and not peer.knows(ListSerials):
                 self.fail(client, _too_old(client, peer))
