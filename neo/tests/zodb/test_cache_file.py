@@ -195,7 +195,7 @@ GREENLETS = '''
 from gevent import monkey
 monkey.patch_all()
 import os, sys, time
-from neo.client import cache_file
+from neo.client.session import cache_file
 from neo.client.Storage import Storage
 from ZODB.utils import p64
 cache_file.LOOK, cache_file.SHARE, cache_file.LATEST, cache_file.COST = .01, -1, 0, 1
