@@ -1,15 +1,18 @@
-"""tools/mutate --conditions: force each condition of a module to be true, and to be false.
+"""tools/mutate --conditions: force each condition of a module to be true and to be false, move
+each boundary (`<` to `<=`, and back), and drop each call whose result is unused, except logging.
 
 The modules and their tests are listed in tools/conditions.toml.  No file is changed: a module is
 rewritten while it is imported, so that each of its conditions passes through `Switch`.  One run of
-the tests records which test sees which condition with which value.  Each mutant then runs in a
-fork of the process that has collected the tests, with only the tests that saw the opposite value,
-until one fails.  Processes that a test starts with a new interpreter run the unchanged code.
+the tests records in which tests each mutant would make a difference.  Each mutant then runs in a
+fork of the process that has collected the tests, with only those tests, until one fails.
+Processes that a test starts with a new interpreter run the unchanged code.
 """
 import ast
 import hashlib
 import json
+import operator
 import os
+import re
 import select
 import signal
 import sys
@@ -19,6 +22,7 @@ import tomllib
 import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
+from functools import partialmethod
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
 from typing import Any
@@ -26,6 +30,10 @@ from typing import Any
 SWITCH = '__condition__'        # the name of `Switch` in a rewritten module
 SILENCE = 120                   # seconds without a finished test, after which a fork is killed
 SLOWER, SPARE = 10, 1.0         # a test loops if it takes 10 times its usual CPU time, plus 1 s
+MOVED = {ast.Lt: ast.LtE, ast.LtE: ast.Lt, ast.Gt: ast.GtE, ast.GtE: ast.Gt}
+LOGGING = re.compile(r'(.*\.)?_?log|LOGGER\.\w+')       # functions whose calls are not dropped
+
+Mutant = tuple[str, str]        # its file and its name
 
 
 def digest(path: Path) -> str:
@@ -63,6 +71,8 @@ class Rewriter(ast.NodeTransformer):
             node.test = Condition(node.test, {False})
         elif isinstance(node, ast.comprehension):
             node.ifs = [Condition(test, {True, False}) for test in node.ifs]
+        elif isinstance(node, ast.Expr) and is_droppable(node.value):
+            return self._make_optional(node)
         elif isinstance(node, Condition):
             return self._wrap(node.test, node.values)
         elif isinstance(node, (ast.BoolOp, ast.Compare)) or (
@@ -73,24 +83,64 @@ class Rewriter(ast.NodeTransformer):
     def _wrap(self, node: Any, values: set[bool]) -> Any:
         if isinstance(node, ast.Constant):
             return node
-        text = '%s: %s' % ('.'.join(self._scope), ast.unparse(node))
-        self._seen[text] += 1
-        if self._seen[text] > 1:
-            text += ' #%d' % self._seen[text]
+        text = self._unique(ast.unparse(node))
         if isinstance(node, ast.BoolOp):
             # Each operand is dropped in turn.  A test that notices this also notices when all are.
             neutral = isinstance(node.op, ast.And)
             node.values = [self._wrap(operand, {neutral}) for operand in node.values]
             values = values - {neutral}
+        elif isinstance(node, ast.Compare) and has_boundary(node):
+            self._wrap_operands(node, text)
         else:
             self.generic_visit(node)
         if not values:
             return node
         self.lines.update({'%s -> %s' % (text, value): node.lineno for value in sorted(values)})
         names = tuple((self._file, '%s -> %s' % (text, value)) for value in (True, False))
-        constant: Any = ast.Constant
-        call = ast.Call(ast.Name(SWITCH, ast.Load()), [node, constant(names)], [])
-        return ast.copy_location(call, node)
+        return ast.copy_location(call_switch('decide', node, names), node)
+
+    def _wrap_operands(self, node: Any, text: str) -> None:
+        """Make each operand an `Operand`.  A chain still evaluates each once, and stops early."""
+        mutants: list[Mutant | None] = [None] * (len(node.ops) + 1)
+        for place, comparison in enumerate(node.ops):
+            if type(comparison) in MOVED:
+                moved = ast.Compare(node.left, list(node.ops), node.comparators)
+                moved.ops[place] = MOVED[type(comparison)]()
+                name = '%s -> %s' % (text, ast.unparse(moved))
+                self.lines[name] = node.lineno
+                mutants[place] = self._file, name
+        self.generic_visit(node)
+        operands = node.left, *node.comparators
+        node.left, *node.comparators = [call_switch('operand', operand, mutant)
+                                        for operand, mutant in zip(operands, mutants)]
+
+    def _make_optional(self, node: ast.Expr) -> ast.If:
+        name = self._unique('%s -> dropped' % ast.unparse(node))
+        self.lines[name] = node.lineno
+        self.generic_visit(node)
+        is_kept = call_switch('decide', ast.Constant(True), (None, (self._file, name)))
+        return ast.copy_location(ast.If(is_kept, [node], []), node)
+
+    def _unique(self, code: str) -> str:
+        text = '%s: %s' % ('.'.join(self._scope), code)
+        self._seen[text] += 1
+        return text if self._seen[text] == 1 else '%s #%d' % (text, self._seen[text])
+
+
+def has_boundary(node: ast.Compare) -> bool:
+    """A chain with `is` or `in` does not count: an `Operand` cannot take part in those."""
+    others = {type(comparison) for comparison in node.ops} - {ast.Eq, ast.NotEq}
+    return bool(others) and others.issubset(MOVED)
+
+
+def is_droppable(node: ast.expr) -> bool:
+    call = node.value if isinstance(node, ast.YieldFrom) else node
+    return isinstance(call, ast.Call) and not LOGGING.fullmatch(ast.unparse(call.func))
+
+
+def call_switch(method: str, value: ast.expr, constant: Any) -> ast.Call:
+    function = ast.Attribute(ast.Name(SWITCH, ast.Load()), method, ast.Load())
+    return ast.Call(function, [value, ast.Constant(constant)], [])
 
 
 class Condition(ast.expr):
@@ -110,7 +160,7 @@ class Module:
             if not (root / path).exists():
                 raise ValueError('%s: there is no %s' % (self.file, path))
         self.path = root / self.file
-        self.digest = digest(self.path)
+        self.digest = digest(self.path) + digest(Path(__file__))        # both decide the mutants
         rewriter = Rewriter(self.file)
         self.tree = ast.fix_missing_locations(rewriter.visit(ast.parse(self.path.read_text())))
         self.mutants = dict(sorted(rewriter.lines.items(), key=lambda item: item[1]))
@@ -120,18 +170,47 @@ class Module:
 
 
 class Switch:
-    """Called with the value of each condition, and the names of its two mutants."""
+    """What a rewritten module calls wherever it has a mutant."""
 
     def __init__(self) -> None:
-        self.active: tuple[str, str] | None = None
-        self.reached: set[tuple[str, str]] = set()      # mutants that would have changed a value
+        self.active: Mutant | None = None
+        self.reached: set[Mutant] = set()       # mutants that would have changed a value
 
-    def __call__(self, value: Any, names: tuple[tuple[str, str], ...]) -> Any:
+    def decide(self, value: Any, names: tuple[Mutant, Mutant]) -> Any:
+        """`names` are the mutants that invert a false value, and a true one."""
         true = bool(value)
         if names[true] == self.active:
             return not true
         self.reached.add(names[true])
         return value
+
+    def operand(self, value: Any, mutant: Mutant | None) -> 'Operand':
+        return Operand(self, value, mutant)
+
+
+class Operand:
+    """A value in a comparison.  Its `mutant` moves the boundary of the operator to its right."""
+
+    def __init__(self, switch: Switch, value: Any, mutant: Mutant | None) -> None:
+        self._switch, self.value, self._mutant = switch, value, mutant
+
+    def _compare(self, written: Any, moved: Any, other: 'Operand') -> Any:
+        result = written(self.value, other.value)
+        try:
+            differs = moved(self.value, other.value) != result
+        except TypeError:               # a class may define only `<`
+            differs = False
+        if differs and self._mutant is not None:
+            return self._switch.decide(result, (self._mutant, self._mutant))
+        return result
+
+    __lt__ = partialmethod(_compare, operator.lt, operator.le)
+    __le__ = partialmethod(_compare, operator.le, operator.lt)
+    __gt__ = partialmethod(_compare, operator.gt, operator.ge)
+    __ge__ = partialmethod(_compare, operator.ge, operator.gt)
+
+    def __eq__(self, other: Any) -> Any:
+        return self.value == other.value
 
 
 class Finder:
@@ -285,13 +364,14 @@ class Campaign:
                 noticed.pop(name, None)
                 # First the tests that have noticed something here, then the fast ones.
                 useful = set(noticed.values())
-                tests = sorted((it for it in reaching.get(name, ())
-                                if it[2] not in passed.get(name, ())),
-                               key=lambda it: it[0] / (20 if it[1] in useful else 1))
+                tests = [(seconds, test, version)
+                         for seconds, test, version in reaching.get(name, ())
+                         if version not in passed.get(name, ())]
+                tests.sort(key=lambda run: run[0] / (20 if run[1] in useful else 1))
                 if tests and (failed := self._first_failure((module.file, name), tests)):
                     noticed[name] = failed
                 else:
-                    passed[name] = sorted({it[2] for it in reaching.get(name, ())})
+                    passed[name] = sorted({version for _, _, version in reaching.get(name, ())})
                     print('%s:%d: %s  (%s)' % (
                         module.file, line, name, 'NOT NOTICED' if name in reaching
                         else 'NOT REACHED'), file=self._report)
@@ -303,8 +383,7 @@ class Campaign:
             module.file, len(module.mutants), counts['noticed'], counts['harmless'],
             counts['survived']), file=self._report)
 
-    def _first_failure(self, mutant: tuple[str, str],
-                       tests: list[tuple[float, str, str]]) -> str | None:
+    def _first_failure(self, mutant: Mutant, tests: list[tuple[float, str, str]]) -> str | None:
         items = [self._items[test] for _, test, _ in tests]
 
         def work() -> Iterator[Any]:
@@ -324,7 +403,8 @@ def listed(root: Path, wanted: list[str]) -> list[Module]:
     entries = tomllib.loads((root / 'tools' / 'conditions.toml').read_text())['module']
     chosen: dict[str, Any] = {}
     for path in wanted or ['']:
-        found = {it['file']: it for it in entries if Path(it['file']).is_relative_to(path)}
+        found = {entry['file']: entry for entry in entries
+                 if Path(entry['file']).is_relative_to(path)}
         if not found:
             raise ValueError('tools/conditions.toml does not list %s' % path)
         chosen |= found
@@ -357,7 +437,7 @@ def main(root: Path, wanted: list[str], resume: Path | None, only_list: bool) ->
         settings.load_profile('mutate')
         code = pytest.main(
             ['-qq', '--no-header', '--tb=native', '--assert=plain', '-p', 'no:cacheprovider',
-             *outermost({path for it in modules for path in it.tests})],
+             *outermost({path for module in modules for path in module.tests})],
             plugins=[campaign])
     return 2 if code else int(campaign.survivors > 0)
 
