@@ -3,7 +3,7 @@
 Like all chores, these are generators that yield whenever other work may run.
 """
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import suppress
 from itertools import pairwise
 from math import inf
@@ -91,9 +91,24 @@ def remove_merged(directory: Directory, now: float) -> Iterator[None]:
             if not any(branch.problem for branch in directory.branches):
                 directory.remove([name], False)
             raise
-        if within and not (yield from directory.remove_in_steps(within, bool(name.rewrite))):
+        frees_contents = bool(name.rewrite)
+        if within and not (yield from remove_replaced(directory, within, {name}, frees_contents)):
             return
         directory.covered.pop(name, None)
+
+
+def remove_replaced(directory: Directory, names: list[Name], replacements: set[Name],
+                    frees_contents: bool = True) -> Generator[None, None, bool]:
+    """Remove files in steps.  Return False if a reader interrupts that, or if one of their
+    `replacements` has been found missing or damaged since it was read back."""
+    steps = directory.remove_in_steps(names, frees_contents)
+    while replacements <= directory.intact.keys():
+        try:
+            next(steps)
+        except StopIteration as end:
+            return bool(end.value)
+        yield
+    return False
 
 
 def remove_old_extents(directory: Directory, now: float) -> None:

@@ -8,6 +8,7 @@ from ..store.directory import Directory
 from ..store.files import Summary
 from ..verifying.losses import check_no_loss
 from .horizon import age
+from .merging import remove_replaced
 
 GROWTH = .1                     # of a full backup: below that, the next one waits twice as long
 
@@ -53,7 +54,8 @@ def remove_expired(directory: Directory, state: State, keep: float,
         return
     kept = [branch for branch, file in _completions(directory)
             if age(state, file.time, file.name.last) >= keep][-1]
-    for name in sorted({file.name for file, _ in [*kept.chain, *current.chain]}):
+    replacements = {file.name for file, _ in [*kept.chain, *current.chain]}
+    for name in sorted(replacements):
         for _ in directory.frames(name):
             yield
         for blob in directory.blobs(name):
@@ -64,7 +66,8 @@ def remove_expired(directory: Directory, state: State, keep: float,
         yield from check_no_loss(directory, branch, current, state)
     old = [name for branch in expired for name in branch.names]
     size = directory.size(old)
-    if (yield from directory.remove_in_steps(old)):
+    directory.refresh()                 # reading may have taken hours
+    if (yield from remove_replaced(directory, old, replacements)):
         notify('removed %d old files, %.1f MB' % (len(old), size / 1e6))
 
 

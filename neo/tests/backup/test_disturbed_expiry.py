@@ -1,0 +1,136 @@
+"""Each event that should stop a chore of the expiry, before each of its steps."""
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from itertools import count, islice
+from math import inf
+from pathlib import Path
+
+import pytest
+
+from neo.backup.retention.consolidation import consolidate
+from neo.backup.retention.merging import remove_merged
+from neo.backup.retention.old_full_backups import remove_expired
+from neo.backup.retention.unused_contents import sweep
+from neo.backup.store.directory import Directory
+from neo.backup.store.errors import Damaged
+from neo.tests.servers.mariadb import in_memory
+
+from .handmade import add, on_disk, path_of, summary
+from .test_consolidation import DAY, FORK, night, objects, state_on
+from .test_sweep import entries, left, replace_a_full_backup
+
+KEEP = 10 * DAY
+Chore = Iterator[None]
+Start = Callable[[Directory], Chore]    # fills a directory, and returns a chore that has work there
+
+
+def expiring(folder: Directory) -> Chore:
+    night(folder, 1, {1: b'one'})
+    for day in 1, 2, 3:
+        night(folder, day, {1: b'one'}, branch=2, copy=2)
+    folder.record_extent()
+    return remove_expired(folder, state_on(20), KEEP, print)
+
+
+def rewriting(folder: Directory) -> Chore:
+    night(folder, 1, {1: b'one'})
+    night(folder, 2, {1: b'new'}, packed=2)
+    folder.record_extent()
+    return consolidate(folder, state_on(12), KEEP, print)
+
+
+def removing_rewritten(folder: Directory) -> Chore:
+    list(rewriting(folder))
+    return remove_merged(folder, inf)
+
+
+def removing_merged(folder: Directory) -> Chore:
+    for file in summary(0, 1), summary(1, 2), summary(0, 2, level=1):
+        add(folder, file)
+    folder.refresh()
+    return remove_merged(folder, inf)
+
+
+def sweeping(folder: Directory) -> Chore:
+    replace_a_full_backup(folder)
+    return sweep(folder, print)
+
+
+def data_files(folder: Directory) -> set[Path]:
+    contents = Path(folder.path).glob('blobs/??/*')
+    return {*contents, *[path_of(folder, name) for name in on_disk(folder)]}
+
+
+def at_each_step(start: Start) -> Iterator[tuple[Directory, Chore]]:
+    """Yield a new directory for each step, with the chore that has run up to there."""
+    for steps in count():
+        with (tempfile.TemporaryDirectory(dir=in_memory()) as path,
+              Directory(path).writing() as folder):
+            chore = start(folder)
+            before = data_files(folder)
+            if len(list(islice(chore, steps))) < steps:
+                assert data_files(folder) != before
+                return
+            print('step', steps)
+            yield folder, chore
+
+
+@pytest.mark.parametrize('start', [expiring, removing_rewritten, removing_merged, sweeping])
+def test_a_reader_arrives(start: Start) -> None:
+    for folder, chore in at_each_step(start):
+        with Directory(folder.path).reading():
+            before = data_files(folder), set(folder.extents)
+            list(chore)
+            assert (data_files(folder), folder.extents) == before
+
+
+@pytest.mark.parametrize('harm', [Path.unlink, lambda path: path.write_bytes(b'')],
+                         ids=['missing', 'emptied'])
+@pytest.mark.parametrize('start', [expiring, removing_rewritten, removing_merged])
+def test_the_replacement_is_lost(start: Start, harm: Callable[[Path], None]) -> None:
+    for folder, chore in at_each_step(start):
+        replacement = path_of(folder, folder.branches[-1].files[0].name)
+        others = data_files(folder) - {replacement}
+        harm(replacement)
+        if start is not expiring:       # which takes so long that it has to look for itself
+            folder.refresh()            # as `--follow` does between two steps
+        with suppress(Damaged):
+            list(chore)
+        assert others <= data_files(folder)
+
+
+def test_a_branch_begins_before_the_horizon() -> None:
+    for folder, chore in at_each_step(rewriting):
+        night(folder, 12, {2: b'two'}, **FORK)
+        list(chore)
+        list(remove_merged(folder, inf))
+        assert objects(folder) == {1: b'one', 2: b'two'}
+
+
+def test_a_file_is_lost_while_it_is_rewritten() -> None:
+    """No rewrite hides the loss: it is complete, or the branch is reported as damaged."""
+    for folder, chore in at_each_step(rewriting):
+        path_of(folder, max(on_disk(folder))).unlink()
+        folder.refresh()
+        with suppress(Damaged):
+            list(chore)
+        list(remove_merged(folder, inf))
+        assert folder.branches[0].problem or objects(folder) == {1: b'new'}
+
+
+def test_a_file_is_lost_during_a_sweep() -> None:
+    """It needs its contents when it is restored from an off-site copy."""
+    for folder, chore in at_each_step(sweeping):
+        path_of(folder, max(on_disk(folder))).unlink()
+        folder.refresh()
+        with suppress(Damaged):
+            list(chore)
+        assert left(folder) >= {b'shared', b'new'}
+
+
+def test_a_content_is_used_again() -> None:
+    for folder, chore in at_each_step(sweeping):
+        add(folder, summary(1, 2, 2, 2), entries(b'old'))
+        list(chore)
+        assert left(folder) == {b'old', b'shared', b'new'}
