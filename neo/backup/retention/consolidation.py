@@ -50,8 +50,8 @@ def consolidate(directory: Directory, state: State, keep: float,
         if count and room < 0:
             break
         summary = _summary(files, survey, horizon, files is groups[-1])
-        if not (yield from _write(directory, current.number, summary, files,
-                                  (entry for file in files for entry in survey.remaining(file)))):
+        entries = (entry for file in files for entry in survey.remaining(file))
+        if not (yield from _write(directory, current.number, summary, files, entries)):
             return
         count += len(files)
     notify('the points before %s have expired: rewrote %d file%s' % (
@@ -62,7 +62,7 @@ def plan(survey: Survey, horizon: Horizon) -> list[Group]:
     """Return the groups to rewrite, each into one file, the most rewarding first.  The file at the
     horizon always comes last: its rewrite records that the work is done."""
     findings = survey.findings
-    limit = min(LARGE, max(MiB, AT_ONCE / 3 * sum(it.left for it in findings.values())))
+    limit = min(LARGE, max(MiB, AT_ONCE / 3 * sum(found.left for found in findings.values())))
     groups: list[Group] = []
     left = 0.0
     for file, _ in horizon.chain:
@@ -74,8 +74,9 @@ def plan(survey: Survey, horizon: Horizon) -> list[Group]:
             groups[-1].append(file)
 
     def reward(files: Group) -> float:
-        return sum(findings[it.name].gain for it in files) / (
-            sum(findings[it.name].left for it in files) or 1)
+        gain = sum(findings[file.name].gain for file in files)
+        size = sum(findings[file.name].left for file in files)
+        return gain / (size or 1)
 
     groups = [files for files in groups if reward(files) >= GAIN or len(files) >= SOME]
     final = horizon.chain[-1][0]
@@ -87,11 +88,12 @@ def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> S
     """Return the summary of the rewritten file, except for what `_write` adds."""
     first, last, facts = files[0], files[-1], horizon.facts
     earlier = takewhile(lambda link: link[0] is not first, horizon.chain)
+    records = sum(survey.findings[file.name].records for file in files)
     summary = last._replace(
         packed=first.packed, began=first.began,
         holes=tuple([hole for file in files for hole in file.holes]),
         omitted=Omitted(
-            _omitted(files, survey.number, sum(survey.findings[it.name].records for it in files)),
+            _omitted(files, survey.number, records),
             survey.number, sum(by_survey(file for file, _ in earlier)),
             facts.whole_from if is_last else max(file.omitted.done for file in files)))
     own = facts_of(last)
@@ -103,16 +105,18 @@ def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> S
 
 def _omitted(files: Group, survey: int = 0, records: int = 0) -> tuple[tuple[int, int], ...]:
     """Return `Omitted.records` for these files together, and what a new survey omits."""
-    return tuple([it for it in (*enumerate(by_survey(files)), (survey, records)) if it[1]])
+    counts = *enumerate(by_survey(files)), (survey, records)
+    return tuple([(number, count) for number, count in counts if count])
 
 
 def _holes(summary: Summary, facts: Facts) -> tuple[Hole, ...]:
     """Return the holes after a pack.  One from 0 says that transactions may be left out, and one
     from 1 replaces all that end within it."""
     absent = max([facts.pruned, *[hole.stop for hole in summary.holes if not hole.start]])
-    return (*[Hole(0, absent, True)] * bool(absent), Hole(1, facts.whole_from, True), *[
-        hole for hole in summary.holes
-        if hole.start and (hole.stop > facts.whole_from or _is_cut(summary, hole))])
+    left_out = [Hole(0, absent, True)] if absent else []
+    later = [hole for hole in summary.holes
+             if hole.start and (hole.stop > facts.whole_from or _is_cut(summary, hole))]
+    return (*left_out, Hole(1, facts.whole_from, True), *later)
 
 
 def dead_ends(directory: Directory, current: Branch, state: State, keep: float) -> Iterator[
@@ -131,7 +135,7 @@ def dead_ends(directory: Directory, current: Branch, state: State, keep: float) 
             start = max(needed, files[0].name.after) + 1
             if not any(hole.start <= start and _is_cut(files[-1], hole)
                        for hole in files[-1].holes):
-                yield files, Hole(start, max(it.end for it in expired) + 1, False)
+                yield files, Hole(start, max(ended.end for ended in expired) + 1, False)
 
 
 def _is_cut(file: Summary, hole: Hole) -> bool:
@@ -144,7 +148,8 @@ def before(hole: Hole, entries: Iterable[Entry]) -> Iterator[Entry]:
 
 def _cut(directory: Directory, files: Group, hole: Hole) -> Generator[None, None, bool]:
     first = files[0]
-    summary = first._replace(holes=(*[it for it in first.holes if it.start < hole.start], hole),
+    earlier = [other for other in first.holes if other.start < hole.start]
+    summary = first._replace(holes=(*earlier, hole),
                              omitted=first.omitted._replace(records=_omitted(files)))
     return _write(directory, directory.branches[-1].number, summary, files,
                   before(hole, directory.file_entries(first.name)))
@@ -166,8 +171,8 @@ def _write(directory: Directory, newest: int, summary: Summary, files: Group,
         yield from in_thread(writer.sync)
         if directory.branches[-1].number != newest:
             return False
-        name = files[0].name._replace(last=files[-1].name.last, rewrite=1 + max(
-            name.rewrite for branch in directory.branches for name in branch.names))
+        latest = max(name.rewrite for branch in directory.branches for name in branch.names)
+        name = files[0].name._replace(last=files[-1].name.last, rewrite=latest + 1)
         directory.add(writer, summary._replace(
             name=name, upto=name.last, first=first, transactions=transactions, blobs=blobs,
             complete=any(file.complete for file in files)))

@@ -120,8 +120,11 @@ def is_due(directory: Directory, current: Branch, horizon: Horizon, state: State
         return True                     # the previous run has begun it
     fresh = [file for file in files if not file.name.rewrite and done < file.name.last
              and file.name.after < whole_from]
-    return (any(age(state, file.time, file.name.last) >= keep + longest_wait(keep)
-                for file in newly_packed(current, done))
-            or directory.size([it.name for it in fresh]) >= SHARE * directory.size(
-                [it.name for it in files])
-            or sum(it.blobs for it in fresh) > SHARE * sum(it.blobs for it in files))
+    is_overdue = any(age(state, file.time, file.name.last) >= keep + longest_wait(keep)
+                     for file in newly_packed(current, done))
+    if is_overdue:
+        return True
+    fresh_bytes = directory.size([file.name for file in fresh])
+    all_bytes = directory.size([file.name for file in files])
+    return (fresh_bytes >= SHARE * all_bytes
+            or sum(file.blobs for file in fresh) > SHARE * sum(file.blobs for file in files))

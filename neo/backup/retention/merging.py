@@ -29,8 +29,8 @@ AFTER = attrgetter('after')
 
 def merge(directory: Directory, keep: float | None = None) -> Iterator[None]:
     """Merge small files of the same level, so that no data is rewritten over and over."""
-    room = max(DOUBLED, directory.size(directory.intact) // 10) - directory.size(
-        [name for name, _ in doubled(directory) if not name.rewrite])
+    limit = max(DOUBLED, directory.size(directory.intact) // 10)
+    room = limit - directory.size([name for name, _ in doubled(directory) if not name.rewrite])
     for branch in directory.branches:
         for files in _batches(directory, branch.files, keep / PARTS if keep else inf):
             if room <= 0:
@@ -79,11 +79,14 @@ def remove_merged(directory: Directory, now: float) -> Iterator[None]:
     """Remove the files that a merged or rewritten one replaces, once that has been read back.  If
     it is corrupt and they can stand in for it, remove it instead.  Raises Damaged."""
     for name, within in list(doubled(directory)):
-        # A time far ahead comes from a wrong clock, and must not stop the expiry until then.
-        if name not in directory.intact or -LONG_GRACE < now - directory.stat(name).st_mtime < (
-                LONG_GRACE if name.rewrite else GRACE):
+        if name not in directory.intact:
             continue
-        within += [it for it in directory.covered_by(name) if it.last <= name.last]
+        age = now - directory.stat(name).st_mtime
+        grace = LONG_GRACE if name.rewrite else GRACE
+        # A time far ahead comes from a wrong clock, and must not stop the expiry until then.
+        if -LONG_GRACE < age < grace:
+            continue
+        within += [small for small in directory.covered_by(name) if small.last <= name.last]
         try:
             for _ in directory.frames(name) if within else ():
                 yield

@@ -41,7 +41,8 @@ class Preview:
             directory.forget(name)
         if current.problem:
             yield 'branch %d is damaged: a new full backup would start' % current.number
-        elif self._state.can_downgrade and all(it.format == 1 for it in directory.intact.values()):
+        elif self._state.can_downgrade and all(
+                file.format == 1 for file in directory.intact.values()):
             yield ('NEO 2.1 can read this backup, so only a new full backup replaces it: %s' % (
                 'one would start now' if new_copy_pays(directory, self._state, self._keep)
                 else 'none is due'))
@@ -57,12 +58,13 @@ class Preview:
     def _older_copies(self, current: Branch) -> Iterator[str]:
         directory = self._directory
         expired = expired_copies(directory, self._state, self._keep)
-        for copy, branch in {it.copy: it for it in directory.branches
-                             if it.copy != current.copy}.items():
+        last_branches = {branch.copy: branch for branch in directory.branches
+                         if branch.copy != current.copy}
+        for copy, branch in last_branches.items():
             seconds = replaced_for(directory, copy, self._state)
             if branch in expired:
                 deque(check_no_loss(directory, branch, current, self._state), 0)
-                self._gone.update(name for it in expired if it.copy == copy for name in it.names)
+                self._gone.update(name for old in expired if old.copy == copy for name in old.names)
                 yield 'would remove full backup %d, which ends with %s' % (
                     copy, tid_text(branch.last))
             elif seconds is None:
@@ -85,7 +87,8 @@ class Preview:
             for files in plan(survey, horizon):
                 if self._gone.isdisjoint(file.name for file in files):
                     self._written += sum(survey.findings[file.name].left for file in files)
-                    self._replace(files, (it for file in files for it in survey.remaining(file)))
+                    entries = (entry for file in files for entry in survey.remaining(file))
+                    self._replace(files, entries)
             done = horizon.facts.whole_from
             yield 'would remove the points before %s' % tid_text(done)
         # Each pack, with the first file that knows of it:
@@ -112,10 +115,11 @@ class Preview:
     def _unnamed(self) -> int:
         """Return the bytes of the contents that a sweep would remove."""
         directory, size = self._directory, 0
-        if is_in_doubt(directory) and not self._gone.issuperset(
-                [*directory.damaged, *[name for it in directory.branches if it.problem
-                                       for name in it.names]]):
-            return 0
+        if is_in_doubt(directory):
+            doubtful = [name for branch in directory.branches if branch.problem
+                        for name in branch.names]
+            if not self._gone.issuperset([*directory.damaged, *doubtful]):
+                return 0
         used = {file.name for branch in directory.branches for file in branch.files}
         deque(self._named.add_files(directory, used - self._gone), 0)
         for name in directory.contents.names():

@@ -72,5 +72,5 @@ class Sparing(Unattended):
 
     def _unreached(self) -> Iterator[tuple[int, int]]:
         """Yield `(oid, tid)` in order.  No application can link a chunk, so none is spared."""
-        for _, group in groupby(self._marks.unreached(), lambda it: it[0] >> GROUP):
+        for _, group in groupby(self._marks.unreached(), lambda record: record[0] >> GROUP):
             yield from sorted({(oid, tid) for oid, tid, _ in group if oid < CHUNKS})

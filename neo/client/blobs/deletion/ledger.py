@@ -36,7 +36,7 @@ class Ledger:
 
     def set_referenced(self, keys: Iterable[str]) -> int:
         """Return the number of different keys."""
-        self._db.executemany('INSERT INTO referenced VALUES (?)', ((_hash(it),) for it in keys))
+        self._db.executemany('INSERT INTO referenced VALUES (?)', ((_hash(key),) for key in keys))
         self._db.execute('CREATE INDEX by_hash ON referenced (hash)')
         return int(self._one('SELECT count(DISTINCT hash) FROM referenced')[0])
 
@@ -95,7 +95,7 @@ class Ledger:
 
     def discard(self, keys: Iterable[str]) -> None:
         """Remember objects other than blobs, to be deleted once the round is committed."""
-        self._db.executemany('INSERT INTO obsolete VALUES (?)', ((it,) for it in keys))
+        self._db.executemany('INSERT INTO obsolete VALUES (?)', ((key,) for key in keys))
 
     def obsolete(self) -> Iterator[str]:
         return (key for key, in self._db.execute('SELECT key FROM obsolete'))

@@ -70,8 +70,8 @@ def _get(client: BucketClient, key: str) -> Any:
 def store_time(client: BucketClient, round: int) -> float:
     """Return the time by the clock of the store."""
     client.put(key_of(round, CLOCK), b'')
-    for it in client.list(key_of(round, CLOCK)):
-        return it.modified
+    for listed in client.list(key_of(round, CLOCK)):
+        return listed.modified
     raise MissingObject('the store does not list an object that it has just acknowledged, so it is'
                         ' not safe to delete from it')
 

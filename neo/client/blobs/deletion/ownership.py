@@ -57,8 +57,8 @@ def claim(client: BucketClient, owner: Owner) -> Owner:
     if found is not None:
         return found
     has_lost_owner = pins.read(client, pin_of(owner.cluster_id)) is not None
-    for it in () if has_lost_owner else client.list():
-        if it.key and it.key != OWNER and not it.key.startswith(pins.PINS):
+    for listed in () if has_lost_owner else client.list():
+        if listed.key and listed.key != OWNER and not listed.key.startswith(pins.PINS):
             raise BucketRefused('%s is not empty, and has no object `owner`: choose another prefix.'
                                 ' If this cluster already uses it, run `neoctl blobs check`'
                                 % url_of(client.bucket))

@@ -58,8 +58,8 @@ class Pin(NamedTuple):
     def needs(self, key: str) -> bool:
         """Return whether the holder may need this object.  The errors differ in each round."""
         bits = 8 * len(self.filter)
-        return bool(bits) and all([self.filter[it % bits >> 3] >> (it & 7) & 1
-                                   for it in _hashes(self.round, key)])
+        return bool(bits) and all([self.filter[hashed % bits >> 3] >> (hashed & 7) & 1
+                                   for hashed in _hashes(self.round, key)])
 
 
 def _hashes(round: int, key: str) -> tuple[int, ...]:
@@ -69,8 +69,8 @@ def _hashes(round: int, key: str) -> tuple[int, ...]:
 def _filter(round: int, keys: Iterable[str]) -> bytes:
     bits, count = bytearray(LARGEST), 0
     for count, key in enumerate(keys, 1):
-        for it in _hashes(round, key):
-            bits[it % (8 * LARGEST) >> 3] |= 1 << (it & 7)
+        for hashed in _hashes(round, key):
+            bits[hashed % (8 * LARGEST) >> 3] |= 1 << (hashed & 7)
     while len(bits) >= 2 * BYTES_PER_KEY * count > 0:
         half = len(bits) // 2
         bits = bytearray((int.from_bytes(bits[:half], 'little')
@@ -119,22 +119,23 @@ def create(client: BucketClient, name: str, holder: str) -> bool:
 def rounds(client: BucketClient) -> list[Round]:
     """Return the announced rounds, the oldest first.  There is usually one."""
     return [Round(int(found[1], 16), int(found[2], 16), *map(bytes.fromhex, found.group(3, 4)))
-            for it in sorted(client.list(ROUNDS), key=lambda it: it.modified)
-            if (found := ROUND.fullmatch(it.key))]
+            for item in sorted(client.list(ROUNDS), key=lambda item: item.modified)
+            if (found := ROUND.fullmatch(item.key))]
 
 
 def due(client: BucketClient, name: str, tid: int) -> int | None:
     """Return the round that a holder can confirm if it has copied everything up to `tid`, unless it
     has done so already.  The holder may read from a standby, so it does not get ahead of any."""
     announced = rounds(client)
-    if not announced or any(it.tid > tid for it in announced):
+    if not announced or any(announcement.tid > tid for announcement in announced):
         return None
     last, own = announced[-1], read(client, name)
-    sites = [read(client, it) for it in names(client)
-             if SITE.fullmatch(it) and it != pin_of(last.cluster_id)]
-    confirmed = {it.round for it in sites if it is not None} or {last.id}
+    sites = [read(client, site) for site in names(client)
+             if SITE.fullmatch(site) and site != pin_of(last.cluster_id)]
+    confirmed = {pin.round for pin in sites if pin is not None} or {last.id}
     round = confirmed.pop()
-    if not round or confirmed or own is not None and own.round == round:
+    sites_agree = round and not confirmed
+    if not sites_agree or (own is not None and own.round == round):
         return None
     # Meanwhile, the standbys may have confirmed a later round, with a higher tid.
     return round if rounds(client) == announced else None
@@ -145,19 +146,19 @@ def confirm(client: BucketClient, name: str, holder: str, round: int,
     """Allow the deletion of what `round` has condemned, except for `references`.  They must be
     listed after `due` has returned, and include those that the holder has read but not yet written.
     Their order, repetitions and references to other prefixes do not matter."""
-    _write(client, Pin(name, holder, round, _filter(
-        round, (it.key for it in references if it.bucket == client.bucket.id))))
+    keys = (reference.key for reference in references if reference.bucket == client.bucket.id)
+    _write(client, Pin(name, holder, round, _filter(round, keys)))
 
 
 def names(client: BucketClient) -> list[str]:
-    return [it.key.removeprefix(PINS) for it in client.list(PINS)]
+    return [item.key.removeprefix(PINS) for item in client.list(PINS)]
 
 
 def listed(client: BucketClient) -> Iterator[Pin]:
     """Yield all pins, including that of the owner itself."""
-    for it in list(client.list(PINS)):
+    for item in list(client.list(PINS)):
         with suppress(MissingObject):
-            yield _read(client, it.key.removeprefix(PINS), it.modified)
+            yield _read(client, item.key.removeprefix(PINS), item.modified)
 
 
 def remove(client: BucketClient, name: str) -> None:

@@ -79,9 +79,9 @@ class Round:
             raise RequestRefused('%s names another prefix than the one that this cluster has used:'
                                  ' correct `neoctl set blob-store`' % client.url(ownership.OWNER))
         ownership.pin(client, me.cluster, me.cluster_id)
-        sites = [it.cluster_id for it in (me, table.upstream, *self._settings.standbys) if it]
-        if role_of(table) is SiteRole.ACTIVE and owner.epoch < me.epoch and (
-                owner.cluster_id in sites):
+        sites = [site.cluster_id for site in (me, table.upstream, *self._settings.standbys) if site]
+        is_successor = role_of(table) is SiteRole.ACTIVE and owner.epoch < me.epoch
+        if is_successor and owner.cluster_id in sites:
             return ownership.take_over(client, me)
         return owner
 
@@ -91,21 +91,24 @@ class Round:
             raise RequestRefused('another cluster has taken the prefix over')
 
     def _forget_foreign_prefix(self) -> None:
-        if (self._settings.current != self._job.bucket and not self._standbys()
-                and not self._settings.suspended and not any(self._referenced_keys())):
+        is_previous = self._settings.current != self._job.bucket
+        may_forget = is_previous and not self._standbys() and not self._settings.suspended
+        if may_forget and not any(self._referenced_keys()):
             self._host.commit(CommitRound(self._job.key, False, True))
             pins.remove(self._client, pin_of(self._me.cluster_id))
 
     def _standbys(self) -> dict[bytes, str]:
-        return {it.cluster_id: it.cluster for it in self._settings.standbys
-                if it.cluster_id != self._me.cluster_id}
+        return {standby.cluster_id: standby.cluster for standby in self._settings.standbys
+                if standby.cluster_id != self._me.cluster_id}
 
     def _pin_standbys(self) -> None:
         """Backups confirm what the standbys have, and compare their tid with the announcement.  So
         a confirmation waits until its round or a later one has been announced."""
-        announced = {it.id for it in pins.rounds(self._client)} if self._job.confirmed else set()
-        early = set(takewhile(lambda it: it not in announced, self._known))
-        confirmed = {it.cluster_id: it.round for it in self._job.confirmed if it.round not in early}
+        rounds = pins.rounds(self._client) if self._job.confirmed else []
+        announced = {round.id for round in rounds}
+        early = set(takewhile(lambda id: id not in announced, self._known))
+        confirmed = {standby.cluster_id: standby.round for standby in self._job.confirmed
+                     if standby.round not in early}
         for id, name in self._standbys().items():
             if id in confirmed:
                 pins.confirm(self._client, pin_of(id), 'cluster ' + name, confirmed[id], ())
@@ -121,21 +124,21 @@ class Round:
             head = None
         announced = pins.rounds(client)
         # They are listed before the commit, so none belongs to a later round.
-        self._ledger.discard([it.key for it in announced])
-        self._ledger.discard(it.key for it in client.list(lists.LISTS))
+        self._ledger.discard([round.key for round in announced])
+        self._ledger.discard(listed.key for listed in client.list(lists.LISTS))
         unknown = self._unknown(announced)
         if head is not None and not unknown:
             self._ledger.set_previous(lists.read_entries(client, head))
         # A standby adopts the rounds of its upstream, and forgets its own.
         previous_timelines = {cut.former for cut in self._host.table.cuts}
-        has_twin = any([it.timeline not in previous_timelines for it in unknown])
+        has_twin = any([round.timeline not in previous_timelines for round in unknown])
         if has_twin:
             pins.create(client, pin_of(me.cluster_id) + '-twin', TWIN % me.cluster)
         return head, has_twin
 
     def _unknown(self, announced: list[pins.Round]) -> list[pins.Round]:
-        return [it for it in announced if it.cluster_id == self._me.cluster_id
-                and it.id not in (self._job.key, *self._known)]
+        return [round for round in announced if round.cluster_id == self._me.cluster_id
+                and round.id not in (self._job.key, *self._known)]
 
     def _consult_pins(self, head: Head, result: Swept) -> Swept:
         """Spare what any pin needs or has not confirmed.  A backup that begins meanwhile may copy
@@ -164,7 +167,7 @@ class Round:
         tid = host.last_tid()
         result = self._compare(referenced, not is_suspended)
         for batch in self._batches(ledger.unmarked(), 'objects marked'):
-            host.for_each(lambda it: client.put(marker_key(it.key, it.marker), b''), batch)
+            host.for_each(lambda entry: client.put(marker_key(entry.key, entry.marker), b''), batch)
 
         times = lists.store_time(client, id), host.time()
         head = (previous or Head(host.id, 0, (), 0, *times)).next(id, *times)
@@ -192,39 +195,46 @@ class Round:
         if not is_suspended:
             with suppress(BucketRefused):       # a lifecycle rule can do this instead
                 self._abort_uploads(head.store_time)
-        (left, left_bytes), (deleted, deleted_bytes) = ledger.total(False), ledger.total(True)
+        left, left_bytes = ledger.total(is_ripe=False)
+        deleted, deleted_bytes = ledger.total(is_ripe=True)
         return result._replace(
             objects=result.objects - deleted, bytes=result.bytes - deleted_bytes, condemned=left,
             condemned_bytes=left_bytes, deleted=deleted, deleted_bytes=deleted_bytes,
             pinned=ripe - deleted)
 
     def _referenced_keys(self) -> Iterator[str]:
-        return (it.key for it in self._host.references() if it.bucket == self._job.bucket)
+        return (reference.key for reference in self._host.references()
+                if reference.bucket == self._job.bucket)
 
     def _compare(self, referenced: int, condemns: bool) -> Swept:
         """Go through the bucket, and decide on each object and marker."""
         ledger, objects, size, found = self._ledger, 0, 0, 0
-        listing = (it for batch in self._batches(self._client.list(BLOBS), 'keys listed')
-                   for it in batch)
-        for key, group in groupby(listing, lambda it: it.key.partition(CONDEMNED)[0]):
+        listing = (listed for batch in self._batches(self._client.list(BLOBS), 'keys listed')
+                   for listed in batch)
+        for key, group in groupby(listing, lambda listed: listed.key.partition(CONDEMNED)[0]):
             reference = reference_of(self._client.bucket, key)
             if reference is None:
                 continue                # NEO has not written it
-            sizes, entry = {it.key: it.size for it in group}, None
-            before = ledger.previous(key) if sizes.keys() != {key} else None
+            sizes = {listed.key: listed.size for listed in group}
+            has_markers = sizes.keys() != {key}
+            entry = None
+            before = ledger.previous(key) if has_markers else None
             if key in sizes:
                 objects, size = objects + 1, size + sizes[key]
                 if ledger.is_referenced(key):
                     found += 1
                 elif before is not None and marker_key(key, before.marker) in sizes:
-                    ledger.condemn(entry := before, sizes[key], lacks_marker=False)
+                    entry = before
+                    ledger.condemn(entry, sizes[key], lacks_marker=False)
                 elif condemns and reference.generation != self._job.key:
-                    ledger.condemn(entry := Entry(key, self._marker), sizes[key], lacks_marker=True)
-            if sizes.keys() != {key}:
+                    entry = Entry(key, self._marker)
+                    ledger.condemn(entry, sizes[key], lacks_marker=True)
+            if has_markers:
                 # Any other marker may stand for a DELETE that is still under way.
                 own = {self._marker, before.marker} if before else {self._marker}
-                ledger.discard(sizes.keys() & {marker_key(key, it) for it in own
-                                               if entry is None or it != entry.marker})
+                unused = {marker_key(key, marker) for marker in own
+                          if entry is None or marker != entry.marker}
+                ledger.discard(sizes.keys() & unused)
         return NOT_SWEPT._replace(objects=objects, bytes=size, missing=max(0, referenced - found))
 
     def _delete(self, entries: list[Entry]) -> None:
@@ -233,9 +243,9 @@ class Round:
         client = self._client
         self._check_owner()
         retries = client.counters['retries']
-        client.delete([it.key for it in entries])
+        client.delete([entry.key for entry in entries])
         if client.counters['retries'] == retries:
-            client.delete([marker_key(it.key, it.marker) for it in entries])
+            client.delete([marker_key(entry.key, entry.marker) for entry in entries])
 
     def _abort_uploads(self, now: float) -> None:
         """Abort the multipart uploads of this cluster's ended transactions.  If one belongs to

@@ -1,4 +1,4 @@
-"""The worker's connection to the cluster and the bucket, for a round of deletion (sweep.py)."""
+"""The worker's connection to the cluster and the bucket, for a round of deletion (round.py)."""
 import sqlite3
 import time
 from collections import deque
@@ -54,7 +54,7 @@ class Sweeper:
         return BucketClient(bucket)
 
     def references(self) -> Iterable[Reference]:
-        return (it.reference for it in references.scan(
+        return (found.reference for found in references.scan(
             self, every_copy=True, on_page=lambda: self.report('reading the revisions')))
 
     def last_tid(self) -> int:
