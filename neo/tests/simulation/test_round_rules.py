@@ -1,0 +1,89 @@
+"""The limits and the bookkeeping of a single round of deletion."""
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+
+from neo.client.blobs.bucket.prefix import Unfinished
+from neo.client.blobs.deletion import lists, ownership, pins
+from neo.client.core.primary_requests import Question
+from neo.cluster.table.blob_settings import pin_of
+from neo.protocol.packets import PinStandby, SetBlobStore
+from neo.protocol.types import PinnedStandby
+from neo.simulation.inventory import Thread
+
+from .test_disturbed_rounds import GRACE, LEFT, OTHER, SEALING, Scene
+
+
+@pytest.fixture
+def scene() -> Iterator[Scene]:
+    """The round that would delete LEFT is about to begin."""
+    with closing(Scene(step=0)) as scene, closing(scene.sim):
+        scene.run()
+        yield scene
+    assert not scene.sim.world.violations
+
+
+def add_standby(scene: Scene) -> Thread:
+    """This changes the settings, so another round replaces the running one."""
+    standby = PinnedStandby(cluster=OTHER.cluster, cluster_id=OTHER.cluster_id)
+    yield scene.sim.applications['C1'].client.attempt(Question(PinStandby(standby, ())))
+
+
+def end_the_grace_period_exactly(scene: Scene) -> float:
+    """Set the store's clock, which counts whole seconds, and return its time."""
+    head = lists.read_head(scene.bucket, scene.jobs[SEALING].key)
+    assert head is not None
+    scene.store.skew = head.store_time + GRACE - scene.sim.world.now
+    return head.store_time + GRACE
+
+
+def test_missing_pins_of_both_sites_are_created(scene: Scene) -> None:
+    own = pin_of(scene.owner.cluster_id)
+    scene.do(add_standby(scene))
+    pins.remove(scene.bucket, own)
+    scene.run(more_rounds=1)
+    assert set(pins.names(scene.bucket)) == {own, pin_of(OTHER.cluster_id)} and scene.has(LEFT)
+
+
+def test_a_site_of_the_same_epoch_keeps_the_prefix(scene: Scene) -> None:
+    scene.do(add_standby(scene))
+    ownership.take_over(scene.bucket, OTHER)
+    scene.run(more_rounds=1)
+    assert ownership.read(scene.bucket) == OTHER
+
+
+def test_an_unused_prefix_of_another_cluster_is_forgotten_and_unpinned(scene: Scene) -> None:
+    ownership.take_over(scene.bucket, OTHER)
+    scene.operator.ask(SetBlobStore(None, None, False))
+    scene.run(more_rounds=1)
+    assert not scene.sim.primary().tables.in_force.policies.blobs.buckets
+    assert pins.names(scene.bucket) == [pin_of(OTHER.cluster_id)] and scene.has(LEFT)
+
+
+def test_a_pin_is_named_as_soon_as_it_blocks(scene: Scene) -> None:
+    pins.create(scene.bucket, 'backup', 'a backup')
+    end_the_grace_period_exactly(scene)
+    scene.run()
+    assert (scene.results[-1].pin, scene.results[-1].blocked) == ('backup', 0)
+
+
+def test_an_upload_has_the_whole_grace_period(scene: Scene) -> None:
+    began = end_the_grace_period_exactly(scene) - GRACE
+    scene.store.uploads = [Unfinished(LEFT.key, 'old', began - 1),
+                           Unfinished(LEFT.key, 'recent', began)]
+    scene.run()
+    assert [upload.id for upload in scene.store.uploads] == ['recent']
+
+
+def test_the_marker_of_an_object_that_is_gone_is_removed(scene: Scene) -> None:
+    scene.store.remove([LEFT.key])
+    assert list(scene.bucket.list(LEFT.key))
+    scene.run()
+    assert not list(scene.bucket.list(LEFT.key))
+
+
+def test_each_batch_is_reported(scene: Scene) -> None:
+    """The primary stops a worker that is silent."""
+    scene.run()
+    assert {'1 objects marked', '2 keys listed', '1 objects deleted'} <= set(scene.reports)
