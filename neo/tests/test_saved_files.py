@@ -16,6 +16,7 @@ from neo.runtime.security.tls import Certificates
 from neo.saved_files import MARKS, normalized
 from neo.scripts.neosimple import files, make_certificates
 
+from . import former
 from .backup.handmade import add, summary
 from .runtime.test_secret import talk
 
@@ -35,13 +36,13 @@ def save(path: Path, text: str, form: str) -> str:
 @pytest.fixture(scope='module')
 def previous() -> ModuleType:
     """Return the module `secret` of NEO 2.2."""
-    shown = subprocess.run(['git', 'show', 'c4e74a39:neo/runtime/security/secret.py'],
-                           cwd=Path(__file__).parent, capture_output=True, text=True)
-    if shown.returncode:
+    if not former.is_there():
         pytest.skip('needs the git history, for NEO 2.2')
+    source = subprocess.check_output(['git', 'show', 'c4e74a39:neo/runtime/secret.py'],
+                                     cwd=Path(__file__).parent, text=True)
     module = ModuleType('previous')
     module.__package__ = 'neo.runtime'
-    exec(shown.stdout, vars(module))
+    exec(source.replace('..cluster.roles', '..cluster.nodes.roles'), vars(module))
     return module
 
 
