@@ -79,7 +79,7 @@ def remove_merged(directory: Directory, now: float) -> Iterator[None]:
     """Remove the files that a merged or rewritten one replaces, once that has been read back.  If
     it is corrupt and they can stand in for it, remove it instead.  Raises Damaged."""
     for name, within in list(doubled(directory)):
-        if name not in directory.intact:
+        if not directory.is_still_intact(name):
             continue
         age = now - directory.stat(name).st_mtime
         grace = LONG_GRACE if name.rewrite else GRACE
@@ -103,9 +103,9 @@ def remove_merged(directory: Directory, now: float) -> Iterator[None]:
 def remove_replaced(directory: Directory, names: list[Name], replacements: set[Name],
                     frees_contents: bool = True) -> Generator[None, None, bool]:
     """Remove files in steps.  Return False if a reader interrupts that, or if one of their
-    `replacements` has been found missing or damaged since it was read back."""
+    `replacements` has disappeared or was truncated since it was read back."""
     steps = directory.remove_in_steps(names, frees_contents)
-    while replacements <= directory.intact.keys():
+    while all(map(directory.is_still_intact, replacements)):
         try:
             next(steps)
         except StopIteration as end:

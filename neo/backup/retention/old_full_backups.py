@@ -66,7 +66,6 @@ def remove_expired(directory: Directory, state: State, keep: float,
         yield from check_no_loss(directory, branch, current, state)
     old = [name for branch in expired for name in branch.names]
     size = directory.size(old)
-    directory.refresh()                 # reading may have taken hours
     if (yield from remove_replaced(directory, old, replacements)):
         notify('removed %d old files, %.1f MB' % (len(old), size / 1e6))
 

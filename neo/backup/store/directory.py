@@ -139,6 +139,12 @@ class Directory:
     def covered_by(self, merged: Name) -> list[Name]:
         return list(filter(None, map(Name.parse, self.covered.get(merged, ()))))
 
+    def is_still_intact(self, name: Name) -> bool:
+        """Return whether a file is intact, and notice if it has changed since it was listed."""
+        if name in self.intact:
+            self._update(name)
+        return name in self.intact
+
     def _update(self, name: Name) -> None:
         if name not in self._stamps or self._stamps[name] != self._stamp(name):
             self._load(name)

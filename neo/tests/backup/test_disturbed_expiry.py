@@ -93,8 +93,6 @@ def test_the_replacement_is_lost(start: Start, harm: Callable[[Path], None]) -> 
         replacement = path_of(folder, folder.branches[-1].files[0].name)
         others = data_files(folder) - {replacement}
         harm(replacement)
-        if start is not expiring:       # which takes so long that it has to look for itself
-            folder.refresh()            # as `--follow` does between two steps
         with suppress(Damaged):
             list(chore)
         assert others <= data_files(folder)
