@@ -3,8 +3,10 @@ is given what it needs when node.py creates it."""
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 
-from ..cluster.nodes.node import Node, Peer
+from ..cluster.nodes.node import Node, Peer, Refused
+from ..cluster.table.partition_table import read_only_text
 from ..protocol.limits import Amounts
+from ..protocol.types import ErrorCode
 from .acknowledged import Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
 from .announcements import Announcements
@@ -94,6 +96,16 @@ class MasterBase(Node, ABC):
     def reason(self) -> str:
         """Why the cluster does not run."""
         return self.status.reason
+
+    def check_writable(self) -> None:
+        """Raise Refused if the newest table makes this cluster read-only."""
+        if self.tables.newest.read_only:
+            raise Refused(ErrorCode.READ_ONLY, read_only_text(self.tables.newest))
+
+    def check_no_change(self) -> None:
+        """Raise Refused while a table is uncommitted, or a truncation is in progress."""
+        if self.tables.pending or self.truncations:
+            raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
 
     @abstractmethod
     def save_reports(self) -> None: ...

@@ -111,14 +111,17 @@ def read_only_text(table):
             ' switchover, or neoctl takeover' % table.upstream.cluster)
 
 
+def _fields_of(table, **changes):
+    """Return the fields of this Table, or PartitionTable, by name, with these changes."""
+    return {name: getattr(table, name) for name in Table._fields} | changes
+
+
 class PartitionTable:
     """`rows[i]` maps the storages that have a cell of row i to its CellState; `masters` are the
     ids of those that vote; `cuts` see cuts.py, the others see Table."""
 
-    __slots__ = ('term', 'ptid', 'key', 'replicas', 'rows', 'partitions', 'masters', 'cuts',
-                 'packed', 'last_pack', 'leaving', 'collects', 'disputes', 'drained', 'readable',
-                 'writable', 'upstream', 'follows', 'restoring', 'run', 'placement',
-                 'policies', 'pruned', 'rebuild', 'maintenance', 'site', 'read_only', 'listed',
+    __slots__ = (*Table._fields,
+                 'key', 'partitions', 'placement', 'readable', 'writable', 'follows', 'read_only',
                  '_storages', '_readers', '_packed', '_out_of_date', '_corrupted')
 
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
@@ -162,22 +165,14 @@ class PartitionTable:
     @classmethod
     def unpack(cls, packed):
         """From the `Table` of the protocol."""
-        return cls(packed.term, packed.ptid, packed.replicas,
-                   [{cell.storage: STATES[cell.state] for cell in row}
-                    for row in packed.rows], packed.masters, packed.cuts, packed.packed,
-                   packed.last_pack, packed.leaving, packed.collects, packed.disputes,
-                   packed.drained, packed.upstream, packed.restoring, packed.run, packed.policies,
-                   packed.pruned, packed.rebuild, packed.maintenance, packed.site,
-                   packed.listed)
+        rows = [{cell.storage: STATES[cell.state] for cell in row} for row in packed.rows]
+        return cls(**_fields_of(packed, rows=rows))
 
     def pack(self):
         if self._packed is None:
-            self._packed = Table(self.term, self.ptid, self.replicas, tuple(
-                tuple(Cell(storage, int(state)) for storage, state in row.items())
-                for row in self.rows), self.masters, self.cuts, self.packed, self.last_pack,
-                self.leaving, self.collects, self.disputes, self.drained, self.upstream,
-                self.restoring, self.run, self.policies, self.pruned, self.rebuild,
-                self.maintenance, self.site, self.listed)
+            rows = tuple(tuple(Cell(storage, int(state)) for storage, state in row.items())
+                         for row in self.rows)
+            self._packed = Table(**_fields_of(self, rows=rows))
         return self._packed
 
     def storages(self):
@@ -228,16 +223,14 @@ class PartitionTable:
 
     def placed(self, run, policies=NO_POLICIES):
         """Return the first table of a new cluster, with this run length and these policies."""
-        return self._changed(ptid=self.ptid, run=run, policies=policies)
+        return self.amended(run=run, policies=policies)
+
+    def amended(self, **changes):
+        """Return this table, which was not sent yet, with other fields but the same ptid."""
+        return PartitionTable(**_fields_of(self, **changes))
 
     def _changed(self, **changes):
-        return PartitionTable(**dict(
-            term=self.term, ptid=self.ptid + 1, replicas=self.replicas, rows=self.rows,
-            masters=self.masters, cuts=self.cuts, packed=self.packed, last_pack=self.last_pack,
-            leaving=self.leaving, collects=self.collects, disputes=self.disputes,
-            drained=self.drained, upstream=self.upstream, restoring=self.restoring,
-            run=self.run, policies=self.policies, pruned=self.pruned, rebuild=self.rebuild,
-            maintenance=self.maintenance, site=self.site, listed=self.listed) | changes)
+        return self.amended(**{'ptid': self.ptid + 1, **changes})
 
     def outdated(self, cells):
         """The next one of the same primary, with these cells, (row, storage), out of date."""
@@ -271,7 +264,7 @@ class PartitionTable:
 
     def relisted(self, listed):
         """Return this table, which was not sent yet, with another list of masters."""
-        return self._changed(ptid=self.ptid, listed=listed)
+        return self.amended(listed=listed)
 
     def to_be_packed(self, tid):
         """The next one of the same primary, in which nothing up to `tid` may be undone."""
@@ -296,8 +289,7 @@ class PartitionTable:
 
     def suspending_deletion(self, reason):
         """Return this very table, with deletion in buckets suspended."""
-        return PartitionTable.unpack(
-            self.pack()._replace(policies=suspend_deletion(self.policies, reason)))
+        return self.amended(policies=suspend_deletion(self.policies, reason))
 
     def with_pruned(self, tid):
         """Return the next table, in which emptied transactions up to `tid` may lack metadata."""

@@ -1,11 +1,10 @@
 """The command that sets where new blobs go (docs/blobs-in-s3.md)."""
 
-from ....cluster.nodes.node import Peer, Refused, handles, refused
+from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.blob_settings import bucket_of, location_of, store_text, why_invalid
-from ....cluster.table.partition_table import read_only_text
 from ....protocol.limits import MAX_BUCKETS
 from ....protocol.packets import SetBlobStore
-from ....protocol.types import MAX_ID, BlobSettings, ErrorCode, NodeKind
+from ....protocol.types import MAX_ID, BlobSettings, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
 from ..settings.policies import check_releases
@@ -40,8 +39,7 @@ def set_blob_store(master: MasterWithServing, peer: Peer, packet: SetBlobStore,
                    request_id: int) -> None:
     master.status.check_runs()
     table = master.tables.newest
-    if table.read_only:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+    master.check_writable()
     settings, text = _changed(table.policies.blobs, packet)
     if packet.bucket is not None and packet.adopts:
         # All clusters begin with the same generation, and the prefix may have its markers.

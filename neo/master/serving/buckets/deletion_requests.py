@@ -1,14 +1,13 @@
 """What operators, workers and standbys request about deletion in buckets."""
 
 from ....cluster.formatting import printable
-from ....cluster.nodes.node import Peer, Refused, handles, refused
+from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.blob_settings import pin_of
-from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.policies import LONGEST, period_text, period_words
 from ....protocol.limits import MAX_NAME, MAX_STANDBYS
 from ....protocol.packets import CommitRound, PinStandby, SetDeletion
-from ....protocol.types import BlobSettings, ClusterState, ErrorCode, NodeKind
+from ....protocol.types import BlobSettings, ClusterState, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
 from ..settings.policies import check_releases
@@ -44,8 +43,7 @@ def set_deletion(master: MasterWithServing, peer: Peer, packet: SetDeletion,
                  request_id: int) -> None:
     master.status.check_runs()
     table = master.tables.newest
-    if table.read_only:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+    master.check_writable()
     settings, text = _changed(table.policies.blobs, packet)
     policies = table.policies._replace(blobs=settings)
     if policies == table.policies == master.tables.in_force.policies:
@@ -78,8 +76,7 @@ def pin_standby(master: MasterWithServing, peer: Peer, packet: PinStandby, reque
     if table.follows:
         raise refused('its blobs are in a bucket, and it is a standby itself, which cannot keep'
                       ' them from being deleted: follow cluster %s instead', table.upstream.cluster)
-    if master.tables.pending or master.truncations:
-        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+    master.check_no_change()
     if len(settings.standbys) == MAX_STANDBYS:
         raise refused('%d standbys are pinned, which is the limit: see `neoctl blobs unpin`',
                       MAX_STANDBYS)

@@ -5,7 +5,6 @@ from typing import Any
 from ....cluster.ids import node_order, tid_text
 from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
-from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.timelines import binding, is_removed
 from ....protocol.packets import (CollectProgress, HoldHistory, OrderPack, PackProgress,
                                   PlanHistory, PruningWanted, ReleaseHold, SetPackGc, Truncate)
@@ -58,8 +57,7 @@ def release_hold(master: MasterWithServing, peer: Peer, packet: ReleaseHold,
 @handles(OrderPack, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def order_pack(master: MasterWithServing, peer: Peer, packet: OrderPack, request_id: int) -> None:
     last_told = master.serving.transactions.last_told
-    if master.tables.newest.read_only:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(master.tables.newest))
+    master.check_writable()
     if packet.tid and master.tables.newest.restoring:
         raise refused('a restore has not finished, and could not resume after a pack. Repeat it,'
                       ' with more disk space if it needs that, or abandon it with neoctl truncate')

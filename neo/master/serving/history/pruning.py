@@ -53,8 +53,7 @@ class Pruning:
     def raised(self, table: PartitionTable) -> PartitionTable:
         """Return this table with a pack, and with `pruned` raised as far as the pack may."""
         pruned = self._target(table)
-        return table if pruned <= table.pruned else PartitionTable.unpack(
-            table.pack()._replace(pruned=pruned))
+        return table if pruned <= table.pruned else table.amended(pruned=pruned)
 
     def is_behind(self, table: PartitionTable) -> bool:
         """Return whether another pack up to the same tid could remove more metadata."""

@@ -88,9 +88,8 @@ class Truncation:
                   self._transactions.last_given, (), term, table.last_pack.tid if term else 0)
         following = table.cut(cut)
         if not last:                    # where nothing is left, nothing was packed
-            following = PartitionTable.unpack(
-                following.pack()._replace(packed=0, last_pack=NO_PACK, pruned=0,
-                                          policies=table.policies._replace(placeholders=False)))
+            following = following.amended(packed=0, last_pack=NO_PACK, pruned=0,
+                                          policies=table.policies._replace(placeholders=False))
         self._tables.write(following)
         return cut
 

@@ -10,7 +10,6 @@ from ....protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, NextOid, 
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
 from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
-from ...tables import Tables
 from ...members import Members
 from ..parts import MasterWithServing
 from .policies import check_may_lack_metadata, check_releases
@@ -36,8 +35,7 @@ def adopt_policies(master: MasterWithServing, peer: Peer, packet: AdoptPolicies,
         raise refused('changing policies requires an operator certificate')
     if not are_valid(policies):
         raise refused('these policies are not valid')
-    if master.tables.pending or master.truncations:
-        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+    master.check_no_change()
     if table.read_only:
         master.serving.standby.check_writer(peer)
         if table.policies.placeholders > policies.placeholders and (
@@ -108,16 +106,10 @@ def note_restore(master: MasterWithServing, peer: Peer, packet: NoteRestore,
         master.notes.get(CHECKPOINT) if restoring else ()))
 
 
-def _check_writable(tables: Tables, is_truncating: bool) -> None:
-    if tables.newest.read_only:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(tables.newest))
-    if tables.pending or is_truncating:
-        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
-
-
 def _adopt_pruning(master: MasterWithServing, peer: Peer, pruned: int, request_id: int) -> None:
     table = master.tables.newest
-    _check_writable(master.tables, bool(master.truncations))
+    master.check_writable()
+    master.check_no_change()
     if pruned <= table.pruned:
         master.answer(peer, request_id, AdoptFacts.Answer())
         return
@@ -139,7 +131,8 @@ def _has_older_server(members: Members) -> bool:
 
 def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, request_id: int) -> None:
     table = master.tables.newest
-    _check_writable(master.tables, bool(master.truncations))
+    master.check_writable()
+    master.check_no_change()
     policies = (suspend_deletion(for_restore(table.policies), 'a restore') if restoring
                 else table.policies)
     is_unchanged = (restoring, policies) == (table.restoring, table.policies)

@@ -1,10 +1,9 @@
 """The mark of a copy whose blobs are empty placeholders (docs/design/backups.md, "One state")."""
 
-from ....cluster.nodes.node import Peer, Refused, handles, refused
-from ....cluster.table.partition_table import read_only_text
+from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.policies import PLACEHOLDERS
 from ....protocol.packets import MarkPlaceholders
-from ....protocol.types import ClusterState, ErrorCode, NodeKind
+from ....protocol.types import ClusterState, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
 from .policies import check_releases
@@ -14,10 +13,8 @@ from .policies import check_releases
 def mark_placeholders(master: MasterWithServing, peer: Peer, packet: MarkPlaceholders,
                       request_id: int) -> None:
     table = master.tables.newest
-    if table.read_only:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
-    if master.tables.pending or master.truncations:
-        raise Refused(ErrorCode.NOT_READY, 'another change is in progress')
+    master.check_writable()
+    master.check_no_change()
     if table.policies.placeholders:
         master.answer(peer, request_id, MarkPlaceholders.Answer())
         return

@@ -3,7 +3,6 @@
 from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import may_send_commands
-from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.policies import are_valid
 from ....protocol.packets import FinishSeeding
 from ....protocol.types import ClusterState, ErrorCode, NodeKind, Pack
@@ -24,8 +23,7 @@ def finish_seeding(master: MasterWithServing, peer: Peer, packet: FinishSeeding,
     if table.follows and table.upstream.cluster_id == upstream.cluster_id:
         master.answer(peer, request_id, FinishSeeding.Answer())     # the first answer was lost
         return
-    if table.read_only:
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(table))
+    master.check_writable()
     if not table.restoring:
         raise refused('the cluster is not being restored, or some of its nodes are older than'
                       ' NEO 2.2')
