@@ -6,12 +6,13 @@ from ..cluster.nodes.context import Context, Gathering
 from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import Error
 from ..protocol.types import ErrorCode
+from .term import Term
 
 
-class Term(Protocol):
+class TermTables(Protocol):
     """What a round has to know of the master's tables."""
 
-    terms_ended: int
+    term: Term
 
     def when_in_force(self, then: Callable[[], None]) -> None: ...
 
@@ -23,12 +24,12 @@ class Round(Gathering):
 
     __slots__ = '_tables',
 
-    def __init__(self, node: Node, tables: Term, questions: dict[Peer, Any],
+    def __init__(self, node: Node, tables: TermTables, questions: dict[Peer, Any],
                  then: Callable[[dict[Peer, Any]], None]) -> None:
-        self._tables, ended = tables, tables.terms_ended
+        self._tables, term = tables, tables.term
 
         def done(node: Node, answers: dict[Peer, Any]) -> None:
-            if tables.terms_ended == ended:
+            if not term.is_over:
                 then({peer: answer for peer, answer in answers.items() if answer is not None})
         super().__init__(node, questions, done)
 

@@ -22,6 +22,7 @@ from .leading.state import State
 from .members import Members
 from .past_cells import PastCells
 from .round import Round
+from .term import Term
 
 PENDING = 'pending'             # timer
 Cell = tuple[int, str]          # row, id of a storage
@@ -84,7 +85,7 @@ class Tables:
         self._node, self._state, self._cluster, self._members = node, state, cluster, members
         self._on_change, self._on_ready, self.on_disobeyed = on_change, on_ready, on_disobeyed
         self._on_learned = on_learned
-        self.terms_ended = 0
+        self.term = Term(node)
         self._awaited: Pending | None = None    # the first one when it was looked at last
         self._know_none()
 
@@ -128,7 +129,8 @@ class Tables:
     def abandon(self) -> None:
         """The term ends: what is in force is to be found again.  A cluster whose first table is not
         in force yet is none."""
-        self.terms_ended += 1
+        self.term.is_over = True
+        self.term = Term(self._node)
         if self.base is None and self.pending:
             self.forget()
         self.later += [pending.table for pending in self.pending]

@@ -55,7 +55,7 @@ class Serving:
                  ) -> None:
         node, members, tables = master, master.members, master.tables
         storages, announcements = master.storages, master.announcements
-        self._master, self._is_over = master, False
+        self._master, self._term = master, tables.term
         self._add_storages = add_storages
         self.history = tables.history
 
@@ -112,28 +112,25 @@ class Serving:
                                    self.packing, self.holds, self.standby, self.sites)
 
         # Policies.
-        self.policies: list[PolicyPart] = []
         self.automatic_packs = AutomaticPacks(
             node, tables, transactions, self.packing, self.holds, LimitedHolds(
                 node, members, tables, self.clock, self.holds, master.notes, master.amounts.holds,
                 last_told), self._obstacle_to_packs, master.amounts.packs)
-        self.policies.append(self.automatic_packs)
         self.rebuilding = Rebuilding(
             node, members, tables, storages, master.notes, self.kept_cells, self.departures,
             MaintenanceWindows(node, tables, master.notes),
             Replacing(node, members, tables, storages, announcements, self.last_copies,
                       self.checking.read),
             self.reachability.bars, self.replication.settle)
-        self.policies.append(self.rebuilding)
-        self.policies.append(ContinuousCheck(node, members, tables, transactions, master.notes,
-                                             self.turns, self.findings, self.checking,
-                                             master.amounts.fill_chunk))
+        self.continuous_check = ContinuousCheck(
+            node, members, tables, transactions, master.notes, self.turns, self.findings,
+            self.checking, master.amounts.fill_chunk)
         self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
                                      master.amounts.collect)
-        self.policies.append(self.collecting)
         self.deletion = BlobDeletion(node, members, tables, transactions, self.clock,
                                      master.amounts.collect)
-        self.policies.append(self.deletion)
+        self.policies: list[PolicyPart] = [self.automatic_packs, self.rebuilding,
+                                           self.continuous_check, self.collecting, self.deletion]
 
         self.timers = {
             PRUNE: self.pruning.timer,
@@ -192,7 +189,7 @@ class Serving:
     def reconsider_policies(self) -> None:
         self.switching.advance()
         for part in self.policies:
-            if not self._is_over:
+            if not self._term.is_over:
                 part.table_changed()
 
     def settle_masters(self) -> None:
@@ -212,19 +209,19 @@ class Serving:
     def _conclude(self, ended: list[Finishing]) -> None:
         """Acknowledge or fail the transactions that have ended."""
         for transaction in ended:
-            if not self._is_over:       # otherwise one of them has led to a recovery
+            if not self._term.is_over:       # otherwise one of them has led to a recovery
                 if transaction.refusal is None:
                     self._master.acknowledged.add(transaction.rows, transaction.tid)
                 self.commits.conclude(transaction)
-        if ended and not self._is_over:
+        if ended and not self._term.is_over:
             self.replication.told()
             self.packing.advance()
         if self._master.phase == ClusterState.STOPPING:
             self._master.stopping.progress()
 
     def give_up(self) -> None:
-        """Make all parts ignore late events at the end of the term."""
-        self._is_over = True
+        """End the term, and have the parts release what they hold or owe."""
+        self._term.is_over = True
         self.transactions.give_up()
         self.confirmation.give_up()
         self.reachability.give_up()
@@ -233,9 +230,9 @@ class Serving:
         self.commands.give_up()
         self.standby.give_up()
         self.sites.give_up()
-        self.switching.give_up()
-        for part in self.policies:
-            part.give_up()
+        self.continuous_check.give_up()
+        self.collecting.give_up()
+        self.deletion.give_up()
 
 
 class MasterWithServing(MasterBase):

@@ -82,7 +82,7 @@ class BlobDeletion:
         self._seen: Any = None          # the settings that the schedule is for
         self._packed = tables.in_force.last_pack
         self._turn = 0                  # after a failure, the next admin node is tried
-        self._is_over = False
+        self._term = tables.term
 
     # -- events ---------------------------------------------------------------------------------
     def table_changed(self) -> None:
@@ -171,7 +171,6 @@ class BlobDeletion:
         self._advance()
 
     def give_up(self) -> None:
-        self._is_over = True
         self._stop('the term of the primary has ended')
 
     # -- decisions ------------------------------------------------------------------------------
@@ -187,9 +186,7 @@ class BlobDeletion:
         bucket = bucket_of(round.settings, round.bucket)
         return url_of(bucket) if bucket else 'a previous bucket'
 
-    def _advance(self, node: Node | None = None) -> None:
-        if self._is_over:
-            return
+    def _advance(self) -> None:
         table, round, now = self._tables.newest, self._round, self._node.now
         if table.read_only:
             self._stop('this cluster is read-only')
@@ -202,7 +199,7 @@ class BlobDeletion:
             return
         due = self._begin() if self._round is None else self._continue(self._round)
         if due < inf:
-            self._node.set_timer(TIMER, due, self._advance)
+            self._term.set_timer(TIMER, due, self._advance)
 
     def _begin(self) -> float:
         """Begin a round if one is due.  Return the time of the next step."""

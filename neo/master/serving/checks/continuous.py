@@ -50,7 +50,7 @@ class ContinuousCheck:
         self._failures = 0              # of the current range
         self._rests_until = 0.0         # the time that other work gets after a step
         self._saved_at = node.now
-        self._is_over = False
+        self._term = tables.term
 
     # -- when ---------------------------------------------------------------------------------
     def table_changed(self) -> None:
@@ -78,13 +78,13 @@ class ContinuousCheck:
         return running.began + PLANNED * self._period * done / running.size
 
     def _schedule(self, pause: float = 0.0) -> None:
-        if self._period is not None and not self._is_over:
+        if self._period is not None and not self._term.is_over:
             now = self._node.now
             self._rests_until = max(self._rests_until, now + pause)
             self._node.set_timer(TIMER, max(self._due(), self._rests_until), self._timer)
 
     def _timer(self, node: Node) -> None:
-        if self._is_over or self._period is None or node.phase != ClusterState.RUNNING or (
+        if self._term.is_over or self._period is None or node.phase != ClusterState.RUNNING or (
                 self._sweep is not None and self._sweep.is_waiting):
             return
         running = self.running or self._begin()
@@ -230,7 +230,6 @@ class ContinuousCheck:
             sweep.cancel()
 
     def give_up(self) -> None:
-        self._is_over = True
         if self._sweep is not None:
             self._sweep.give_up()
 

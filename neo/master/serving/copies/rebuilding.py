@@ -53,7 +53,7 @@ class Rebuilding:
         self._watches = Stopwatches(node, notes, REBUILD)       # by the number of the storage
         self._outlook: tuple[float, Outlook] | None = None      # and when it was made
         self._problem = ''              # the last one that was logged
-        self._is_over = False
+        self._term = tables.term
 
     # -- as a PolicyPart ------------------------------------------------------------------------
     def table_changed(self) -> None:
@@ -66,12 +66,9 @@ class Rebuilding:
         return rebuild_status.status(self._node.now, self._outlook[1], self._absences(),
                                      self._maintenance.left())
 
-    def give_up(self) -> None:
-        self._is_over = True
-
     def review_soon(self) -> None:
         """React to a storage that has come, gone or changed."""
-        if self._is_over:
+        if self._term.is_over:
             return
         table, self._outlook = self._tables.in_force, None
         self._time_absences()
@@ -187,10 +184,10 @@ class Rebuilding:
     # -- what is done ---------------------------------------------------------------------------
     def _review_in(self, seconds: float) -> None:
         if seconds < inf:
-            self._node.set_timer(REBUILD, self._node.now + seconds, lambda node: self._review())
+            self._term.set_timer(REBUILD, self._node.now + seconds, self._review)
 
     def _review(self) -> None:
-        if self._is_over or self._node.phase != ClusterState.RUNNING or self._tables.pending:
+        if self._node.phase != ClusterState.RUNNING or self._tables.pending:
             return                      # called again with the next table
         table, period = self._tables.in_force, self._period
         wait = self._maintenance.advance()

@@ -37,7 +37,8 @@ class AutomaticPacks:
         self._packing, self._holds, self._limited = packing, holds, limited
         self._obstacle, self._cadence = obstacle, cadence
         self._kept: int | None = None           # the seconds of the active policy
-        self._is_over = self._is_asking = False
+        self._term = tables.term
+        self._is_asking = False
         # Packs stay a tick behind: a forced start may lose what was acknowledged a moment ago.
         self._settled = self._seen = transactions.last_told
         self._measured = 0                      # `_settled` at the last measurement
@@ -56,11 +57,8 @@ class AutomaticPacks:
             self._held_by(None)
             self._due_at = self._retry_at = self._log_at = 0.0
             if kept is not None:
-                self._node.set_timer(TICK, self._node.now, self._tick)
+                self._term.set_timer(TICK, self._node.now, self._tick)
         self._limited.table_changed(self._settled)
-
-    def give_up(self) -> None:
-        self._is_over = True
 
     # -- when -----------------------------------------------------------------------------------
     def wanted(self, kept: int) -> int:
@@ -92,14 +90,14 @@ class AutomaticPacks:
         return self._follows_growth(kept) and self._settled != self._measured
 
     def _may_start(self, kept: int) -> bool:
-        return (not self._is_over and self._kept == kept and not self._tables.pending
+        return (not self._term.is_over and self._kept == kept and not self._tables.pending
                 and self._packing.is_over() and not self._waits_for())
 
-    def _tick(self, node: Node) -> None:
-        kept, cadence = self._kept, self._cadence
-        if self._is_over or kept is None:
+    def _tick(self) -> None:
+        node, kept, cadence = self._node, self._kept, self._cadence
+        if kept is None:
             return
-        node.set_timer(TICK, node.now + (
+        self._term.set_timer(TICK, node.now + (
             cadence.tick if self._follows_growth(kept) or node.now >= self._due_at
             else cadence.shortest), self._tick)
         self._settled, self._seen = self._seen, self._transactions.last_told

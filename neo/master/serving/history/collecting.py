@@ -71,7 +71,8 @@ class Collecting:
         self._importing = 0.0           # until then, an import may continue
         # Clients that pack: until when they are waited for, and the tid `collected` that ends it.
         self._packers: dict[Peer, tuple[float, int]] = {}
-        self._lacks_admin = self._is_over = False
+        self._lacks_admin = False
+        self._term = tables.term
 
     # -- events ---------------------------------------------------------------------------------
     def table_changed(self) -> None:
@@ -139,7 +140,6 @@ class Collecting:
         self._advance()
 
     def give_up(self) -> None:
-        self._is_over = True
         self._stop('the term of the primary has ended')
 
     # -- decisions ------------------------------------------------------------------------------
@@ -185,9 +185,7 @@ class Collecting:
         return [peer for peer in self._members.admins.values()
                 if peer.knows(Collect) and not peer.silent]
 
-    def _advance(self, node: Node | None = None) -> None:
-        if self._is_over:
-            return
+    def _advance(self) -> None:
         now, hindrance, run = self._node.now, self._hindrance(), self._run
         if self._garbage.checkpoint <= now:
             self._garbage.note(now)
@@ -210,7 +208,7 @@ class Collecting:
             due = self._run.heard + self._limits.silence
         due = min(due, self._garbage.checkpoint)
         if due < inf:
-            self._node.set_timer(COLLECT, due, self._advance)
+            self._term.set_timer(COLLECT, due, self._advance)
 
     def _start(self, objects: bool) -> None:
         node, garbage, admins = self._node, self._garbage, self._admins()

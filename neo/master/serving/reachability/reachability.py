@@ -72,7 +72,8 @@ class Reachability:
         self._barred: set[Peer] = set()             # storages that get no data
         self._standing: dict[Peer, tuple[bool, bool]] = {}      # when `on_change` was last called
         self._logged: dict[str, tuple[Reach, str, float]] = {}
-        self._timer_is_set = self._is_over = False
+        self._timer_is_set = False
+        self._term = tables.term
 
     # -- what others ask ------------------------------------------------------------------------
     def bars(self, peer: Peer) -> bool:
@@ -92,7 +93,6 @@ class Reachability:
 
     def give_up(self) -> None:
         """End with the term, whose reports no longer count."""
-        self._is_over = True
         for peer in self._members.storages.values():
             peer.data.unreachable = False
         for id in list(self._announcements.unreachable):
@@ -139,7 +139,7 @@ class Reachability:
             self._node.set_timer(REACH, self._node.now)
 
     def review(self) -> None:
-        if self._is_over:
+        if self._term.is_over:
             return
         self._expire()
         self.checks.advance()

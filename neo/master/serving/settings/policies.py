@@ -18,9 +18,6 @@ class PolicyPart(Protocol):
     def status(self) -> PolicyStatus | None:
         """Return what the policy is doing, and will do next."""
 
-    def give_up(self) -> None:
-        """Ignore late events: the term has ended."""
-
 
 def check_releases(members: Members, before: Policies, policies: Policies) -> None:
     """Raise Refused if these policies would lock out a connected node of an older release."""

@@ -53,10 +53,7 @@ class Switching:
                                     'the primary master of cluster %s has changed' % name)
         self._is_requested = False      # by the standby, which must keep requesting it
         self._paused = tables.in_force.key      # the first table with the offer
-        self._is_over = False
-
-    def give_up(self) -> None:
-        self._is_over = True
+        self._term = tables.term
 
     @property
     def _running(self) -> Attempt | None:
@@ -154,8 +151,7 @@ class Switching:
         self._wait(SWITCH_PREPARE + 4 * SWITCH_PAUSE * self._tables.newest.follows)
 
     def _wait(self, seconds: float) -> None:
-        self._node.set_timer(SWITCH, self._node.now + seconds,
-                             lambda node: self.advance(expired=True))
+        self._term.set_timer(SWITCH, self._node.now + seconds, lambda: self.advance(expired=True))
 
     def _progress(self, text: str, failed: bool = False) -> None:
         assert self._attempt is not None
@@ -168,7 +164,7 @@ class Switching:
     # -- the steps ------------------------------------------------------------------------------
     def advance(self, expired: bool = False) -> None:
         """Take the next step, after a report, a table or a timeout."""
-        if self._is_over or self._node.phase != ClusterState.RUNNING:
+        if self._term.is_over or self._node.phase != ClusterState.RUNNING:
             return
         table = self._tables.newest
         if table.follows:
