@@ -79,31 +79,34 @@ def remove_merged(directory: Directory, now: float) -> Iterator[None]:
     """Remove the files that a merged or rewritten one replaces, once that has been read back.  If
     it is corrupt and they can stand in for it, remove it instead.  Raises Damaged."""
     for name, within in list(doubled(directory)):
-        if not directory.is_still_intact(name):
-            continue
-        age = now - directory.stat(name).st_mtime
-        grace = LONG_GRACE if name.rewrite else GRACE
-        # A time far ahead comes from a wrong clock, and must not stop the expiry until then.
-        if -LONG_GRACE < age < grace:
-            continue
-        within += [small for small in directory.covered_by(name) if small.last <= name.last]
         try:
-            for _ in directory.frames(name) if within else ():
-                yield
+            if not directory.is_still_intact(name) or _is_in_grace(directory, name, now):
+                continue
+            within += [small for small in directory.covered_by(name) if small.last <= name.last]
+            if within:
+                for _ in directory.frames(name):
+                    yield
+                frees_contents = bool(name.rewrite)
+                if not (yield from remove_replaced(directory, within, {name}, frees_contents)):
+                    return
         except Damaged:
             if not any(branch.problem for branch in directory.branches):
                 directory.remove([name], False)
             raise
-        frees_contents = bool(name.rewrite)
-        if within and not (yield from remove_replaced(directory, within, {name}, frees_contents)):
-            return
         directory.covered.pop(name, None)
+
+
+def _is_in_grace(directory: Directory, name: Name, now: float) -> bool:
+    age = now - directory.stat(name).st_mtime
+    grace = LONG_GRACE if name.rewrite else GRACE
+    # A time far ahead comes from a wrong clock, and must not stop the expiry until then.
+    return -LONG_GRACE < age < grace
 
 
 def remove_replaced(directory: Directory, names: list[Name], replacements: set[Name],
                     frees_contents: bool = True) -> Generator[None, None, bool]:
     """Remove files in steps.  Return False if a reader interrupts that, or if one of their
-    `replacements` has disappeared or was truncated since it was read back."""
+    `replacements` no longer counts as intact.  Raises Damaged if one has just been harmed."""
     steps = directory.remove_in_steps(names, frees_contents)
     while all(map(directory.is_still_intact, replacements)):
         try:

@@ -140,9 +140,13 @@ class Directory:
         return list(filter(None, map(Name.parse, self.covered.get(merged, ()))))
 
     def is_still_intact(self, name: Name) -> bool:
-        """Return whether a file is intact, and notice if it has changed since it was listed."""
-        if name in self.intact:
-            self._update(name)
+        """Return whether a file counts as intact.  One that has changed since it was listed is read
+        again, which may raise Damaged."""
+        stamp = self._stamp(name)
+        if name in self.intact and stamp != self._stamps.get(name):
+            for _ in self.frames(name):
+                pass
+            self._stamps[name] = stamp
         return name in self.intact
 
     def _update(self, name: Name) -> None:
@@ -212,6 +216,8 @@ class Directory:
             self.set_damaged(name, str(error))
             self._stamps.setdefault(name, None)
             if name in self.covered:
+                # Or the refresh would take the damage for a repair, and trust the file's summary.
+                self._stamps[name] = self._stamp(name)
                 self.refresh()
             raise
 

@@ -1,4 +1,5 @@
 """Each event that should stop a chore of the expiry, before each of its steps."""
+import os
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -14,6 +15,7 @@ from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import Damaged
+from neo.backup.store.files import START
 from neo.tests.servers.mariadb import in_memory
 
 from .handmade import add, on_disk, path_of, summary
@@ -96,6 +98,38 @@ def test_the_replacement_is_lost(start: Start, harm: Callable[[Path], None]) -> 
         with suppress(Damaged):
             list(chore)
         assert others <= data_files(folder)
+
+
+@pytest.mark.parametrize('start', [removing_rewritten, removing_merged])
+def test_the_old_files_stand_in_for_a_truncated_replacement(start: Start, tmp_path: Path) -> None:
+    with Directory(str(tmp_path)).writing() as folder:
+        chore = start(folder)
+        replacement = path_of(folder, folder.branches[-1].files[0].name)
+        replacement.write_bytes(b'')
+        with pytest.raises(Damaged):
+            list(chore)
+        assert not replacement.exists() and not folder.branches[-1].problem
+
+
+def test_a_merged_file_is_overwritten() -> None:
+    """Its summary stays intact.  It may go only while the small files can stand in for it."""
+    def start(folder: Directory) -> Chore:
+        for file in summary(0, 1), summary(1, 2), summary(0, 2, level=1):
+            add(folder, file, entries(b'data'))
+        folder.refresh()
+        return remove_merged(folder, inf)
+
+    for folder, chore in at_each_step(start):
+        merged = path_of(folder, folder.branches[0].files[0].name)
+        others, has_small_files = data_files(folder) - {merged}, len(on_disk(folder)) > 1
+        data = bytearray(merged.read_bytes())
+        data[START + 20] ^= 1
+        merged.write_bytes(data)
+        os.utime(merged, (5, 5))
+        with pytest.raises(Damaged):
+            list(chore)
+        assert others <= data_files(folder)
+        assert merged.exists() == bool(folder.branches[0].problem) == (not has_small_files)
 
 
 def test_a_branch_begins_before_the_horizon() -> None:
