@@ -2,6 +2,7 @@
 client with threads."""
 import socket
 import sys
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -38,8 +39,8 @@ def server():
         assert not status, 'the server has failed during one of the tests'
 
 
-@pytest.fixture
-def client(server):
+@contextmanager
+def threaded_client(server):
     """A ThreadedNode that is closed afterwards."""
     core = Core(server)
     threaded = ThreadedNode(core, **ERRORS)
@@ -47,6 +48,12 @@ def client(server):
     threaded.close()
     assert threaded._released.is_set() and not threaded._waiters and threaded._reader is None
     assert threaded._background is None and not threaded._busy
+
+
+@pytest.fixture
+def client(server):
+    with threaded_client(server) as threaded:
+        yield threaded
 
 
 @pytest.fixture

@@ -2,14 +2,24 @@
 import threading
 import time
 
+import pytest
+
 from neo.protocol.packets import Invalidate, Load, Sync, TakeOids
 from neo.runtime.system import clock
+from neo.runtime.threads import background_thread, polling
 from neo.runtime.threads.background_thread import IDLE
-from neo.runtime.threads.polling import NAP
 from neo.runtime.threads.threaded import ThreadedNode
 
 from .peer import until
 from .toys import Core, Echo, running
+
+
+@pytest.fixture
+def nap(monkeypatch):
+    """A nap so long that a missed wakeup cannot be confused with a busy machine."""
+    for module in background_thread, polling:
+        monkeypatch.setattr(module, 'NAP', 10.0)
+    return polling.NAP
 
 
 class Slow(Core):
@@ -21,7 +31,7 @@ class Slow(Core):
         super().received(connection, packet, request_id)
 
 
-def test_news_that_come_with_a_slow_answer():
+def test_news_that_come_with_a_slow_answer(nap):
     """The background thread takes over reading just then."""
     with running(Echo()) as (address, loop, status):
         core, told = Slow(address), threading.Event()
@@ -34,7 +44,7 @@ def test_news_that_come_with_a_slow_answer():
             for _ in range(10):
                 told.clear()
                 client.run(core.request, TakeOids(1))
-                assert told.wait(0.5)
+                assert told.wait(nap / 2)
         finally:
             client.close()
 
@@ -54,7 +64,7 @@ def test_all_that_has_come_is_taken_in():
             writer.close()
 
 
-def test_who_reads_wakes_though_others_take_in_its_answer():
+def test_who_reads_wakes_though_others_take_in_its_answer(nap):
     """And also what is to wake it."""
     with running(Echo()) as (address, loop, status):
         core, ended = Core(address), threading.Event()
@@ -70,7 +80,7 @@ def test_who_reads_wakes_though_others_take_in_its_answer():
             for _ in range(300):
                 began = time.monotonic()
                 client.run(core.request, Load(1, 1))
-                assert time.monotonic() - began < NAP / 2
+                assert time.monotonic() - began < nap / 2
         finally:
             ended.set()
             thread.join()

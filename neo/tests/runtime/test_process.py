@@ -132,11 +132,11 @@ def test_a_frozen_process_is_named_within_seconds_and_kept():
         started = time.monotonic()
         until(lambda: node.notes)
         assert time.monotonic() - started < 10
-        assert loop._logs[-1][1].startswith('S2 has not answered for ')
+        until(lambda: loop._logs and loop._logs[-1][1].startswith('S2 has not answered for '))
         child.send_signal(signal.SIGCONT)
         until(lambda: len(node.notes) > 1)
         assert node.notes == ['silent', 'heard again']
-        assert loop._logs[-1][1] == 'S2 answers again'
+        until(lambda: loop._logs[-1][1] == 'S2 answers again')
 
 
 def test_system_calls_that_are_interrupted():

@@ -61,8 +61,8 @@ def test_of_many_who_do_not_read_the_slowest_is_closed(monkeypatch):
         for count, peer in zip(counts[:2], peers):
             answers = peer.packets()
             assert all([len(next(answers)[0].data) == 1 << 20 for _ in range(count)])
-        until(lambda: not loop._waiting)
-        assert not loop._waits and len(loop._connections) == 2
+        until(lambda: not loop._waiting and not loop._waits)
+        assert len(loop._connections) == 2
 
 
 def test_what_goes_to_many_closes_nobody(monkeypatch):

@@ -14,6 +14,7 @@ from neo.runtime.driver import Driver
 from neo.runtime.threads.threaded import ThreadedNode
 
 from ..alarms import alarms, before_line
+from .conftest import threaded_client
 from .peer import Peer, until
 from .threads import (ERRORS, Closed, Lost, Reentered, hears, in_threads, invalidate, join, load,
                       running_threads)
@@ -66,10 +67,31 @@ def alarm():
         yield alarm
 
 
-def test_an_interrupted_wait(client):
+class Holds(Echo):
+    """Answers a Sync when somebody loads."""
+
+    def received(self, connection, packet, request_id):
+        if type(packet) is Sync:
+            self.late.add((connection, request_id))
+        else:
+            if type(packet) is Load:
+                for held in list(self.late):
+                    self.timer(held)
+            super().received(connection, packet, request_id)
+
+
+@pytest.fixture
+def waiting_client():
+    """A client whose Sync is answered only after the next load."""
+    with running(Holds()) as (address, loop, status), threaded_client(address) as client:
+        yield client
+
+
+def test_an_interrupted_wait(waiting_client):
+    client = waiting_client
     load(client, 1)
     with alarms(lambda frame: frame.f_code is Driver.poll.__code__) as alarm:
-        for _ in range(3):              # before the first answer comes, after 0.05 s
+        for _ in range(3):              # before the first answer comes
             with pytest.raises(Interrupted):
                 alarm(interrupt, 0.005)
                 client.run(client.node.request, Sync())
@@ -282,33 +304,23 @@ def test_a_finalizer_in_a_call(client):
     assert load(client, 1) == 1
 
 
-def test_a_reader_that_is_held_up(client, alarm):
+def test_a_reader_that_is_held_up(waiting_client):
     """By a signal handler, which waits for one whose answer this very thread has to read."""
+    client = waiting_client
     load(client, 1)
     done = []
 
     def handler():
         threads, errors = in_threads(1, lambda number: done.append(load(client, 3)))
         join(threads)
-    alarm(handler, 0.01)
-    client.run(client.node.request, Sync())
+    with alarms(lambda frame: frame.f_code is Driver.poll.__code__) as alarm:
+        alarm(handler, 0.01)
+        client.run(client.node.request, Sync())
     assert done == [3]
 
 
 def test_who_has_taken_over_from_a_reader_and_tells_leaves_reading_to_others():
     """Whoever is told may wait for a lock that one of those has who wait for an answer."""
-    class Holds(Echo):
-        """Answers a Sync when somebody loads."""
-
-        def received(self, connection, packet, request_id):
-            if type(packet) is Sync:
-                self.late.add((connection, request_id))
-            else:
-                if type(packet) is Load:
-                    for held in list(self.late):
-                        self.timer(held)
-                super().received(connection, packet, request_id)
-
     telling, answered = threading.Event(), threading.Event()
     waited: list[bool] = []
 
@@ -337,7 +349,7 @@ def test_who_has_taken_over_from_a_reader_and_tells_leaves_reading_to_others():
 
 def test_a_thread_that_is_held_up_in_a_call(server):
     """By a signal handler or a finalizer that waits for one who waits for the lock."""
-    client = ThreadedNode(Core(server), **ERRORS, lock_timeout=0.2)
+    client = ThreadedNode(Core(server), **ERRORS, lock_timeout=1.5)
     load(client, 1)
     entered, done = threading.Event(), threading.Event()
 

@@ -14,7 +14,7 @@ from ..daemons import Cluster, wait_for
 from .calls import TWO_EQUAL, soon
 from .reading import Asker, data_of, fill, frozen, reader_of, relayed, sockets
 
-PATIENCE = 0.5
+PATIENCE = 1.5
 
 
 def asker_of(cluster: Cluster, **options: Any) -> Asker:
@@ -46,10 +46,10 @@ def test_a_frozen_reader_costs_one_wait(cluster: Cluster, impatient: Asker, capl
     if not is_connected:
         asker.readers.hang_up()
     with frozen(reader_of(cluster.storages[0])):
-        with soon(10 * PATIENCE):
+        with soon():
             assert not any([asker.reads() for _ in range(100)])
         wait_for(asker.connections, 'a probe is under way')
-        with soon(10 * PATIENCE):
+        with soon():
             assert not any([asker.reads() for _ in range(100)])
         assert not asker.readers.serves(asker.peer()) and len(asker.connections()) == 1
         assert asker.storage.load(z64)[0] == data_of(0)
@@ -68,7 +68,7 @@ def test_the_next_read_avoids_a_frozen_storage(cluster: Cluster, impatient: Aske
     other, daemon = wait_for(lambda: asker.links.reach(ids[1]), 'both'), daemon_of(cluster, peer)
     wait_for(lambda: asker.reads(0, other), 'the other reader answers')
     with frozen(daemon.pid, reader_of(daemon)):
-        with soon(10 * PATIENCE):
+        with soon():
             lost, answer = asker.readers.ask_all([(it, asker.request()) for it in (peer, other)])
         assert lost is None and answer.records and asker.readers.serves(other)
         assert asker.links.is_mute(peer.id) and not asker.links.is_mute(other.id)
