@@ -66,10 +66,10 @@ def test_mariadb_and_tls(tmp_path: Path) -> None:
 
             name = cluster.databases[0].partition('@')[2].partition('/')[0]
             rotten = 'checksum = REPEAT("x", 16)'
-            server().execute('UPDATE %s.obj SET %s WHERE oid IN %s' % (
-                name, rotten, tuple([u64(page._p_oid) for page in pages])))
+            (damaged,), = server().execute('UPDATE %s.obj SET %s WHERE oid IN %s' % (
+                name, rotten, tuple([u64(page._p_oid) for page in pages])), 'SELECT ROW_COUNT()')
+            assert damaged > 0          # a check may repair them at once
             corrupt = 'SELECT oid FROM %s.obj WHERE %s' % (name, rotten)
-            assert server().execute(corrupt)
             wait_for(lambda: not server().execute(corrupt), 'a check repairs them', interval=.1)
 
             assert 'ZODB.blob.Blob' in ctl('top')

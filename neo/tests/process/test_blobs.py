@@ -51,6 +51,13 @@ def wait_for_half(cluster, before):
     wait_for(lambda: size(cluster) > before + PARTS // 2 * MiB, 'half of the blob is there')
 
 
+def has_a_part(folder):
+    try:
+        return any(entry.stat().st_size > MiB for entry in os.scandir(folder))
+    except FileNotFoundError:           # the download has just ended
+        return False
+
+
 def test_a_client_is_killed():
     """Nothing is left of what it has not committed."""
     with Cluster(admin=True) as cluster:
@@ -92,8 +99,7 @@ def test_a_storage_is_killed(reading):
         thread.start()
         if reading:
             folder = client.temporaryDirectory()
-            wait_for(lambda: any(entry.stat().st_size > MiB for entry in os.scandir(folder))
-                     or not thread.is_alive(), 'a part of it has come')
+            wait_for(lambda: has_a_part(folder) or not thread.is_alive(), 'a part of it has come')
         else:
             wait_for_half(cluster, before)
         cluster.storages[1].kill()

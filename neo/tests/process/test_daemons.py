@@ -258,7 +258,8 @@ def test_a_lost_storage_is_left_behind_and_catches_up(cluster, ctl):
     # It is told by what it was called, and where it was.
     wait_for(lambda: re.search(r'S\d +\| storage +\| 127.0.0.1:\d+ +\| DOWN +\| storage2',
                                ctl('print', 'node')), 'it is missed')
-    assert ctl('print', 'cluster') == 'RUNNING\n' and 'D OOOO\n' in ctl('print', 'pt')
+    wait_for(lambda: 'D OOOO\n' in ctl('print', 'pt'), 'it is left behind')
+    assert ctl('print', 'cluster') == 'RUNNING\n'
     cluster.start()
     wait_for(lambda: ctl('print', 'pt').count('R UUUU\n') == 2, 'it is up to date')
 

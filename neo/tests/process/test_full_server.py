@@ -43,8 +43,8 @@ def test_the_last_copy_refuses_stores_and_serves_reads_and_packs(small: Any) -> 
                 change(last + 1)
                 last += 1
         assert last and read() == DATA + b'%d' % last
-        assert re.search('trouble .*disk full: writes to partitions that have no other copy are'
-                         ' refused', summary(cluster))
+        wait_for(lambda: re.search('trouble .*disk full: writes to partitions that have no other'
+                                   ' copy are refused', summary(cluster)), 'it is reported')
 
         small.disk.fill()               # others take the rest
         with pytest.raises(NEOStorageError, match='space'):

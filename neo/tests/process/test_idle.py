@@ -44,5 +44,5 @@ def test_who_hangs_is_named_and_ended() -> None:
             hanging.tpc_finish(stuck)
         hanging.tpc_abort(stuck)
         assert other.load(z64)[0] == b'other'
-        assert 'has aborted transaction' in cluster.master.log()
+        cluster.wait_log(cluster.master, 'has aborted transaction')
         assert name in cluster.master.log()

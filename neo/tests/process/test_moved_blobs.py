@@ -115,7 +115,7 @@ def test_both_sites_in_master_nodes_name_the_right_options(sites: Sites, tmp_pat
         with pytest.raises(ReadOnlyError, match=advice):
             storage.new_oid()
         with pytest.raises(ClusterUnavailable, match=advice):
-            Storage(sites.lyon.masters, name, read_only_fallback=False, wait_timeout=1)
+            Storage(sites.lyon.masters, name, read_only_fallback=False, wait_timeout=2)
         sites.lyon.kill()
         with pytest.raises(ClusterUnavailable, match=advice):       # it never joins Paris
             storage.ping()

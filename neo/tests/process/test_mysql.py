@@ -111,7 +111,7 @@ def test_move_from_one_kind_to_another(server):
             manager.commit()
         new = cluster.daemon('neostorage', 'new', '--database', server.new_database())
         cluster.storages.append(new.start())
-        new.wait_up()
+        wait_for(lambda: 'PENDING' in cluster.ctl('print', 'node')[0], 'the new one has joined')
         for order, _ in commands(PAGE):
             said, status = cluster.ctl(*order.removeprefix('neoctl ').split())
             assert status == 0, said

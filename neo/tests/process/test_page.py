@@ -249,10 +249,10 @@ def test_what_monitoring_asks(pages: Pages) -> None:
     db = ZODB.DB(pages.cluster.client(slow_after=1e-9))
     with db.transaction('<i>slow</i>') as connection:
         connection.root()['new'] = 1
-    slow = wait_for(lambda: pages.status()['slow'], 'it is told what was slow')
-    assert '<i>slow</i>' in [it['description'] for it in slow]
+    wait_for(lambda: '<i>slow</i>' in [it['description'] for it in pages.status()['slow'] or ()],
+             'it is told what was slow')
     db.close()
-    busy = wait_for(lambda: pages.status()['activity'], 'it is told how busy the cluster is')
-    assert len(busy['storages']) == 3
+    wait_for(lambda: (busy := pages.status()['activity']) and len(busy['storages']) == 3,
+             'it is told how busy all storages are')
     assert 'neo_storage_commit_duration_seconds_count{node="S3"}' in pages.get('metrics')[1]
     assert pages.get('nothing')[0] == 404

@@ -52,7 +52,7 @@ def test_failback_with_consecutive_tids(tmp_path: Path) -> None:
         storage.pack(time.time(), None, gc=False)
         assert [u64(it.tid) - tid for it in storage.iterator()] == [0, 1, 4]
         catch_up(paris, tid + 4)
-        assert '%d objects were deleted or replaced' % (len(many) + 1) in paris.admin.log()
+        paris.wait_log(paris.admin, '%d objects were deleted or replaced' % (len(many) + 1))
         assert objects(paris) == objects(lyon) and len(objects(paris)) == 3
 
         # The standby's own backup learns that transactions are absent.

@@ -209,7 +209,7 @@ def test_a_killed_reader_is_replaced() -> None:
 
 def main() -> int:
     """Run a storage that has little patience with its readers."""
-    limits.READER_PING = .1
+    limits.READER_PING = .3
     return neostorage.main()
 
 
