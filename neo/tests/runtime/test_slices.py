@@ -15,7 +15,6 @@ from neo.protocol.versions import preamble
 from neo.runtime.driver import Driver
 from neo.runtime.network.connection import Connection
 from neo.runtime.slices import Slices
-from neo.runtime.system import clock
 
 from .peer import until
 from .toys import Echo, Records, running
@@ -151,10 +150,7 @@ def test_an_idle_loop_works_till_nothing_is_left():
     assert not node.background and node.committed == len(node.given)
 
 
-def test_its_share_under_load_and_no_more(monkeypatch):
-    # Time passes only while this thread runs.
-    monkeypatch.setattr(clock, 'now', time.thread_time)
-    monkeypatch.setattr(time, 'perf_counter', time.thread_time)
+def test_its_share_under_load_and_no_more():
     node = Worker({'work': 10 ** 9})
     driver = Driver(Records())
     driver.node = node
