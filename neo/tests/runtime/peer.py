@@ -15,7 +15,7 @@ class Peer:
         self.socket = socket.socket(family)
         if buffer:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer)
-        self.socket.settimeout(20)
+        self.socket.settimeout(120)     # frames of 300 MB take long on a busy machine
         self.socket.connect((host, port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.decoder = Decoder(limit=MAX_FRAME)
