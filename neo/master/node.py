@@ -109,7 +109,7 @@ class Master(MasterWithServing):
         self.phase = RECOVERING
 
         # What it knows.
-        state = self.state = State(store, cluster, self.identity, self.log)
+        state = self.state = State(store, cluster, self.identity)
         self.cluster = Cluster(self, cluster)
         self.fellows = PeerMasters(address, masters, remembered(state), resets_masters)
         self.members: Members = Members(
@@ -185,10 +185,8 @@ class Master(MasterWithServing):
         if not self.state.is_member:
             self.state.put()            # its identity
             self.durable()
-        else:
-            self.log(self.state.going_back)
-            if self.state.is_converted:
-                self.durable()
+        elif self.state.is_converted:
+            self.durable()
         if self.fellows:
             self.links.call(self.fellows)
             self.wait_to_be_added()

@@ -13,7 +13,7 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDE
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Bucket, Candidates,
                     CheckedRow, Checksum, Claim, ClusterStateType, Collected, Columns, BucketId,
                     BucketRound, ConfirmedRound, PinnedStandby, Swept, Conflicts, Copies, Count,
-                    Data, Database, DiskShortage, DiskUse, Durations, EncodingType, Entry,
+                    Data, Database, Default, DiskShortage, DiskUse, Durations, EncodingType, Entry,
                     ErrorCodeType, Filling, Found, HoldKindType, Imported, IndexData, Label, Lag,
                     LastRevision, List, Loaded, Machine, MasterId, MasterList, Member, Metadata,
                     Name, New, NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid, Optional,
@@ -63,7 +63,7 @@ class Identify:
         last_tid: Tid               # for clients: the last transaction visible to them
         partitions: Count           # 0: the cluster has not been created
         # From a storage with readers: the name of their abstract Unix socket, or empty if none.
-        readers: New(Optional(Label), None, since=3)
+        readers: Default(Optional(Label), None)
 
 
 @request(code=2, route='any -> any')
@@ -95,10 +95,10 @@ class ClusterStateChanged:
     for.  Clients receive this only while they wait to be accepted."""
     state: ClusterStateType
     reason: Text
-    awaits_start: New(Bool, False, since=3)     # a new cluster waits for `neoctl start`
+    awaits_start: Default(Bool, False)     # a new cluster waits for `neoctl start`
 
 
-@packet(code=7, since=2,
+@packet(code=7,
         route='master -> storage, master -> admin, master -> client')
 class MastersKnown:
     """The master addresses, if there are several or a command has changed them.  A connecting node
@@ -107,7 +107,7 @@ class MastersKnown:
     masters: List(Address, MAX_MASTERS)
     sender: Address                 # the receiver may know it by another name
     primary: Optional(Address)      # None: not known
-    agreed: New(MasterList, ((0, 0), ()), since=3)      # the newest that the sender knows
+    agreed: Default(MasterList, ((0, 0), ()))      # the newest that the sender knows
 
 
 @packet(code=6, route='storage -> master')
@@ -116,13 +116,13 @@ class ConditionChanged:
     partitions in `broken` lack some records until they are repaired.  The copies in `without` have
     none of those records, according to their storages."""
     condition: Text
-    broken: New(Rows, ())
-    without: New(List(RowCopy), ())
-    protection: New(ProtectionType, 0)
-    disk: New(Optional(DiskShortage), None, since=3)
+    broken: Default(Rows, ())
+    without: Default(List(RowCopy), ())
+    protection: Default(ProtectionType, 0)
+    disk: Default(Optional(DiskShortage), None)
 
 
-@packet(code=103, since=2, route='admin -> master, master -> master')
+@packet(code=103, route='admin -> master, master -> master')
 class ProtectionTold:
     """Report how the sender authenticates connections, and any problem with its certificate."""
     protection: ProtectionType
@@ -138,24 +138,24 @@ class DescribeCertificate:
 
 
 # -- reachability (docs/design/reachability.md) -------------------------------------------------
-@packet(code=123, since=3, route='client -> master')
+@packet(code=123, route='client -> master')
 class CannotReach:
     """All running storages that the sender cannot reach; replaces its previous report."""
     storages: List(Unreached, MAX_NODES)
-    read_only: New(Bool, False, since=3)        # the sender was opened read-only
+    read_only: Default(Bool, False)        # the sender was opened read-only
 
 
-@packet(code=124, since=3, route='master -> master')
+@packet(code=124, route='master -> master')
 class ClientRedirected:
     """Notify the primary that this client was redirected to it a while ago, but still contacts the
     sender."""
     identity: Uuid
     name: Label
     host: Optional(Name)
-    read_only: New(Bool, False, since=3)        # by its certificate or secret
+    read_only: Default(Bool, False)        # by its certificate or secret
 
 
-@request(code=125, since=3, route='master -> storage')
+@request(code=125, route='master -> storage')
 class ProbeStorage:
     """Connect to this storage at its announced address, and verify that the right node answers."""
     storage: StorageId
@@ -189,10 +189,10 @@ class RequestTerm:
         copies: Copies
         # Unreadable records in its partitions (without an oid: metadata).  Tid 0 marks a partition
         # that has too many to list.
-        broken: New(List(RecordPosition), ())
+        broken: Default(List(RecordPosition), ())
 
 
-@packet(code=121, since=3, route='master -> master')
+@packet(code=121, route='master -> master')
 class TidsAcknowledged:
     """The last acknowledged commit of each partition in this timeline, as far as the sender knows.
     The receiver keeps this in memory and, as primary, refuses to serve databases that lack these
@@ -287,7 +287,7 @@ class Filled:
     upto: Tid
 
 
-@packet(code=49, since=2, route='storage -> master')
+@packet(code=49, route='storage -> master')
 class CopiedFrom:
     """Everything that the sender has replicated in the partitions of `origins` since their last
     `FoundEqual`, with its sources.  A copy may have inherited an error from its source, so it
@@ -295,7 +295,7 @@ class CopiedFrom:
     origins: List(Origin)
 
 
-@packet(code=51, since=2, route='master -> storage')
+@packet(code=51, route='master -> storage')
 class FoundEqual:
     """These partitions were compared in full, and their copies are identical."""
     rows: Rows
@@ -312,7 +312,7 @@ class TakeTtids:
     class Answer:
         first: Ttid
         count: Count
-        width: New(Count, 1, since=3)
+        width: Default(Count, 1)
 
 
 @request(code=21, route='client -> master')
@@ -325,14 +325,14 @@ class TakeOids:
         count: Count
 
 
-@request(code=112, route='client -> master', since=3)
+@request(code=112, route='client -> master')
 class NextOid:
     """Return `next_oid`: any lower oid may already have been allocated."""
     class Answer:
         next_oid: Oid
 
 
-@request(code=113, route='client -> master', since=3, writes=True)
+@request(code=113, route='client -> master', writes=True)
 class AdoptFacts:
     """Declare the cluster a copy of a history that was packed up to `packed`, garbage-collected up
     to `collected`, and may have allocated the oids below `next_oid`; 0 claims nothing.  Durable
@@ -341,8 +341,8 @@ class AdoptFacts:
     packed: Tid
     collected: Tid
     next_oid: Oid
-    restoring: New(Optional(Bool), None, since=3)
-    pruned: New(Tid, 0, since=3)            # transactions up to this tid may be absent
+    restoring: Default(Optional(Bool), None)
+    pruned: Default(Tid, 0)            # transactions up to this tid may be absent
 
     class Answer:
         pass
@@ -376,14 +376,14 @@ class Vote:
     oids: List(Oid)
     transactions: List(Metadata)
     # Earlier ttids under which the transaction voted; it takes over their locks.
-    formers: New(List(Ttid, MAX_OPEN), (), since=3)
+    formers: Default(List(Ttid, MAX_OPEN), ())
 
     class Answer:
         ttid: Ttid
         round: Count                # how often the transaction has yielded its locks
         # The last client whose lock the transaction waited for here.
-        behind: New(Optional(NodeId), None)
-        spent: New(Optional(Spent), None)
+        behind: Default(Optional(NodeId), None)
+        spent: Default(Optional(Spent), None)
 
 
 @packet(code=24, route='storage -> client')
@@ -394,9 +394,9 @@ class Conflict:
     ttid: Ttid
     round: Count
     conflicts: List(ObjectSerial)
-    current: New(List(Loaded), ())
-    behind: New(Optional(NodeId), None)     # as in the answer to Vote
-    spent: New(Optional(Spent), None)
+    current: Default(List(Loaded), ())
+    behind: Default(Optional(NodeId), None)     # as in the answer to Vote
+    spent: Default(Optional(Spent), None)
 
 
 @packet(code=25, route='storage -> client')
@@ -413,7 +413,7 @@ class GaveWay:
     round: Count                    # of the answers that count from now on: 1, then 2…
 
 
-@request(code=117, route='storage -> client', since=3)
+@request(code=117, route='storage -> client')
 class HasVoted:
     """These transactions voted here under a previous primary, and their locks are reserved.  The
     answer lists those that the client will begin again; the locks of the others are released."""
@@ -445,12 +445,12 @@ class Finish:
         ttid: Ttid
         tid: Tid
         # The storage that took longest to make it durable, that time, and its breakdown.
-        slowest: New(Optional(StorageId), None)
-        microseconds: New(Count, 0)
-        spent: New(Optional(Spent), None)
+        slowest: Default(Optional(StorageId), None)
+        microseconds: Default(Count, 0)
+        spent: Default(Optional(Spent), None)
 
 
-@packet(code=101, route='client -> master, client -> storage', since=2, writes=True)
+@packet(code=101, route='client -> master, client -> storage', writes=True)
 class MayBeAhead:
     """The user allows the sender to import tids far ahead of the clock, and oids far above all
     others.  Honored only for a sender with operator rights."""
@@ -468,10 +468,10 @@ class Lock:
 
     class Answer:
         ttid: Ttid
-        spent: New(Optional(Spent), None)
+        spent: Default(Optional(Spent), None)
 
 
-@request(code=102, route='master -> storage', since=2)
+@request(code=102, route='master -> storage')
 class DropLocked:
     """Remove this locked transaction from the history: contrary to the client's claim, another
     storage did not vote for it.  Durable before the answer."""
@@ -537,13 +537,13 @@ class TableTaken:
     key: TableKey
 
 
-@packet(code=36, route='client -> master', since=2)
+@packet(code=36, route='client -> master')
 class UndosTaken:
     """Like `TableTaken`, but only for undo transactions, the only kind that a pack waits for."""
     key: TableKey
 
 
-@request(code=38, route='master -> client', since=2)
+@request(code=38, route='master -> client')
 class EndIdle:
     """Abort idle transactions that have written and are blocking others: those routed with a table
     older than `key`, undo transactions routed with one older than `undos`, and those in `blocking`.
@@ -553,7 +553,7 @@ class EndIdle:
     undos: TableKey
     blocking: List(Ttid)
     timeout: Count
-    vote_timeout: New(Count, VOTE_TIMEOUT, since=3)
+    vote_timeout: Default(Count, VOTE_TIMEOUT)
 
     class Answer:
         ended: List(Ttid, MAX_OPEN)
@@ -562,7 +562,7 @@ class EndIdle:
         age: Count                  # seconds since its first write
 
 
-@packet(code=39, route='storage -> master', since=2)
+@packet(code=39, route='storage -> master')
 class TransactionBlocks:
     """This transaction holds contended locks here, and either is not waiting itself or has waited
     suspiciously long.  It has been inactive for `seconds`."""
@@ -581,7 +581,7 @@ class Load:
     and leaves the lists empty."""
     oid: Oid
     before: Tid
-    around: New(Count, 0)
+    around: Default(Count, 0)
 
     class Answer:
         oid: Oid
@@ -591,12 +591,12 @@ class Load:
         checksum: Checksum
         data: Data
         data_tid: Optional(Tid)     # the revision that holds the data, if not `tid` itself
-        around: New(List(Loaded, AROUND), ())
-        elsewhere: New(List(Oid, AROUND), ())
-        spent: New(Optional(Spent), None)
+        around: Default(List(Loaded, AROUND), ())
+        elsewhere: Default(List(Oid, AROUND), ())
+        spent: Default(Optional(Spent), None)
 
 
-@request(code=52, route='client -> storage', since=2)
+@request(code=52, route='client -> storage')
 class LoadSome:
     """Return the last revision below `before` of each object, in any order.  Objects that are
     large, corrupt, deleted or not readable here, or that would require waiting, are omitted.  The
@@ -612,7 +612,7 @@ class LoadSome:
         looked_at: Count
 
 
-@request(code=95, route='client -> storage', since=3)
+@request(code=95, route='client -> storage')
 class ReadSnapshot:
     """On a read connection: return the last revisions below `before` of `oid` and of the small
     objects in `others`.  The primary must have announced `before` - 1 to the client.  Objects that
@@ -629,7 +629,7 @@ class ReadSnapshot:
         trail: Trail
 
 
-@packet(code=96, route='client -> storage', since=3)
+@packet(code=96, route='client -> storage')
 class LeaveTrail:
     """On a read connection: report the objects that a thread has loaded, in that order."""
     trail: Trail
@@ -656,14 +656,14 @@ class ListTransactions:
     start: Tid
     stop: Tid
     rows: Rows
-    around: New(Bool, False)
+    around: Default(Bool, False)
 
     class Answer:
         transactions: List(StoredMetadata)
         next: Optional(Tid)
-        broken: New(Optional(Tid), None)    # this one is corrupt; nothing else is returned
-        origins: New(List(Origin), ())      # for a storage: the sources of this copy
-        pruned: New(Tid, 0, since=3)        # according to the storage's partition table
+        broken: Default(Optional(Tid), None)    # this one is corrupt; nothing else is returned
+        origins: Default(List(Origin), ())      # for a storage: the sources of this copy
+        pruned: Default(Tid, 0)        # according to the storage's partition table
 
 
 @request(code=43, route='client -> storage, storage -> storage')
@@ -684,16 +684,16 @@ class ListRecords:
     stop: Tid
     rows: Rows
     packed: Pack
-    around: New(Bool, False)
-    background: New(Bool, False)    # for a client: wait while other clients need the time
-    blobs: New(Bool, False, since=3)    # return only blobs, chunks, and deletions made by a pack
-    columns: New(Bool, False, since=3)  # for a storage
+    around: Default(Bool, False)
+    background: Default(Bool, False)    # for a client: wait while other clients need the time
+    blobs: Default(Bool, False)    # return only blobs, chunks, and deletions made by a pack
+    columns: Default(Bool, False)  # for a storage
 
     class Answer:
         records: List(StoredRecord)
         next: Optional(RecordPosition)
-        broken: New(Bool, False)    # the record at `next` is corrupt; nothing else is returned
-        columns: New(Optional(Columns), None, since=3)
+        broken: Default(Bool, False)    # the record at `next` is corrupt; nothing else is returned
+        columns: Default(Optional(Columns), None)
 
 
 @request(code=50, route='storage -> storage')
@@ -724,8 +724,8 @@ class ListObjects:
     start: Oid
     before: Tid
     rows: Rows
-    background: New(Bool, False)    # as in `ListRecords`
-    blobs: New(Bool, False, since=3)    # likewise
+    background: Default(Bool, False)    # as in `ListRecords`
+    blobs: Default(Bool, False)    # likewise
 
     class Answer:
         records: List(StoredRecord)
@@ -781,11 +781,11 @@ class DescribeCluster:
         last_oid: Oid
         filling: List(Filling)
         packing: List(Packing)
-        backup: New(Optional(BackupAge), None)
-        lag: New(Optional(Lag), None)
-        policies: New(List(PolicyStatus, MAX_POLICIES), (), since=3)
-        site: New(Optional(SiteStatus), None, since=3)
-        clock: New(Time, 0., since=3)   # of the admin node; 0: unknown
+        backup: Default(Optional(BackupAge), None)
+        lag: Default(Optional(Lag), None)
+        policies: Default(List(PolicyStatus, MAX_POLICIES), ())
+        site: Default(Optional(SiteStatus), None)
+        clock: Default(Time, 0.)   # of the admin node; 0: unknown
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
 
@@ -808,7 +808,7 @@ class ForceStart:
         message: Text
 
 
-@request(code=114, route='ctl -> admin, admin -> master', since=3)
+@request(code=114, route='ctl -> admin, admin -> master')
 class PlanFollowing:
     """Describe what STARTING_BACKUP would do, and whether it `removes` transactions.  Changes
     nothing."""
@@ -817,7 +817,7 @@ class PlanFollowing:
         removes: Bool
 
 
-@request(code=111, route='ctl -> admin, admin -> master', since=2)
+@request(code=111, route='ctl -> admin, admin -> master')
 class PlanForcedStart:
     """Describe what `ForceStart` would lose.  Changes nothing."""
     class Answer:
@@ -833,15 +833,15 @@ class DescribeIds:
         last_oid: Oid
         filling: List(Filling)
         packing: List(Packing)
-        backup: New(Optional(BackupAge), None)
-        lag: New(Optional(Lag), None)
-        policies: New(List(PolicyStatus, MAX_POLICIES), (), since=3)
-        site: New(Optional(SiteStatus), None, since=3)
+        backup: Default(Optional(BackupAge), None)
+        lag: Default(Optional(Lag), None)
+        policies: Default(List(PolicyStatus, MAX_POLICIES), ())
+        site: Default(Optional(SiteStatus), None)
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
 
 
-@request(code=104, route='master -> client, master -> storage', since=2)
+@request(code=104, route='master -> client, master -> storage')
 class TellActivity:
     """Return the receiver's activity since the previous request."""
     class Answer:
@@ -857,7 +857,7 @@ class TellActivity:
         slow: List(SlowOperation, SLOW_OF_CLIENT)
 
 
-@request(code=105, route='admin -> master', since=2)
+@request(code=105, route='admin -> master')
 class DescribeActivity:
     """Return the cumulative activity of the cluster.  A counter that has decreased was reset."""
     class Answer:
@@ -869,13 +869,13 @@ class DescribeActivity:
         slow: List(SlowOperation, SLOW_OF_ALL)      # the most recent comes last
 
 
-@packet(code=53, route='client -> master', since=2, writes=True)
+@packet(code=53, route='client -> master', writes=True)
 class ConflictsMet:
     """Conflicts that the sender has not reported yet, by object and by class."""
     conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)
 
 
-@request(code=54, route='ctl -> admin, admin -> master', since=2)
+@request(code=54, route='ctl -> admin, admin -> master')
 class DescribeConflicts:
     """Return the objects and classes with the most conflicts after `since`, over all clients."""
     since: Time
@@ -885,14 +885,14 @@ class DescribeConflicts:
         conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)      # the most frequent come first
 
 
-@request(code=57, route='master -> storage, master -> master, master -> admin', since=2)
+@request(code=57, route='master -> storage, master -> master, master -> admin')
 class TellVitals:
     """Return the receiver's process statistics."""
     class Answer:
         vitals: Optional(Vitals)    # None: it is not measured
 
 
-@request(code=58, route='admin -> master', since=2)
+@request(code=58, route='admin -> master')
 class DescribeVitals:
     """Return the latest process statistics of every connected daemon."""
     class Answer:
@@ -929,21 +929,21 @@ class DropStorage:
         message: Text
 
 
-@request(code=90, route='ctl -> admin, admin -> master', since=2)
+@request(code=90, route='ctl -> admin, admin -> master')
 class Retire:
     """Remove these storages from the cluster once their data has been replicated to others.  With
     `drained`, they stay in the cluster without partitions.  With `cancel`, they may hold partitions
     again."""
     nodes: List(NodeId, MAX_NODES)
     cancel: Bool
-    drained: New(Bool, False)
+    drained: Default(Bool, False)
 
     class Answer:
         message: Text
         leaving: List(NodeId, MAX_NODES)    # all that have yet to leave, and all drained ones
 
 
-@request(code=110, route='ctl -> admin, admin -> master', since=2)
+@request(code=110, route='ctl -> admin, admin -> master')
 class SetPrimary:
     """Make this master the primary or, without `leads`, make it step down.  If a change is needed,
     the primary hands over, and answers once its successor requests a term."""
@@ -981,7 +981,7 @@ class Truncate:
         message: Text
 
 
-@request(code=100, route='master -> storage', since=2)
+@request(code=100, route='master -> storage')
 class FindLast:
     """Return the last transaction at or before this tid."""
     upto: Tid
@@ -1014,7 +1014,7 @@ class CompareMasters:
         identity: Uuid              # this and the other fields describe the receiver
         durable: Bool
         name: Label
-        protection: New(ProtectionType, 0)
+        protection: Default(ProtectionType, 0)
 
 
 @request(code=72, route='master -> storage, master -> master')
@@ -1026,7 +1026,7 @@ class ConfirmTerm:
         confirmed: Bool
 
 
-@request(code=8, route='master -> client', since=2)
+@request(code=8, route='master -> client')
 class HoldFinish:
     """A handover to another master is imminent.  After answering, the client sends no more
     `Finish`, and begins its open transactions again under the next primary."""
@@ -1034,7 +1034,7 @@ class HoldFinish:
         pass
 
 
-@request(code=9, route='master -> master', since=2)
+@request(code=9, route='master -> master')
 class TakeOver:
     """Request a term now: the sender is the primary, and is handing over.  A master that could not
     be elected refuses."""
@@ -1042,7 +1042,7 @@ class TakeOver:
         pass
 
 
-@request(code=345, route='ctl -> admin, admin -> master', since=3)
+@request(code=345, route='ctl -> admin, admin -> master')
 class ChangeMasters:
     """Take the next step towards a list that has the master at `add` and lacks the one at `drop`.
     The sender repeats this until it is `done`.  With `dry_run`, only check it."""
@@ -1056,7 +1056,7 @@ class ChangeMasters:
         warnings: List(Text, MAX_MASTERS)       # of a dry run
 
 
-@packet(code=346, route='master -> master, storage -> master', since=3)
+@packet(code=346, route='master -> master, storage -> master')
 class MasterListKnown:
     """The newest stored list that the sender knows.  A master may send this although its
     `Identify` was refused."""
@@ -1064,7 +1064,7 @@ class MasterListKnown:
     agreed: MasterList
 
 
-@request(code=347, route='master -> master', since=3)
+@request(code=347, route='master -> master')
 class DescribeMaster:
     """Ask a master who it is.  Changes nothing, and may be sent although `Identify` was refused."""
     class Answer:
@@ -1078,7 +1078,7 @@ class DescribeMaster:
         reached: List(VoterId)      # the storages and masters that it can ask
 
 
-@request(code=348, route='master -> client, master -> admin', since=3)
+@request(code=348, route='master -> client, master -> admin')
 class ListConfiguredMasters:
     """Ask which masters the receiver would try after a restart."""
     class Answer:
@@ -1086,7 +1086,7 @@ class ListConfiguredMasters:
 
 
 # -- backups (docs/design/backups.md) ---------------------------------------------------------
-@request(code=77, route='client -> master', since=2)
+@request(code=77, route='client -> master')
 class ReportBackup:
     """Report a backup that is complete up to `tid`, which was the last transaction `age` seconds
     ago.  Read-only clients may send this.  Answered once storages have recorded it."""
@@ -1097,7 +1097,7 @@ class ReportBackup:
         pass
 
 
-@request(code=78, route='master -> storage', since=2)
+@request(code=78, route='master -> storage')
 class KeepBackup:
     """Record this as the last backup; durable before the answer."""
     backup: Backup
@@ -1106,7 +1106,7 @@ class KeepBackup:
         pass
 
 
-@packet(code=79, route='storage -> master', since=2)
+@packet(code=79, route='storage -> master')
 class BackupKept:
     """The last backup recorded with `KeepBackup`, if any.  Sent before the storage grants a
     term."""
@@ -1136,7 +1136,7 @@ class ReportMigration:
 
 
 # -- standby clusters (docs/design/standby.md) ------------------ ----------------------------
-@request(code=92, route='client -> storage', since=2)
+@request(code=92, route='client -> storage')
 class CopyHistory:
     """Like `ListRecords`, but with blob chunks; with `metadata`, like `ListTransactions`."""
     metadata: Bool
@@ -1149,7 +1149,7 @@ class CopyHistory:
         parts: List(Data)           # concatenated: that request's answer frame, zlib-compressed
 
 
-@request(code=93, route='client -> master', since=2, writes=True)
+@request(code=93, route='client -> master', writes=True)
 class Follow:
     """The sender can replicate from the upstream cluster, and reports its lag.  One client at a
     time is appointed to replicate, until it disconnects, or has a problem while another client
@@ -1159,10 +1159,10 @@ class Follow:
     class Answer:
         appointed: Bool
         last_tid: Tid               # visible or not; no transaction is finishing
-        dry_run: New(Bool, False, since=3)      # the operator waits for PlanFollowing
+        dry_run: Default(Bool, False)      # the operator waits for PlanFollowing
 
 
-@request(code=94, route='client -> master', since=2, writes=True)
+@request(code=94, route='client -> master', writes=True)
 class SetUpstream:
     """Sent by the appointed client, which knows that `last_tid` is the last transaction.  A single
     table change sets `upstream`, removes everything above `keep`, and starts `pack`, if there is
@@ -1174,17 +1174,17 @@ class SetUpstream:
     keep: Optional(Tid)
     pack: Pack
     message: Text
-    last_pack: New(Optional(Pack), None, since=3)
-    dry_run: New(Bool, False, since=3)      # only answer PlanFollowing
-    pruned: New(Tid, 0, since=3)            # transactions up to this tid were not all copied
-    site: New(Optional(Site), None, since=3)        # that of the upstream, when replication starts
-    automatic: New(Bool, False, since=3)    # a fenced cluster starts it without an operator
+    last_pack: Default(Optional(Pack), None)
+    dry_run: Default(Bool, False)      # only answer PlanFollowing
+    pruned: Default(Tid, 0)            # transactions up to this tid were not all copied
+    site: Default(Optional(Site), None)        # that of the upstream, when replication starts
+    automatic: Default(Bool, False)    # a fenced cluster starts it without an operator
 
     class Answer:
         pass
 
 
-@request(code=332, route='client -> master', since=3, writes=True)
+@request(code=332, route='client -> master', writes=True)
 class FinishSeeding:
     """End a restore, which has made an exact copy up to `last_tid`, by making the cluster a standby
     of `upstream`.  `blobs` has the buckets that the restored records may name."""
@@ -1196,7 +1196,7 @@ class FinishSeeding:
         pass
 
 
-@request(code=357, route='ctl -> admin, admin -> master', since=3)
+@request(code=357, route='ctl -> admin, admin -> master')
 class Takeover:
     """Make this cluster the active site in a higher epoch, whatever the other site does."""
     dry_run: Bool
@@ -1206,7 +1206,7 @@ class Takeover:
         changes: Bool
 
 
-@request(code=358, route='ctl -> admin, admin -> master', since=3)
+@request(code=358, route='ctl -> admin, admin -> master')
 class Switchover:
     """Begin to swap the roles of the two sites, unless the site `epoch` is another one by now."""
     dry_run: Bool
@@ -1218,14 +1218,14 @@ class Switchover:
         promotes: Bool              # this cluster is the standby
 
 
-@request(code=359, route='client -> master', since=3)
+@request(code=359, route='client -> master')
 class DescribeSite:
     """Return this cluster's report for its other site."""
     class Answer:
         report: SiteReport
 
 
-@request(code=360, route='client -> master', since=3, writes=True)
+@request(code=360, route='client -> master', writes=True)
 class RelaySite:
     """An admin node has fetched this report from the other site.  `not_following` says why it could
     not make this fenced cluster a standby."""
@@ -1237,7 +1237,7 @@ class RelaySite:
         urgent: Bool                # a switchover is in progress
 
 
-@packet(code=361, route='client -> master', since=3, writes=True)
+@packet(code=361, route='client -> master', writes=True)
 class ReportTakeover:
     """The sender has seen this claim in another cluster.  The receiver fences itself if the claim
     is from its other site, and outranks its own epoch.  Otherwise it ignores the packet."""
@@ -1260,7 +1260,7 @@ class Digest:
         count: Count
         broken: Bool                # one is unreadable; with `count` 0, all that follow are
         next: RecordPosition
-        mends: New(Bool, False)     # the storage repairs it if another copy has it
+        mends: Default(Bool, False)     # the storage repairs it if another copy has it
 
 
 @request(code=81, route='ctl -> admin, admin -> master')
@@ -1275,13 +1275,13 @@ class Check:
         message: Text
 
 
-@packet(code=91, route='storage -> master', since=2)
+@packet(code=91, route='storage -> master')
 class DiskFull:
     """The sender has no space for client writes.  The cluster should continue without it if its
     data has other copies."""
 
 
-@packet(code=340, route='storage -> master', since=3)
+@packet(code=340, route='storage -> master')
 class DiskUseChanged:
     """The sender's disk use.  Sent before it grants a term, and after noticeable changes."""
     space: DiskUse
@@ -1331,7 +1331,7 @@ class Shrink:
         message: Text
 
 
-@request(code=89, route='ctl -> admin, admin -> master, client -> master', since=2, writes=True)
+@request(code=89, route='ctl -> admin, admin -> master, client -> master', writes=True)
 class SetPackGc:
     """Set whether packs remove unreachable objects when the request does not specify it."""
     collects: Bool
@@ -1353,7 +1353,7 @@ class RemoveAbove:
 
 
 # -- policies (docs/design/policies.md) -------------------------------------------------------
-@request(code=256, route='ctl -> admin, admin -> master', since=3)
+@request(code=256, route='ctl -> admin, admin -> master')
 class SetPolicy:
     """Set a policy, such as `keep-history`, and end its suspension.  None turns it off."""
     name: Name
@@ -1363,7 +1363,7 @@ class SetPolicy:
         message: Text
 
 
-@request(code=257, route='ctl -> admin, admin -> master', since=3)
+@request(code=257, route='ctl -> admin, admin -> master')
 class SetPackMetadata:
     """Set whether packs remove the metadata of transactions that have no record left."""
     prunes: Bool
@@ -1372,7 +1372,7 @@ class SetPackMetadata:
         message: Text
 
 
-@request(code=305, route='ctl -> admin, admin -> master', since=3)
+@request(code=305, route='ctl -> admin, admin -> master')
 class SetBlobStore:
     """Send new blobs to this bucket, or with None keep them in the cluster.  A bucket with a known
     id changes its location.  The threshold stays as it is if `above` is None.  If the cluster
@@ -1380,13 +1380,13 @@ class SetBlobStore:
     bucket: Optional(Bucket)
     above: Optional(Count)
     dry_run: Bool
-    adopts: New(Bool, False, since=3)
+    adopts: Default(Bool, False)
 
     class Answer:
         message: Text
 
 
-@packet(code=258, route='master -> storage, storage -> master', since=3)
+@packet(code=258, route='master -> storage, storage -> master')
 class KeepNotes:
     """Keep these notes, unless newer versions are known.  A storage makes them durable with its
     next commit, and sends them all before it grants a term."""
@@ -1394,7 +1394,7 @@ class KeepNotes:
 
 
 # -- admin nodes and their alerts (docs/design/operators.md) ------------------------------------
-@request(code=373, route='ctl -> admin, admin -> master', since=3)
+@request(code=373, route='ctl -> admin, admin -> master')
 class ForgetAdmin:
     """Stop listing this admin node, which is down."""
     node: NodeId
@@ -1403,7 +1403,7 @@ class ForgetAdmin:
         message: Text
 
 
-@packet(code=374, route='admin -> master', since=3)
+@packet(code=374, route='admin -> master')
 class AlertsSent:
     """Report all alerts that are known to have reached `destination`, a digest of the sender's
     alert settings.  Sent after joining, and after each delivery."""
@@ -1411,7 +1411,7 @@ class AlertsSent:
     alerts: List(SentAlert, MAX_SENT_ALERTS)
 
 
-@packet(code=375, route='master -> admin', since=3)
+@packet(code=375, route='master -> admin')
 class AlertsKnown:
     """The alerts that have reached the receiver's destination.  `rank` other admin nodes send to
     it too, and get their turn first."""
@@ -1420,7 +1420,7 @@ class AlertsKnown:
 
 
 # -- rebuilds and maintenance ---------------------------------------------------------------
-@request(code=260, route='ctl -> admin, admin -> master', since=3)
+@request(code=260, route='ctl -> admin, admin -> master')
 class SetMaintenance:
     """Suspend rebuilds and alerts for a storage or master, or for all those of a machine or zone.
     With 0 `seconds`, end the maintenance."""
@@ -1432,7 +1432,7 @@ class SetMaintenance:
 
 
 # -- continuous checks ----------------------------------------------------------------------
-@request(code=270, route='master -> storage', since=3)
+@request(code=270, route='master -> storage')
 class DigestRows:
     """Like `Digest`, for several partitions in one pass.  The digests of consecutive ranges add up,
     modulo 2^128, to that of the whole range.  With `measures`, also return the database's size."""
@@ -1451,7 +1451,7 @@ class DigestRows:
         share: Part                 # of its time that it gives to background work now
 
 
-@request(code=271, route='master -> storage', since=3)
+@request(code=271, route='master -> storage')
 class ListEntries:
     """Return a digest of each record, or of each transaction's `metadata`, in a range that one
     answer to `Digest` has covered."""
@@ -1464,7 +1464,7 @@ class ListEntries:
         entries: List(Entry)
 
 
-@request(code=272, route='master -> storage', since=3)
+@request(code=272, route='master -> storage')
 class FindRecords:
     """Return those of these transactions that certainly have a record in a readable partition.
     `FindRecorded` errs on the other side."""
@@ -1474,7 +1474,7 @@ class FindRecords:
         tids: List(Tid, FOUND_AT_ONCE)
 
 
-@packet(code=273, route='master -> storage', since=3)
+@packet(code=273, route='master -> storage')
 class Outvoted:
     """Fetch these records (without an oid: metadata) from the other copies.  Most of them agree on
     each, and this storage lacks it or has something else."""
@@ -1482,7 +1482,7 @@ class Outvoted:
 
 
 # -- automatic packs ------------------------------------------------------------------------
-@request(code=280, route='client -> master', since=3)
+@request(code=280, route='client -> master')
 class HoldHistory:
     """Keep automatic packs from removing what is needed to read the database as of `tid` or later;
     None ends the hold.  A SNAPSHOT hold lasts until the sender's next answer to `OldestSnapshot`;
@@ -1497,7 +1497,7 @@ class HoldHistory:
         pass
 
 
-@request(code=281, route='master -> client', since=3)
+@request(code=281, route='master -> client')
 class OldestSnapshot:
     """A pack up to `wanted` is due.  Snapshots that have held packs back for `limit` seconds do not
     count."""
@@ -1509,7 +1509,7 @@ class OldestSnapshot:
         age: Count                  # the longest time that one has held packs back, in seconds
 
 
-@request(code=282, route='master -> storage', since=3)
+@request(code=282, route='master -> storage')
 class MeasureGrowth:
     """Report what decides whether an automatic pack up to `upto` is due."""
     upto: Tid
@@ -1520,7 +1520,7 @@ class MeasureGrowth:
         used: Optional(Count)       # bytes of the database
 
 
-@request(code=283, route='ctl -> admin, admin -> master', since=3)
+@request(code=283, route='ctl -> admin, admin -> master')
 class PlanHistory:
     """Report what `keep-history` with this value would remove."""
     seconds: Count
@@ -1530,7 +1530,7 @@ class PlanHistory:
         copies: List(Text)          # the effect on each backup and standby
 
 
-@request(code=284, route='ctl -> admin, admin -> master', since=3)
+@request(code=284, route='ctl -> admin, admin -> master')
 class ReleaseHold:
     """End the hold of the last backup, a backup directory or a standby, until it reports again."""
     holder: Name                    # `backup`, or a key as 8 hexadecimal digits
@@ -1540,7 +1540,7 @@ class ReleaseHold:
 
 
 # -- space usage ----------------------------------------------------------------------------
-@request(code=290, route='client -> storage', since=3)
+@request(code=290, route='client -> storage')
 class SumObjects:
     """Read a page as `ListObjects` does in the background, and add up its objects by class.
     `records` are those whose class or size only a client can tell, such as blobs."""
@@ -1555,7 +1555,7 @@ class SumObjects:
         next: Optional(Oid)
 
 
-@request(code=291, route='client -> storage', since=3)
+@request(code=291, route='client -> storage')
 class SumRecords:
     """Read a page as `ListRecords` does in the background, and add up its revisions by transaction
     and class.  `records` are as in `SumObjects`."""
@@ -1572,7 +1572,7 @@ class SumRecords:
 
 
 # -- deletion in buckets --------------------------------------------------------------------
-@request(code=266, route='master -> admin', since=3)
+@request(code=266, route='master -> admin')
 class Sweep:
     """Run a worker for a round of deletion in this bucket.  `key` is the current generation and the
     id of the round: all transactions of earlier generations have ended.  `time` is one that most
@@ -1586,13 +1586,13 @@ class Sweep:
         result: Swept
 
 
-@packet(code=267, route='master -> admin', since=3)
+@packet(code=267, route='master -> admin')
 class StopSweeping:
     """Kill the worker of `Sweep`."""
     reason: Text
 
 
-@request(code=268, route='client -> master', since=3, writes=True)
+@request(code=268, route='client -> master', writes=True)
 class CommitRound:
     """Record the running round in the table, or forget its bucket.  Refused if another round has
     begun, or the settings have changed.  With `has_twin`, the worker has found a round of this
@@ -1605,7 +1605,7 @@ class CommitRound:
         pass
 
 
-@request(code=269, route='client -> master', since=3)
+@request(code=269, route='client -> master')
 class PinStandby:
     """Add this standby to the table's `standbys`; it copies no reference before that.  It refers to
     nothing that the `confirmed` rounds have condemned."""
@@ -1616,7 +1616,7 @@ class PinStandby:
         pass
 
 
-@request(code=274, route='ctl -> admin, admin -> master', since=3)
+@request(code=274, route='ctl -> admin, admin -> master')
 class SetDeletion:
     """Change what is not None: the seconds of `blob-grace`, whether deletion is suspended, and the
     table's `standbys`, from which the one with the pin `unpin` is removed if it is listed."""
@@ -1629,7 +1629,7 @@ class SetDeletion:
 
 
 # -- automatic garbage collection -----------------------------------------------------------
-@request(code=292, route='master -> admin', since=3)
+@request(code=292, route='master -> admin')
 class Collect:
     """Run a worker that removes unreferenced blob chunks and, with `objects`, the unreferenced
     objects of the list `candidates`, provided that they `are_ripe`.  If it `resumes` an unfinished
@@ -1645,7 +1645,7 @@ class Collect:
         result: Collected
 
 
-@packet(code=293, route='admin -> master', since=3)
+@packet(code=293, route='admin -> master')
 class CollectProgress:
     """What the worker of this run is doing, and how many records it has read."""
     key: Count
@@ -1653,13 +1653,13 @@ class CollectProgress:
     records: Count
 
 
-@packet(code=294, route='master -> admin', since=3)
+@packet(code=294, route='master -> admin')
 class StopCollecting:
     """Kill the worker, if one is running."""
     reason: Text
 
 
-@request(code=295, route='client -> storage', since=3, writes=True)
+@request(code=295, route='client -> storage', writes=True)
 class KeepCandidates:
     """Keep this list in place of any other.  Durable before the answer."""
     candidates: Candidates
@@ -1668,7 +1668,7 @@ class KeepCandidates:
         pass
 
 
-@request(code=296, route='client -> storage', since=3)
+@request(code=296, route='client -> storage')
 class FetchCandidates:
     """Return the list with this key, if the storage has it."""
     key: Count
@@ -1678,7 +1678,7 @@ class FetchCandidates:
 
 
 # -- the index of references ----------------------------------------------------------------
-@request(code=300, route='client -> storage', since=3)
+@request(code=300, route='client -> storage')
 class ListCurrent:
     """Return the tid of the last revision below `before`, deletions included, of each object in
     these partitions from oid `start` to the end of its block of the reference index, or of the
@@ -1693,7 +1693,7 @@ class ListCurrent:
         next: Optional(Oid)
 
 
-@request(code=301, route='client -> storage', since=3)
+@request(code=301, route='client -> storage')
 class LoadObjects:
     """Like `ListObjects`, for these oids.  The answer covers at least the first one, and omits
     those without a revision below `before`."""
@@ -1707,7 +1707,7 @@ class LoadObjects:
         covered: Count
 
 
-@request(code=302, route='client -> storage', since=3)
+@request(code=302, route='client -> storage')
 class LoadIndex:
     """Return a block of the reference index; it is empty if the storage lacks it, or cannot read
     it.  A block belongs to the partition `number` modulo the number of partitions."""
@@ -1718,7 +1718,7 @@ class LoadIndex:
         block: IndexData
 
 
-@request(code=303, route='client -> storage', since=3, writes=True)
+@request(code=303, route='client -> storage', writes=True)
 class StoreIndex:
     """Replace a block of the reference index, unless disk space is low.  The storage neither
     interprets nor replicates it, and may lose it at any time."""
@@ -1730,7 +1730,7 @@ class StoreIndex:
         pass
 
 
-@request(code=304, route='client -> storage', since=3, writes=True)
+@request(code=304, route='client -> storage', writes=True)
 class TrimIndex:
     """Drop the blocks numbered `first` to `last`, except those in `kept` whose partition is
     readable on this storage."""
@@ -1743,7 +1743,7 @@ class TrimIndex:
 
 
 # -- pruning transaction metadata -----------------------------------------------------------
-@request(code=310, route='master -> storage', since=3)
+@request(code=310, route='master -> storage')
 class SurveyPruning:
     """Begin a round that removes the metadata of emptied transactions up to this tid."""
     upto: Tid
@@ -1756,7 +1756,7 @@ class SurveyPruning:
         confirmed: Count            # … and the last one that all storages have applied
 
 
-@request(code=311, route='master -> storage', since=3)
+@request(code=311, route='master -> storage')
 class ListEmptied:
     """Return the first candidates with `start` <= tid < `stop` that have no record here.  From
     `sweep` on, every transaction whose metadata is here is a candidate."""
@@ -1769,7 +1769,7 @@ class ListEmptied:
         next: Tid                   # there are no others below this tid
 
 
-@request(code=312, route='master -> storage', since=3)
+@request(code=312, route='master -> storage')
 class FindRecorded:
     """Return those of the transactions that have a record in these partitions, or may have one."""
     rows: Rows
@@ -1779,7 +1779,7 @@ class FindRecorded:
         tids: List(Tid, PRUNED_AT_ONCE)
 
 
-@request(code=313, route='master -> storage', since=3)
+@request(code=313, route='master -> storage')
 class Prune:
     """Remove the metadata of these transactions.  Durable before the answer."""
     step: Count                     # increases, also from term to term
@@ -1789,20 +1789,20 @@ class Prune:
         pass
 
 
-@packet(code=314, route='master -> storage', since=3)
+@packet(code=314, route='master -> storage')
 class PrunedUpTo:
     """All storages have applied this step, and the surveyed candidates below `stop` are done."""
     step: Count
     stop: Tid
 
 
-@packet(code=315, route='storage -> master', since=3)
+@packet(code=315, route='storage -> master')
 class PruningWanted:
     """The sender has new candidates since the last survey."""
 
 
 # -- copies of a pruned history -------------------------------------------------------------
-@request(code=320, route='client -> master', since=3, writes=True)
+@request(code=320, route='client -> master', writes=True)
 class AdoptPolicies:
     """Replace the policies by those of a backup or, in a standby, by those of its upstream.  Except
     in a standby, the policies that remove data are suspended."""
@@ -1812,7 +1812,7 @@ class AdoptPolicies:
         pass
 
 
-@request(code=327, route='client -> master', since=3, writes=True)
+@request(code=327, route='client -> master', writes=True)
 class MarkPlaceholders:
     """Mark an empty cluster as a copy whose blobs are empty placeholders.  Only a truncation that
     empties the cluster removes the mark."""
@@ -1820,14 +1820,14 @@ class MarkPlaceholders:
         pass
 
 
-@request(code=321, route='client -> master', since=3)
+@request(code=321, route='client -> master')
 class IsPacking:
     """Return whether a readable copy may still have revisions that a pack is to remove."""
     class Answer:
         packing: Bool
 
 
-@request(code=322, route='client -> storage', since=3)
+@request(code=322, route='client -> storage')
 class ListSerials:
     """Like `ListObjects`, without data."""
     start: Oid
@@ -1840,7 +1840,7 @@ class ListSerials:
 
 
 # -- restores -------------------------------------------------------------------------------
-@request(code=323, route='client -> storage', since=3)
+@request(code=323, route='client -> storage')
 class DigestHistory:
     """Read a page as `CopyHistory` does, verify its checksums, and return only its digest.  The
     digests of any pages add up, modulo 2^128, to that of all their contents."""
@@ -1855,7 +1855,7 @@ class DigestHistory:
         next: Optional(RecordPosition)
 
 
-@request(code=324, route='client -> storage', since=3)
+@request(code=324, route='client -> storage')
 class FindExisting:
     """Return those of these objects whose last revision below tid `before` is not a deletion."""
     oids: List(Oid, RECORDS_AT_ONCE)
@@ -1865,7 +1865,7 @@ class FindExisting:
         oids: List(Oid, RECORDS_AT_ONCE)
 
 
-@request(code=325, route='client -> master', since=3, writes=True)
+@request(code=325, route='client -> master', writes=True)
 class NoteRestore:
     """Return the checkpoint of the unfinished restore, after replacing it by `numbers` unless those
     are empty.  Only restores interpret it.  A failover may bring back an older one, or lose it."""
@@ -1876,7 +1876,7 @@ class NoteRestore:
 
 
 # -- applications that list two sites -------------------------------------------------------
-@request(code=369, route='client -> master', since=3)
+@request(code=369, route='client -> master')
 class DescribeRole:
     """Return what decides the role of this site, from its committed table.  Refused unless the
     receiver is the primary of a running cluster.  A client that identifies itself with the
@@ -1892,7 +1892,7 @@ class DescribeRole:
 
 
 # -- catching up after a pack ---------------------------------------------------------------
-@request(code=330, route='storage -> storage', since=3)
+@request(code=330, route='storage -> storage')
 class ListTombstones:
     """Return which objects may have had a deletion from tid `start` on that a pack has removed.
     Refused until the receiver has finished the pack `packed` in these partitions."""
@@ -1904,7 +1904,7 @@ class ListTombstones:
         segments: List(TombstoneSegment, TOMBSTONE_SEGMENTS)
 
 
-@request(code=331, route='storage -> storage', since=3)
+@request(code=331, route='storage -> storage')
 class FindMissing:
     """Return the positions of the revisions that these partitions lack.  A corrupt one counts as
     present.  Refused like `ListTombstones`."""

@@ -10,7 +10,7 @@ from enum import IntEnum
 from math import inf
 
 from . import limits
-from .versions import OLDER, OLDEST
+from .versions import OLDER, OLDEST, VERSIONS
 
 # Bytes on the wire, at most: what comes before a text, bytes or an array; an integer or a float; a
 # character.
@@ -113,12 +113,17 @@ def type_of(declared):
     return getattr(declared, 'TYPE', declared)
 
 
-def New(declared, default, since=2):
+def New(declared, default, since):
     """Declare a field that exists only `since` a protocol version: one of the last in its packet or
     Struct.  `default`, a plain value, stands in for it where an older version is spoken."""
     new = copy(type_of(declared))
     new.since, new.is_new, new.default, new.declared = since, True, default, type_of(declared)
     return new
+
+
+def Default(declared, default):
+    """Declare one of the last fields of a packet or Struct, which its creator may leave out."""
+    return New(declared, default, OLDEST)
 
 
 def shortened(types, names, version):
@@ -188,6 +193,7 @@ BucketId = Type('BucketId', '(type({0}) is bytes and len({0}) == 8)', largest=HE
 Checksum = Type('Checksum', '(type({0}) is bytes and len({0}) == 16)', largest=HEADER + 16)
 Data = _sized('Data', 'bytes', limits.MAX_OBJECT)
 Run = Type('Run', '(type({0}) is int and 0 < {0} <= %d)' % limits.MAX_RUN, largest=HEADER)
+Version = Type('Version', '(type({0}) is int and %d <= {0} <= %d)' % VERSIONS, largest=HEADER)
 Trail = _sized('Trail', 'bytes', 8 * limits.TRAIL)      # oids of 8 bytes each, little-endian
 IndexData = _sized('IndexData', 'bytes', limits.INDEX_BLOCK)
 Bytes = _sized('Bytes', 'bytes', limits.MAX_METADATA)
@@ -387,7 +393,7 @@ forced start kept only the storages and masters whose identities are in `kept`. 
 (that of the primary that removed them), the removed transactions may return with their tids.
 `packed` is the tid of the last pack before the branch point.""",
              former=Uuid, history=Uuid, tid=Tid, last=Tid, kept=List(Uuid, limits.MAX_NODES),
-             term=New(Term, 0), packed=New(Tid, 0))
+             term=Default(Term, 0), packed=Default(Tid, 0))
 Pack = Struct('Pack', """A pack removes revisions that are not needed to read the database as of
 `tid` or later, and objects garbage-collected by a transaction up to `collected`.  `last` was the
 last transaction when it was requested.  With `tid` 0 it removes no revision: the history was packed
@@ -410,8 +416,8 @@ granted for good.""",
 Site = Struct('Site', """The highest site `epoch` that this cluster knows of.  It began at the UNIX
 `time`, when a standby was promoted to the timeline `promotion`.  A `fenced` cluster refuses writes,
 because its other site has taken over, or has an `offer`.""",
-              epoch=Count, promotion=Optional(Uuid), fenced=Bool, time=New(Count, 0, since=3),
-              offer=New(Optional(Offer), None, since=3))
+              epoch=Count, promotion=Optional(Uuid), fenced=Bool, time=Default(Count, 0),
+              offer=Default(Optional(Offer), None))
 Claim = Struct('Claim', """This cluster is the active site, in the epoch of `site`.  `copy_of` is
 the cluster id of its former upstream.""",
                cluster=Name, cluster_id=Uuid, copy_of=Optional(Uuid), site=Site)
@@ -462,28 +468,30 @@ as do storages with a readable cell.  `cuts` lists the branch points, oldest fir
 their partitions to others and then leave the cluster, except the `drained` ones, which stay without
 partitions.  `restoring` means that a restore is unfinished.  `run` consecutive oids share a
 partition: 1 for the placement `modulo`.  Transactions up to `pruned` that have no record left may
-lack their metadata too.  `listed` is empty until a command changes the masters.""",
+lack their metadata too.  `listed` is empty until a command changes the masters.  `version` is the
+cluster version: the protocol version of the release whose formats the cluster writes.""",
                term=Term, ptid=Count, replicas=_integer('Replicas', limits.MAX_REPLICAS),
                rows=List(List(Cell, limits.MAX_CELLS), limits.MAX_PARTITIONS),
                masters=List(MasterId, limits.MAX_MASTERS), cuts=List(Cut, limits.MAX_CUTS),
-               packed=Tid, last_pack=Pack, leaving=New(List(StorageId, limits.MAX_NODES), ()),
-               collects=New(Bool, True),
-               disputes=New(List(Dispute, limits.MAX_PARTITIONS), ()),
-               drained=New(List(StorageId, limits.MAX_NODES), ()),
-               upstream=New(Optional(Upstream), None), restoring=New(Bool, False, since=3),
-               run=New(Run, 1, since=3),
-               policies=New(Policies, (*NO_POLICIES[:-1], tuple(NO_BUCKETS)), since=3),
-               pruned=New(Tid, 0, since=3),
-               rebuild=New(Rebuild, tuple(NO_REBUILD), since=3),
-               maintenance=New(List(Maintenance, limits.MAX_NODES), (), since=3),
-               site=New(Site, tuple(NO_SITE), since=3),
-               listed=New(List(Listed, limits.MAX_MASTERS), (), since=3))
+               packed=Tid, last_pack=Pack, leaving=Default(List(StorageId, limits.MAX_NODES), ()),
+               collects=Default(Bool, True),
+               disputes=Default(List(Dispute, limits.MAX_PARTITIONS), ()),
+               drained=Default(List(StorageId, limits.MAX_NODES), ()),
+               upstream=Default(Optional(Upstream), None), restoring=Default(Bool, False),
+               run=Default(Run, 1),
+               policies=Default(Policies, (*NO_POLICIES[:-1], tuple(NO_BUCKETS))),
+               pruned=Default(Tid, 0),
+               rebuild=Default(Rebuild, tuple(NO_REBUILD)),
+               maintenance=Default(List(Maintenance, limits.MAX_NODES), ()),
+               site=Default(Site, tuple(NO_SITE)),
+               listed=Default(List(Listed, limits.MAX_MASTERS), ()),
+               version=New(Version, OLDEST, since=4))
 Rows = List(Count, limits.MAX_PARTITIONS)       # of a partition table
 Member = Struct('Member', """Maps an id to a storage or master, which is recognized by its identity
 before it learns its id.  Its last name, address and topology identify it while it is down.  A
 storage that was not `added` is not part of the cluster yet, or has `left` it.""",
                 id=VoterId, identity=Uuid, name=Label, address=Optional(Address), added=Bool,
-                topology=New(Machine, '', since=3), left=New(DepartureType, 0, since=3))
+                topology=Default(Machine, ''), left=Default(DepartureType, 0))
 DiskShortage = Struct('DiskShortage', """A storage's disk is `full`, or nearly so.  `text` is the
 part of its condition that reports this.""", full=Bool, text=Text)
 DiskUse = Struct('DiskUse', """The `size` of a storage's disk, the bytes that are `free` for more
@@ -497,9 +505,10 @@ credential, and is sent only to storages.  Unless `reach` is OK, `condition` beg
 that cannot reach the node.""",
                   id=NodeId, kind=NodeKindType, address=Optional(Address),
                   state=NodeStateType, name=Label, topology=Machine, condition=Text,
-                  database=Database, broken=New(Rows, ()), protection=New(ProtectionType, 0),
-                  identity=New(Optional(Uuid), None), reach=New(ReachType, 0, since=3),
-                  disk=New(Optional(DiskShortage), None, since=3))
+                  database=Database, broken=Default(Rows, ()),
+                  protection=Default(ProtectionType, 0),
+                  identity=Default(Optional(Uuid), None), reach=Default(ReachType, 0),
+                  disk=Default(Optional(DiskShortage), None))
 NodeProtocol = Struct('NodeProtocol', """The protocol `version` that a node or client speaks with
 the primary.""", id=NodeId, version=Count)
 Certificate = Struct('Certificate', """The common `name` of a TLS certificate, and when its validity
@@ -509,7 +518,7 @@ Filling = Struct('Filling', """Replication progress of a storage: bytes copied, 
 remaining (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Optional(Count))
 Packing = Struct('Packing', """Progress of the last pack on a storage: thousandths done (1000 once
 finished), revisions removed, and seconds remaining (None: not known yet).""",
-                 storage=NodeId, done=Part, removed=Count, seconds=New(Optional(Count), None))
+                 storage=NodeId, done=Part, removed=Count, seconds=Default(Optional(Count), None))
 Backup = Struct('Backup', """A backup that is complete up to `tid`, which was the last transaction
 at `time`.""", tid=Tid, time=Time)
 BackupAge = Struct('BackupAge', """The `last` backup, if one is known, and its age in `seconds`.  An
@@ -565,7 +574,7 @@ NOT_SWEPT = Swept('', False, '', 0, 0, 0, 0, 0, 0, 0, '', '', 0, 0)
 Note = Struct('Note', """Numbers and texts that a primary leaves for its successors.  The version
 with the highest `term`, then `serial`, counts.""",
               name=Name, term=Term, serial=Count, numbers=List(Count, limits.NOTE_NUMBERS),
-              texts=New(List(Label, limits.NOTE_TEXTS), (), since=3))
+              texts=Default(List(Label, limits.NOTE_TEXTS), ()))
 SentAlert = Struct('SentAlert', """The last alert that was delivered to a `destination` about a
 problem, which `subject` and `kind` identify.  It `is_open` unless that alert reported its end.
 `time` is in seconds since 1970, and `times` counts how often the problem was reported.  Damage
@@ -675,4 +684,4 @@ Partitions in `lacks` have no more than that, whatever their watermarks say.  Pa
 found wrong have everything else up to their tid in `doubted`.""",
                 complete=Tid, filled=List(RowTid, limits.MAX_PARTITIONS),
                 lacks=List(Count, limits.MAX_PARTITIONS),
-                doubted=New(List(RowTid, limits.MAX_PARTITIONS), ()))
+                doubted=Default(List(RowTid, limits.MAX_PARTITIONS), ()))

@@ -4,6 +4,7 @@ from typing import Any, NamedTuple
 
 OLDER: range
 OLDEST: int
+VERSIONS: tuple
 HEADER: int
 INTEGER: int
 UTF8: int
@@ -25,7 +26,9 @@ class Type:
 
 def type_of(declared: Any) -> Any: ...
 
-def New(declared: Any, default: Any, since: Any = 2) -> Any: ...
+def New(declared: Any, default: Any, since: Any) -> Any: ...
+
+def Default(declared: Any, default: Any) -> Any: ...
 
 def shortened(types: Any, names: Any, version: Any) -> Any: ...
 
@@ -61,6 +64,7 @@ BucketId: Type
 Checksum: Type
 Data: Type
 Run: Type
+Version: Type
 Trail: Type
 IndexData: Type
 Bytes: Type
@@ -451,6 +455,7 @@ class Table(NamedTuple):
     maintenance: tuple[Maintenance, ...] = ...
     site: Site = ...
     listed: tuple[Listed, ...] = ...
+    version: int = ...
     @staticmethod
     def of(value: Any) -> Table: ...
     @staticmethod

@@ -7,7 +7,7 @@ from random import Random
 from typing import Any
 
 from ..cluster.nodes.master_list import addresses_in
-from ..cluster.table.downgrade import of_stored
+from ..cluster.table.stored import of_stored
 from ..protocol.packets import ChangeMasters
 from ..protocol.types import Address
 from .simulation import Simulation

@@ -1,6 +1,6 @@
 """A disk that is put back to an older copy: as an operator does who restores a backup, or a machine
 that has lied about what it had written."""
-from ..cluster.table.downgrade import of_stored
+from ..cluster.table.stored import of_stored
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol.limits import LAZY_COMMIT
 

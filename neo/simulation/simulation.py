@@ -5,7 +5,7 @@ from ..admin.node import Admin
 from ..client.core.client import Client
 from ..client.core.reads import snapshot_reads
 from ..client.core.reads.changes import Changes
-from ..cluster.table.downgrade import stored
+from ..cluster.table.stored import stored
 from ..master.node import Master
 from ..protocol.limits import AMOUNTS, CHANGES, LOCK_PATIENCE
 from ..protocol.types import NO_POLICIES, ClusterState

@@ -115,8 +115,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.log('%s', self.engine.description)
         self.log('storage %s of cluster %s on %s:%d', self.id or '(new)', self.cluster,
                  *self.address)
-        if self.state.is_member:
-            self.log(self.state.going_back)
         if self.engine.changed:
             self.lazily()
         self.tidy()

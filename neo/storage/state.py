@@ -3,25 +3,14 @@ recovery")."""
 from typing import Any
 
 from ..cluster.placement import Placement
-from ..cluster.table.downgrade import (downgrade_text, obstacles_in, of_stored, of_stored_members,
-                                       oldest_reader, stored, stored_members)
-from ..cluster.table.partition_table import of_first_version
+from ..cluster.table.stored import of_first_format, of_stored, of_stored_members, stored, version_of
 from ..protocol.types import NO_PACK, TableKey
-from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
+from ..protocol.versions import NEO_2_2, NEO_2_3
 from .engine.interface import EngineError
 
-# The format of the named values, by the oldest release that would miss nothing in them.
-FORMATS = {NEO_2_0: 2, NEO_2_1: 3, NEO_2_2: 4}
+FORMATS = {NEO_2_2: 4, NEO_2_3: 5}      # of the named values, by cluster version
 FORMAT = max(FORMATS.values())  # a higher one was written by a later version
 TABLES = 'table', 'in_force'
-# Values that older releases do not read and must not ignore, with the first release that knows
-# each.  They may ignore `origins`, `passed`, `behind`, `marked`, `unmarked`, and those of
-# incremental packs.
-OBSTACLES = {
-    'broken': ('records are corrupt', NEO_2_1),
-    'unnamed': ('records are corrupt', NEO_2_1),
-    'doubted': ('a copy that failed a check is being replicated again', NEO_2_1),
-}
 
 
 class State:
@@ -29,13 +18,10 @@ class State:
 
     Nothing is written before a master has a claim to this database, so that one which was started
     with a wrong cluster name by mistake stays new.
-
-    `obstacles` say why older releases cannot open the database; `log(text)` is called when they
-    change.
     """
 
     NAMES = {
-        'format': FORMATS[NEO_2_0],
+        'format': FORMATS[NEO_2_2],
         'cluster': None,        # name of the cluster
         'cluster_id': None,     # random, from the creation of the cluster
         'history': None,        # likewise, till it is truncated: a new one then
@@ -96,8 +82,8 @@ class State:
     cells: Any
     behind: Any
 
-    def __init__(self, engine, cluster, identity, log=lambda text: None):
-        self._engine, self._log = engine, log
+    def __init__(self, engine, cluster, identity):
+        self._engine = engine
         for name, default in self.NAMES.items():
             value = engine.get(name)
             setattr(self, name, default if value is None else value)
@@ -108,18 +94,17 @@ class State:
             raise EngineError('the database belongs to cluster %s, not to %s'
                               % (self.cluster, cluster))
         self.is_new = self.cluster is None
-        read = of_first_version if self.format == 1 else of_stored
+        read = of_first_format if self.format == 1 else of_stored
         self.table = self.table and read(self.table)
         self.in_force = self.in_force and read(self.in_force)
         self.members = of_stored_members(self.members)
-        self.obstacles = self._obstacles()
         if self.is_new:
             self.cluster, self.identity = cluster, identity
-        elif self.format != FORMATS[NEO_2_0]:
+        elif self.format != self._format():
             self._convert()
 
     def _convert(self):
-        """To the oldest format that says it all; what has that already is not written again."""
+        """Convert the values to the format of the cluster version."""
         if self.format == 1:
             pack, rows = self.packed
             self._write(packed=((*pack, 0), rows), cells_packed=NO_PACK)
@@ -132,31 +117,17 @@ class State:
             self.is_new = False
             self._write(format=self._format(), cluster=self.cluster, identity=self.identity)
         self._write(**values)
-        obstacles = self._obstacles()
-        if obstacles != self.obstacles:
-            logged, self.obstacles = self.going_back, obstacles
+        if self.format != self._format():
             self._write(format=self._format())
-            if self.going_back != logged:
-                self._log(self.going_back)
 
     def _write(self, **values):
         for name, value in values.items():
             assert name in self.NAMES
-            self._engine.put(name, stored(value) if name in TABLES else stored_members(
-                value, values.get('table', self.table)) if name == 'members' else value)
+            self._engine.put(name, stored(value) if name in TABLES else value)
             setattr(self, name, value)
 
-    def _obstacles(self):
-        return obstacles_in(self.table, self.in_force) | dict(
-            obstacle for name, obstacle in OBSTACLES.items() if getattr(self, name))
-
     def _format(self):
-        return FORMATS[oldest_reader(self.obstacles)]
-
-    @property
-    def going_back(self):
-        """Whether that is possible, in words."""
-        return downgrade_text('database', self.obstacles)
+        return FORMATS[version_of(self.table, self.in_force)]
 
     @property
     def is_member(self):

@@ -21,7 +21,6 @@ from ...client.reading.iteration import chunks
 from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import without_chunks
-from ...cluster.table.downgrade import outgrows_neo_2_1
 from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
 from ...protocol.checksum import checksum
@@ -263,4 +262,4 @@ def _state(core: Client, now: float, last: int) -> State:
     table = core.table
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
                  table.packed, table.last_pack.collected, table.pruned, table.policies.prunes,
-                 not outgrows_neo_2_1(table), tuple(table.policies.blobs.buckets))
+                 False, tuple(table.policies.blobs.buckets))

@@ -5,7 +5,7 @@ A table is a value: every change makes another one, with the next ptid.
 from ...protocol.limits import MAX_CUTS
 from ...protocol.types import (NO_PACK, NO_POLICIES, NO_REBUILD, NO_SITE, Cell, CellState, Pack,
                                Policies, Rebuild, Site, Table, TableKey)
-from ...protocol.versions import NEO_2_1, NEO_2_2
+from ...protocol.versions import NEO_2_1, NEO_2_2, OLDEST
 from ..ids import node_order
 from ..placement import Placement
 from .blob_settings import suspend_deletion
@@ -16,13 +16,6 @@ WRITABLE = READABLE | {CellState.OUT_OF_DATE}
 STATES = {int(state): state for state in CellState}
 LETTERS = {CellState.UP_TO_DATE: 'U', CellState.OUT_OF_DATE: 'O', CellState.FEEDING: 'F',
            CellState.CORRUPTED: 'C'}
-
-
-def of_first_version(packed):
-    """The `Table` of one that was kept before packs said up to where nothing refers to what was
-    collected."""
-    *others, pack = packed
-    return Table.of_version(1, (*others, (*pack, 0)))
 
 
 FORGETS = 'this node runs an older release, and the cluster uses newer features (%s): upgrade it'
@@ -127,8 +120,8 @@ class PartitionTable:
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
                  last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=(),
                  upstream=None, restoring=False, run=1, policies=NO_POLICIES, pruned=0,
-                 rebuild=NO_REBUILD, maintenance=(), site=NO_SITE, listed=()):
-        self.term, self.ptid, self.replicas = term, ptid, replicas
+                 rebuild=NO_REBUILD, maintenance=(), site=NO_SITE, listed=(), version=OLDEST):
+        self.term, self.ptid, self.replicas, self.version = term, ptid, replicas, version
         self.masters = tuple(sorted(masters, key=node_order))
         self.cuts, self.listed = tuple(cuts), tuple(listed)
         self.packed, self.last_pack = packed, last_pack

@@ -1,18 +1,15 @@
 """What a master remembers: permanently if it has a state file, otherwise until its process exits
 (docs/design/masters.md)."""
-from collections.abc import Callable
 from typing import Any, Protocol
 
 from ...cluster.nodes.master_list import list_of, supersedes
-from ...cluster.table.downgrade import (downgrade_text, obstacles_in, of_stored, of_stored_members,
-                                        oldest_reader, stored, stored_members)
-from ...cluster.table.partition_table import HAS_LIST, of_first_version
+from ...cluster.table.stored import (of_first_format, of_stored, of_stored_members, stored,
+                                     version_of)
 from ...protocol.packets import WriteTable
 from ...protocol.types import NO_LIST, Member, MasterList, TableKey
-from ...protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
+from ...protocol.versions import NEO_2_2, NEO_2_3
 
-# The format of the state, by the oldest release that would miss nothing in it.
-FORMATS = {NEO_2_0: 3, NEO_2_1: 4, NEO_2_2: 5}
+FORMATS = {NEO_2_2: 5, NEO_2_3: 6}      # by cluster version
 FORMAT = max(FORMATS.values())  # a higher one was written by a later version
 OLDEST = 2                      # that can be read
 
@@ -29,9 +26,6 @@ class Store(Protocol):
 class State:
     """Named values as attributes; `put` changes them, and `commit` makes them durable in `store`.
     Without a store nothing is durable, and this master has no vote.
-
-    `obstacles` say why older releases cannot open the store; `log(text)` is called when they
-    change.
 
     Raises StateError.
     """
@@ -60,9 +54,8 @@ class State:
     in_force: Any
     agreed: MasterList              # as others have reported it; stored only while it is news
 
-    def __init__(self, store: Store | None, cluster: str, identity: bytes,
-                 log: Callable[[str], object] = lambda text: None) -> None:
-        self._store, self._log = store, log
+    def __init__(self, store: Store | None, cluster: str, identity: bytes) -> None:
+        self._store = store
         values = self.NAMES | {'cluster': cluster, 'identity': identity}
         found = store.load() if store is not None else None
         if found is not None:
@@ -72,11 +65,10 @@ class State:
         self.agreed = MasterList.of(values.pop('agreed', NO_LIST))
         for name, value in values.items():
             setattr(self, name, value)
-        read = of_first_version if format == 2 else of_stored
+        read = of_first_format if format == 2 else of_stored
         self.table = self.table and read(self.table)
         self.in_force = self.in_force and read(self.in_force)
         self.members = of_stored_members(self.members)
-        self.obstacles = self._obstacles()
         # Then it is to be committed in the format that it needs now.
         self.is_converted = self._changed = found is not None and format != self.format
 
@@ -107,18 +99,9 @@ class State:
             assert name in self.NAMES or name == 'agreed'
             setattr(self, name, value)
         self._changed = True
-        obstacles = self._obstacles()
-        if obstacles != self.obstacles:
-            logged, self.obstacles = self.going_back, obstacles
-            if self.is_durable and self.going_back != logged:
-                self._log(self.going_back)
 
     def _has_newer_list(self) -> bool:
         return self.is_member and supersedes(self.agreed, list_of(self.in_force))
-
-    def _obstacles(self) -> dict[str, int]:
-        return obstacles_in(self.table, self.in_force) | (
-            {HAS_LIST: NEO_2_2} if self._has_newer_list() else {})
 
     def commit(self) -> None:
         if self._changed and self._store is not None:
@@ -127,17 +110,12 @@ class State:
 
     def as_stored(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in self.NAMES} | {
-            'table': stored(self.table), 'in_force': stored(self.in_force),
-            'members': stored_members(self.members, self.table)} | (
+            'table': stored(self.table), 'in_force': stored(self.in_force)} | (
                 {'agreed': self.agreed} if self._has_newer_list() else {})
 
     @property
     def format(self) -> int:
-        return FORMATS[oldest_reader(self.obstacles)]
-
-    @property
-    def going_back(self) -> str:
-        return downgrade_text('state file', self.obstacles)
+        return FORMATS[version_of(self.table, self.in_force)]
 
     def takes(self, packet: WriteTable) -> bool:
         """Return whether this table is from the known cluster, and not older than the stored

@@ -4,7 +4,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.table.blob_settings import exact_size, parse_size
-from neo.cluster.table.downgrade import downgrade_text, obstacles_in
+from neo.cluster.table.stored import downgrade_text, obstacles_in
 from neo.cluster.table.partition_table import NEEDS_BUCKETS
 from neo.cluster.table.policies import HAS_BUCKET, NEW_CLUSTER
 from neo.protocol.limits import MAX_BUCKETS

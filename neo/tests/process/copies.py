@@ -1,7 +1,7 @@
 """What the storages of a cluster have: is it all, and is it the same?"""
 from contextlib import ExitStack, closing
 
-from ...cluster.table.downgrade import of_stored
+from ...cluster.table.stored import of_stored
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import CHUNK, CHUNK_ROWS
 from ...protocol.types import MAX_TID, NodeKind, NodeState

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.monitoring import health, summary
-from neo.cluster.table.downgrade import obstacles_in
+from neo.cluster.table.stored import obstacles_in
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS, OID_MARGIN, STALE_NAME
 from neo.protocol.packets import DescribeCluster, ForceStart, PlanFollowing, SetPackGc, Truncate

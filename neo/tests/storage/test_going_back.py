@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.table.downgrade import of_stored, stored
+from neo.cluster.table.stored import of_stored, stored
 from neo.protocol import limits
 from neo.protocol.types import Cut, Dispute, ErrorCode, Table, Upstream
 from neo.simulation.engine.memory import MemoryEngine
