@@ -166,6 +166,7 @@ class Members:
         id = id or self._id_for(kind, packet)
         peer.data = Joined(packet, packet.address or peer.address, self._sessions, now)
         self.joined[id] = self.of_kind[kind][id] = peer
+        self.last_heard.pop(id, None)
         if id in self.known:
             self._remember(id, peer.data)
         return id

@@ -224,5 +224,6 @@ def take_over(master: MasterWithServing, peer: Peer, packet: TakeOver, request_i
     if why := master.fellows.why_not_lead(master.tables.newest):
         raise Refused(ErrorCode.NOT_READY, why)
     master.answer(peer, request_id, TakeOver.Answer())
+    master.members.last_heard.clear()   # they may have returned to the primary, but not yet here
     master.log('%s hands over to this master', master.members.describe(peer.id))
     master.stand()

@@ -213,6 +213,21 @@ def test_who_was_silent_before_it_was_lost_is_waited_for_the_shorter():
     assert write(first) and write(second)
 
 
+def test_an_earlier_absence_does_not_shorten_the_wait_for_a_slow_answer():
+    talk = Conversation()
+    names = 'S1', 'S2', 'S3'
+    before = talk.known(3, names, table=table(*names))
+    before.leave()
+    talk.wait(ABSENT_GRACE)
+    third = talk.storage(identity=before.identity, id='S3', cluster_id=b'c' * 16,
+                         history=b'h' * 16, term=3)
+    first, second = [talk.known(i, names, table=table(*names)) for i in (1, 2)]
+    assert not first.hears(WriteTable)
+    grant(third, table(*names))
+    assert write(first) and write(second) and write(third)
+    assert first.hears(Settle)
+
+
 def test_half_of_the_voters_is_not_enough():
     talk = Conversation()
     first = talk.known(1)
