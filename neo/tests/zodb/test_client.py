@@ -109,8 +109,8 @@ def test_a_child_that_never_asks_for_anything_ends_at_once(cluster, module):
         from %s import fork
         storage = Storage(sys.argv[1], sys.argv[2])
         storage.sync()
-        began = time.monotonic()
         pid = fork()
+        began = time.monotonic()        # `fork` may have waited for a child that it gave up
         if pid:
             print(os.waitpid(pid, 0)[1], time.monotonic() - began < 4)
     ''' % module
