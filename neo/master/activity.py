@@ -49,7 +49,7 @@ class Activity:
         counts = self._node.now - self._asked < 3 * INTERVAL
         self._asked = self._node.now
         for peer in [*self._members.clients.values(), *self._members.storages.values()]:
-            if peer.knows(TellActivity) and peer not in self._waiting:
+            if peer not in self._waiting:
                 self._waiting.add(peer)
                 self._node.ask(peer, TellActivity(),
                                Question(self, counts or self._failed_over(peer)))
@@ -112,7 +112,7 @@ class AllVitals(Context):
         if self._node.now - self._asked >= PAUSE:
             self._asked = self._node.now
             for peer in peers:
-                if peer.knows(TellVitals) and peer not in self._waiting:
+                if peer not in self._waiting:
                     self._waiting.add(peer)
                     self._node.ask(peer, TellVitals(), self)
         # A peer reports only on itself, whatever id it gives.

@@ -4,8 +4,6 @@ from typing import Any
 from ..cluster.nodes.misdirection import ANOTHER_NODE, names_a_storage
 from ..cluster.nodes.node import Peer, Refused, make_room
 from ..cluster.nodes.roles import WATCHER
-from ..cluster.table.partition_table import (MISPLACES, NEEDS_BUCKETS, lacks_buckets, too_old_text,
-                                             why_misreads, would_forget, would_misplace)
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, ErrorCode, NodeKind
@@ -30,14 +28,6 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         master.redirection.send_masters(peer)
         site_watchers.accept(master, peer, request_id)
         return
-    if would_misplace(peer, _last_table(master)):
-        master.warn_of(peer, 'refused a node older than NEO 2.2, which lacks --placement runs')
-        raise Refused(ErrorCode.VERSION, MISPLACES)
-    _check_knows_buckets(master, peer, _last_table(master))
-    if packet.kind in (MASTER, STORAGE) and would_forget(peer, _last_table(master)):
-        raise Refused(ErrorCode.VERSION, too_old_text(peer, _last_table(master)))
-    if packet.kind == CLIENT:
-        _check_reads_pruned(master, peer, _last_table(master))
     # Of whatever history a storage is: it may be the only way for others to hear of it.
     if packet.kind != MASTER and not master.cluster.is_another(packet, None):
         master.redirection.send_masters(peer)
@@ -68,21 +58,6 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
     else:
         master.keep_waiting(peer, packet, request_id)
         master.send(peer, master.status.packet())
-
-
-def _check_knows_buckets(master: Any, peer: Peer, table: Any) -> None:
-    if lacks_buckets(peer, table):
-        master.warn_of(peer, 'refused a node or client older than NEO 2.2, which cannot use the'
-                       ' bucket of blob-store')
-        raise Refused(ErrorCode.VERSION, NEEDS_BUCKETS)
-
-
-def _check_reads_pruned(master: Any, peer: Peer, table: Any) -> None:
-    fault = why_misreads(peer, table)
-    if fault:
-        master.warn_of(peer, 'refused a client older than NEO 2.2, which cannot read a history'
-                       ' that is packed with pack-metadata true')
-        raise Refused(ErrorCode.VERSION, fault)
 
 
 def _last_table(master: Any) -> Any:
@@ -146,15 +121,11 @@ def _part_with_silent(master: Any, packet: Identify) -> None:
 def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:
     if master.cluster.is_another(packet):
         raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is another cluster of the same name')
-    if would_misplace(peer, master.tables.in_force):    # it came before the table was known
-        raise Refused(ErrorCode.VERSION, MISPLACES)
-    _check_knows_buckets(master, peer, master.tables.newest)
-    _check_reads_pruned(master, peer, master.tables.newest)
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'
                       % MAX_CLIENTS)
-    master.invalidations.before_admission()
+    master.invalidations.flush()        # a new client gets only later ones
     _join(master, peer, packet, request_id)
     peer.data.taken = master.tables.in_force.key
     master.serving.holds.joined(peer, packet, master.serving.standby.last_shown)

@@ -109,5 +109,4 @@ class Backups:
         self._writing = True
         Gathering(self._node, {peer: KeepBackup(self.last or backup)
                                for peer in self._members.obedient()
-                               if peer.kind == NodeKind.STORAGE and peer.knows(KeepBackup)},
-                  written)
+                               if peer.kind == NodeKind.STORAGE}, written)

@@ -12,7 +12,6 @@ from ..cluster.nodes.events import Broadcast, Shared
 from ..cluster.nodes.node import Node, Peer
 from ..protocol import limits
 from ..protocol.packets import Invalidate
-from ..protocol.versions import NEO_2_2
 from .members import Members
 
 TIMER = 'invalidations'
@@ -53,11 +52,6 @@ class Invalidations:
             self._next[peer] = end
             self._node.batch.effects.append(Broadcast([peer.connection], self._pending[start:]))
 
-    def before_admission(self) -> None:
-        """A new client gets only later invalidations, and may be too old for any delay."""
-        self.flush()
-        self._due = 0.0
-
     def end_turn(self) -> None:
         if self._node.now >= self._due or self._size > limits.INVALIDATIONS_HELD:
             self.flush()
@@ -78,9 +72,7 @@ class Invalidations:
         self._due = self._node.now + self._interval(starts)
 
     def _interval(self, clients: Collection[Peer]) -> float:
-        """Return the seconds between two writes to all clients.  A client of NEO 2.1 does not ask
-        for invalidations after a conflict, and would retry with the same snapshot."""
-        if len(clients) < self._amounts.many_clients or min(
-                [peer.version for peer in clients], default=0) < NEO_2_2:
+        """Return the seconds between two writes to all clients."""
+        if len(clients) < self._amounts.many_clients:
             return 0.0
         return min(len(clients) * self._amounts.delay_per_client, self._amounts.invalidation_delay)

@@ -105,11 +105,6 @@ class Members:
         return {**self.storages,
                 **{fellow.peer.id: fellow.peer for fellow in self.fellows.reached()}}
 
-    def daemons(self):
-        """Return the Peers of the storages, the reachable masters and the admin nodes."""
-        return [*self.reached().values(),
-                *[peer for peer in self.joined.values() if peer.kind == NodeKind.ADMIN]]
-
     def protocols(self):
         """Return the NodeProtocol of this master, and of everyone who is connected to it."""
         peers = {**self.joined, **self.reached()}

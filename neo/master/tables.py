@@ -67,7 +67,7 @@ class Pending(Context):
 
 
 def _fullest(table: PartitionTable) -> tuple[TableKey, int, int]:
-    """A node of the former release has the same table without its disputes or maintenance."""
+    """NEO 2.0 and 2.1 may have stored the same table without its disputes or maintenance."""
     return table.key, len(table.disputes), len(table.maintenance)
 
 

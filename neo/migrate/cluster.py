@@ -15,7 +15,7 @@ from ..client.core.primary_requests import Question
 from ..client.exception import NEOStorageError, RequestRefused
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
-from ..cluster.table.policies import in_use, settings_text
+from ..cluster.table.policies import settings_text
 from ..protocol.packets import ReportMigration
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Policies
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
@@ -75,8 +75,8 @@ class NEOSide(StorageSide):
         """Keep the cluster's own policies, and return how those of the source differ."""
         own = self.facts().policies or NO_POLICIES
         policies, own = policies._replace(placeholders=False), own._replace(placeholders=False)
-        if not in_use(policies._replace(blobs=NO_BUCKETS)) or policies._replace(
-                blobs=own.blobs) == own:
+        has_none = policies._replace(blobs=NO_BUCKETS, suspended=()) == NO_POLICIES
+        if has_none or policies._replace(blobs=own.blobs) == own:
             return []
         return ['the policies of the source (%s): use `neoctl set`' % settings_text(policies)]
 

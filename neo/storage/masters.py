@@ -4,7 +4,6 @@ from ..cluster.addresses import readable
 from ..cluster.nodes.discovery import TIMER, Seek
 from ..cluster.nodes.master_list import addresses_in, list_of, may_be_listed, supersedes
 from ..cluster.nodes.node import handles
-from ..cluster.table.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import MastersKnown, MasterListKnown
 from ..protocol.types import NO_LIST, NodeKind
@@ -124,12 +123,6 @@ class Masters:
         for peer in list(node.peers.values()):
             if peer.data is link:
                 node.close(peer)
-
-    def part_with_former(self, node):
-        """From masters that would lose what the table here says, if they led the cluster."""
-        for link in self.joined():
-            if would_forget(link.peer, node.state.table):
-                node.part(link.peer, too_old_text(link.peer, node.state.table))
 
     def patience(self, peer):
         """Where there are others to be obeyed, a short one."""

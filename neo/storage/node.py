@@ -1,7 +1,6 @@
 """The storage: its connections, and in which phase it is."""
 from ..cluster.monitoring import vitals
 from ..cluster.nodes.node import handler_table
-from ..cluster.table.partition_table import too_old_text, would_forget
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
@@ -143,9 +142,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
                 link.seek.failed(self, reason)
 
     def joined(self, peer, id, session):
-        if would_forget(peer, self.state.table):
-            self.part(peer, too_old_text(peer, self.state.table))
-            return
         if self.masters.corrects(self, peer):
             self.part(peer, 'its list of masters is outdated')
             return
@@ -195,7 +191,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         """`table` is in force."""
         former = self.writable if self.phase == ClusterState.RUNNING else frozenset()
         self.table, self.placement = table, table.placement
-        self.masters.part_with_former(self)
         self.readable = frozenset(
             row for row, storages in enumerate(table.readable) if self.id in storages)
         here = self.readable.union(table.out_of_date.get(self.id, ()))

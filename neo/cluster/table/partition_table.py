@@ -5,93 +5,16 @@ A table is a value: every change makes another one, with the next ptid.
 from ...protocol.limits import MAX_CUTS
 from ...protocol.types import (NO_PACK, NO_POLICIES, NO_REBUILD, NO_SITE, Cell, CellState, Pack,
                                Policies, Rebuild, Site, Table, TableKey)
-from ...protocol.versions import NEO_2_1, NEO_2_2, OLDEST
+from ...protocol.versions import OLDEST
 from ..ids import node_order
 from ..placement import Placement
 from .blob_settings import suspend_deletion
-from .policies import HAS_BUCKET, in_use
 
 READABLE = frozenset([CellState.UP_TO_DATE, CellState.FEEDING])
 WRITABLE = READABLE | {CellState.OUT_OF_DATE}
 STATES = {int(state): state for state in CellState}
 LETTERS = {CellState.UP_TO_DATE: 'U', CellState.OUT_OF_DATE: 'O', CellState.FEEDING: 'F',
            CellState.CORRUPTED: 'C'}
-
-
-FORGETS = 'this node runs an older release, and the cluster uses newer features (%s): upgrade it'
-MISPLACES = ('this cluster was created with --placement runs, which needs NEO 2.2: upgrade this'
-             ' node or client. Only a cluster created with --placement modulo serves older ones')
-PRUNES = ('packs of this cluster remove transaction metadata, on which clients older than NEO 2.2'
-          ' rely: upgrade this client, or run `neoctl set pack-metadata false` before the next'
-          ' pack')
-PRUNED = ('packs of this cluster have removed transaction metadata, on which clients older than NEO'
-          ' 2.2 rely: upgrade this client. `neoctl set pack-metadata false` no longer helps')
-NEEDS_BUCKETS = ('this cluster keeps blobs in an S3 bucket, which needs NEO 2.2: upgrade this'
-                 ' node, application or tool')
-DISPUTED = 'copies differ, or are being compared with a designated reference copy'
-MAINTAINED = 'a node is in maintenance'
-TRANSIENT = DISPUTED, MAINTAINED
-HAS_RUNS = 'the cluster was created with --placement runs'
-HAS_PRUNED = 'packs have removed transaction metadata'
-HAS_EPOCH = 'the cluster has been through a switchover or a takeover'
-HAS_LIST = 'the masters were changed by a command'
-PERMANENT = HAS_RUNS, HAS_PRUNED, HAS_EPOCH, HAS_BUCKET
-
-
-def newer_features(table):
-    """Return the features that this Table, or PartitionTable, uses and NEO 2.0 lacks.
-
-    Each description maps to the protocol version of the first release that knows the feature.
-    """
-    return {text: since for since, text, is_used in (
-        (NEO_2_1, 'pack-gc is false', not table.collects),
-        (NEO_2_1, 'a storage is drained or being dropped', table.leaving),
-        (NEO_2_1, 'the cluster was truncated', any(cut.term for cut in table.cuts)),
-        (NEO_2_1, 'the cluster is or was a standby', table.upstream),
-        (NEO_2_1, DISPUTED, table.disputes),
-        (NEO_2_2, 'a restore has not finished', table.restoring),
-        (NEO_2_2, HAS_RUNS, table.run > 1),
-        (NEO_2_2, HAS_PRUNED, table.pruned),
-        (NEO_2_2, HAS_EPOCH, table.site != NO_SITE),
-        (NEO_2_2, HAS_LIST, table.listed),
-        (NEO_2_2, MAINTAINED, table.maintenance),
-        *[(NEO_2_2, text, True) for text in in_use(Policies.of(table.policies))],
-    ) if is_used}
-
-
-def would_forget(peer, table):
-    """Is `peer` a node of an older release, which does not know all of what this Table, or
-    PartitionTable, says?  None says nothing.  It may forget disputes and maintenance: they end by
-    themselves, and do not keep an upgrade waiting."""
-    return table is not None and bool(_unknown_to(peer, table))
-
-
-def _unknown_to(peer, table):
-    return [feature for feature, since in newer_features(table).items()
-            if since > peer.version and feature not in TRANSIENT]
-
-
-def would_misplace(peer, table):
-    """Return whether `peer` is too old to find the objects by this table, or Placement."""
-    return table is not None and table.run > 1 and peer.version < NEO_2_2
-
-
-def lacks_buckets(peer, table):
-    """Return whether this Table, or PartitionTable, has a bucket, and `peer` is too old for it."""
-    return (table is not None and peer.version < NEO_2_2
-            and bool(Policies.of(table.policies).blobs.buckets))
-
-
-def too_old_text(peer, table):
-    """Return why a node that `would_forget` a part of this table is refused."""
-    return MISPLACES if table.run > 1 else FORGETS % '; '.join(_unknown_to(peer, table))
-
-
-def why_misreads(client, table):
-    """Return why this client would take a pruned history for a complete one, or None."""
-    if table is None or client.version >= NEO_2_2:
-        return None
-    return PRUNED if table.pruned else PRUNES if Policies.of(table.policies).prunes else None
 
 
 def read_only_text(table):

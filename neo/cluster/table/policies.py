@@ -17,7 +17,6 @@ KEEP_HISTORY, COLLECT_EVERY = 'keep-history', 'collect-every'
 PLACEHOLDERS = 'this database is a copy made with --no-blobs: its blobs are empty placeholders'
 BLOB_GRACE = 'blob-grace'
 MAINTENANCE_LEFT, REPLACES = 'maintenance_seconds', 'replacement_due_seconds'   # figures
-HAS_BUCKET = 'blob-store was set to a bucket'
 NEW_CLUSTER = NO_POLICIES._replace(rebuild_after=15 * UNITS['m'], check_every=7 * UNITS['d'],
                                    prunes=True)
 
@@ -142,13 +141,3 @@ def settings_text(policies: Policies) -> str:
 def removes_history(policies: Policies) -> bool:
     """Return whether the cluster may pack without a command."""
     return policies.keep_history is not None or policies.collect_every is not None
-
-
-def in_use(policies: Policies) -> list[str]:
-    """Describe each setting that differs from the behavior of NEO 2.1."""
-    return [*['%s is set' % name for name, policy in POLICIES.items()
-              if policy.of(policies) is not None],
-            *['pack-metadata is true'] * policies.prunes,
-            *['the cluster is a copy without blobs'] * policies.placeholders,
-            *['blob-grace is set'] * (policies.blobs.grace != NO_POLICIES.blobs.grace),
-            *[HAS_BUCKET] * bool(policies.blobs.buckets or policies.blobs.generation)]

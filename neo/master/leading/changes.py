@@ -20,7 +20,6 @@ from ...cluster.nodes.quorum import agree, majority
 from ...protocol.limits import MAX_MASTERS, MUTE_TIMEOUT
 from ...protocol.packets import ChangeMasters, DescribeMaster, ListConfiguredMasters
 from ...protocol.types import Address, ErrorCode, Listed, as_reason
-from ...protocol.versions import NEO_2_2
 from ..announcements import ordered
 from ..members import Members
 from ..serving.settings.pending_commands import PendingCommands
@@ -66,12 +65,10 @@ class Change:
             fellow.address: id for id, fellow in self._members.masters().items()}
         listed = [Listed(ids[address], address) for address in self._fellows.listed]
         if add is not None and add not in ids:
-            self._check_releases()
             self._list(add, listed)
         elif add is not None and (why := self._why_not_joined(add)):
             raise _not_yet('%s', why)
         elif drop is not None and drop in ids:
-            self._check_releases()
             self._unlist(drop, listed)
         else:
             self._answer('the masters are ' + _text(listed), done=True)
@@ -90,13 +87,6 @@ class Change:
         ordered(self._node, self._peer, '%s', text)
         self._commands().write(self._peer, self._request_id, table,
                                ChangeMasters.Answer(text, False, ()))
-
-    def _check_releases(self) -> None:
-        older = [id for id, peer in {**self._members.joined, **self._members.reached()}.items()
-                 if peer.version < NEO_2_2]
-        if older:
-            raise refused('changing the masters needs NEO 2.2: upgrade %s first',
-                          ', '.join(sorted(older, key=node_order)))
 
     # -- adding ---------------------------------------------------------------------------------
     def _list(self, address: Address, listed: list[Listed]) -> None:

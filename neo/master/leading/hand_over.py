@@ -90,8 +90,6 @@ class HandOver(Context):
             return '%s is down: %s' % (name, fellow.trouble or 'it has not been reached yet')
         if peer.silent:
             return '%s does not answer' % name
-        if not peer.knows(TakeOver):
-            return '%s runs an older release: upgrade it first' % name
         if chosen and self._tables.in_force.masters and not fellow.durable:
             return '%s has no vote: start it with --state' % name
         return ''
@@ -102,7 +100,7 @@ class HandOver(Context):
         if not agree(there | staying, majority(self._tables.in_force.voters())):
             return []
         masters = [fellow.peer for fellow in self._members.fellows.reached()]
-        return sorted([peer for peer in masters if peer.id in there and peer.knows(TakeOver)],
+        return sorted([peer for peer in masters if peer.id in there],
                       key=lambda peer: not peer.data.durable)
 
     # -- how ------------------------------------------------------------------------------------
@@ -111,8 +109,8 @@ class HandOver(Context):
         self.begun, self._held, self._candidates = True, False, candidates
         self._until = node.now + STOP_GRACE
         node.set_timer(HAND_OVER, node.now + LOOK)
-        Gathering(node, {peer: HoldFinish() for peer in self._members.clients.values()
-                         if peer.knows(HoldFinish)}, self._all_hold)
+        Gathering(node, {peer: HoldFinish() for peer in self._members.clients.values()},
+                  self._all_hold)
 
     def _all_hold(self, node: Node, answers: Any) -> None:
         if self.begun:

@@ -3,7 +3,6 @@ import logging
 
 from ...cluster.nodes.node import Peer, Refused, handles, refused
 from ...cluster.nodes.quorum import grants_term
-from ...cluster.table.partition_table import too_old_text, would_forget
 from ...protocol.packets import (Canvass, ChangeMasters, ClusterStateChanged, CompareMasters,
                                  ConfirmTerm, DescribeMaster, MasterListKnown, RequestTerm,
                                  SetPrimary, TableInForce, TakeOver, WriteTable)
@@ -126,8 +125,6 @@ def confirm_term(master: MasterWithServing, peer: Peer, packet: ConfirmTerm,
 def request_term(master: MasterWithServing, peer: Peer, packet: RequestTerm,
                  request_id: int) -> None:
     state = master.state
-    if would_forget(peer, state.table):
-        raise Refused(ErrorCode.VERSION, too_old_text(peer, state.table))
     granted = grants_term(packet, state.term, state.candidate)
     if granted:
         members = master.members

@@ -13,7 +13,6 @@ from ...cluster.nodes.discovery import FINAL, BackOff
 from ...cluster.nodes.master_list import words
 from ...cluster.nodes.misdirection import Refusals, callee_text
 from ...cluster.nodes.node import Node, Peer, Refused
-from ...cluster.table.partition_table import too_old_text, would_forget
 from ...protocol.packets import CompareMasters, DescribeMaster, Error, Identify, ProtectionTold
 from ...protocol.types import Address, ErrorCode, NodeKind
 from ..members import Members
@@ -44,8 +43,7 @@ class Greeting(Context):
             self._links.described(self._fellow, self._refusal, answer)
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
-        if self._refusal is None and error.error == ErrorCode.REFUSED and (
-                peer.knows(DescribeMaster)):
+        if self._refusal is None and error.error == ErrorCode.REFUSED:
             self._refusal = error
             self._links.inquire(peer, self)
         else:
@@ -66,13 +64,12 @@ class Probe(Context):
         self.end(answer if type(answer) is DescribeMaster.Answer else 'it is not a master')
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
-        if not self._refusal and error.error == ErrorCode.REFUSED and peer.knows(DescribeMaster):
+        if not self._refusal and error.error == ErrorCode.REFUSED:
             self._refusal = error.message
             node.ask(peer, DescribeMaster(), self)
         else:
             node.close(peer)
-            self.end(self._refusal or error.message if peer.knows(DescribeMaster)
-                     else 'it runs a release older than NEO 2.2')
+            self.end(self._refusal or error.message)
 
     def end(self, result: DescribeMaster.Answer | str) -> None:
         waiting, self.done = self.done, []
@@ -142,10 +139,7 @@ class Links:
     def answered(self, fellow: PeerMaster, peer: Peer, answer: Any, greeting: Greeting) -> None:
         """Continue the handshake after the answer to Identify or CompareMasters."""
         node, state = self._node, self._state
-        if would_forget(peer, state.table):
-            node.close(peer)
-            self._failed(fellow, too_old_text(peer, state.table))
-        elif type(answer) is Identify.Answer:
+        if type(answer) is Identify.Answer:
             fellow.term = max(fellow.term, answer.term)
             node.accept(peer, MASTER, self._members.id_of(fellow))
             node.ask(peer, CompareMasters(self._fellows.listed, state.is_durable), greeting)
@@ -157,7 +151,7 @@ class Links:
             node.exit(1, 'the master at %s is this one, or one with a copy of its state file'
                       % readable(fellow.address))
         elif any(other.identity == answer.identity for other in self._fellows.reached()):
-            node.close(peer)            # NEO 2.1 does not check for whom a call is meant
+            node.close(peer)
             self._failed(fellow, 'that address leads to a master that is connected already')
         else:
             self._accepted(fellow, peer, answer)

@@ -66,8 +66,7 @@ class Serving:
         self.oids = Oids(node, tables, lambda: self.replication.storages(), next_oid,
                          master.amounts.oids_reserved)
         self.outcomes = Outcomes(node, tables)
-        self.commits = Commits(node, master.invalidations, tables, self.outcomes,
-                               master.begin_again)
+        self.commits = Commits(node, master.invalidations, tables, self.outcomes)
         self.confirmation = Confirmation(node, members, tables)
         self.blocking = BlockingClients(node, members, announcements, master.idle_timeout,
                                         master.vote_timeout, self._has_nothing_older)
@@ -101,11 +100,10 @@ class Serving:
         self.dropped = DroppedStorages(node, members, storages, announcements)
         self.retiring = Retiring(node, members, tables, storages, self.dropped, self.kept_cells,
                                  self.last_copies, self.commands)
-        self.truncation = Truncation(node, members, tables, transactions, self.packing,
-                                     master.truncations)
+        self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations)
         self.standby = Standby(node, members, tables, transactions, self.packing,
                                    self.truncation, self.commands, self.holds)
-        self.sites = Sites(node, master.cluster.id, members, tables, transactions, self.standby,
+        self.sites = Sites(node, master.cluster.id, tables, transactions, self.standby,
                            self.commands, self.holds,
                            lambda: master.handle_late(finish, transactions.take_parked()))
         self.switching = Switching(node, master.cluster.name, members, tables, transactions,

@@ -5,9 +5,8 @@ from typing import Any
 from ...cluster.balancing import balance
 from ...cluster.nodes.node import Node
 from ...cluster.placement import Placement
-from ...cluster.table.partition_table import PartitionTable, would_misplace
-from ...protocol.types import NO_POLICIES, Policies
-from ...protocol.versions import NEO_2_2
+from ...cluster.table.partition_table import PartitionTable
+from ...protocol.types import Policies
 from ..cluster import Cluster
 from ..members import Members
 from ..status import Status
@@ -17,9 +16,8 @@ from .start_requests import StartRequests
 
 class Creation:
     """Creates a cluster with `placement` and `replicas`: automatically once `autostart` storages
-    are connected, or on an operator's command if that is None.  While a node is connected that is
-    too old for the placement, it waits if it `needs_run`, and otherwise falls back to modulo.
-    Such a node also keeps the cluster from getting `policies`."""
+    are connected, or on an operator's command if that is None.  `needs_run` means that the
+    operator has asked for `--placement runs` explicitly."""
 
     def __init__(self, node: Node, status: Status, cluster: Cluster, members: Members,
                  orders: StartRequests, placement: Placement, needs_run: bool, replicas: int,
@@ -68,7 +66,7 @@ class Creation:
         alone = self._autostart if self._cluster.id is None else None
         what = []
         if not alone:
-            what = ['`neoctl start`']       # clients of NEO 2.1 look for this text
+            what = ['`neoctl start`']
         elif count < alone:
             what = ['%d more' % (alone - count)]
         if alone and missing:
@@ -106,15 +104,7 @@ class Creation:
             return 'a new cluster with %d replica%s needs at least %d storages; %d %s connected' % (
                 replicas, 's' * (replicas != 1), replicas + 1, count,
                 'is' if count == 1 else 'are')
-        if self._needs_run and (older := self._too_old()):
-            return ('--placement runs needs NEO 2.2 on every node: upgrade or stop %s, or use'
-                    ' --placement modulo' % older)
         return ''
-
-    def _too_old(self) -> str:
-        """Return the names of the connected nodes that do not know the placement."""
-        return ', '.join(self._members.describe(peer.id) for peer in self._members.daemons()
-                         if would_misplace(peer, self._placement))
 
     def _create(self, term: int) -> PartitionTable:
         members = self._members
@@ -129,15 +119,6 @@ class Creation:
         self._node.log('created a new cluster with %s', ', '.join(members.known))
         homes = {id: members.storages[id].data.topology for id in storages}
         partitions, run = self._placement
-        if older := self._too_old():
-            run = 1
-            self._node.log('the cluster gets --placement modulo, because these nodes are older than'
-                           ' NEO 2.2: %s', older, level=logging.WARNING)
-        policies = self._policies
-        if policies != NO_POLICIES and any(peer.version < NEO_2_2 for peer in members.daemons()):
-            policies = NO_POLICIES
-            self._node.log('the cluster gets no policies, because some nodes are older than NEO'
-                           ' 2.2: see docs/policies.md', level=logging.WARNING)
         sizes = {id: members.storages[id].data.space.size for id in storages}
         return balance.first(term, partitions, self._replicas, homes, masters, sizes).placed(
-            run, policies)
+            run, self._policies)

@@ -15,7 +15,6 @@ from typing import Any
 
 from ...cluster.nodes.node import Node
 from ...cluster.nodes.quorum import all_of
-from ...cluster.table.partition_table import MISPLACES, would_misplace
 from ...cluster.table.timelines import LEFT_OUT, is_left_out
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged
@@ -55,13 +54,6 @@ class Recovery:
             table = self._creation.first_table(term)
             if table is not None:
                 tables.write(table, lambda: self._verification.begin([], [], states))
-            return
-        too_old = [peer for peer in members.daemons() if would_misplace(peer, tables.newest)]
-        if too_old:                     # they have joined before the table was known
-            for peer in too_old:
-                if peer.connection in node.peers:
-                    node.part(peer, MISPLACES)
-            self.consider()
             return
         if members.part_with_misnamed():
             return                      # they come back under their own names

@@ -1,7 +1,6 @@
 """A cluster whose copies are compared."""
-from neo.protocol.packets import Check, Digest, NodesChanged
-from neo.protocol.types import MAX_TID, CheckedRow, Dispute, RecordPosition
-from neo.protocol.versions import NEO_2_1
+from neo.protocol.packets import Check, Digest, DigestRows, NodesChanged
+from neo.protocol.types import MAX_TID, CheckedRow, Dispute, RecordPosition, RowDigest
 
 from .conversation import Desk, begin, finish, lock, write_all
 
@@ -50,6 +49,16 @@ class Checked(Desk):
             storage.say(Digest.Answer(content or GOOD, 1, broken, upto or packet.stop), request_id)
         return asked[0][0]
 
+    def answer_together(self, differing=()):
+        """Answer the next request for several partitions, and return it."""
+        if not self.storages[0].hears(DigestRows):
+            self.tick()
+        for storage in self.storages:
+            packet, request_id = storage.take(DigestRows)
+            digests = tuple(RowDigest(partition, storage.identity) for partition in differing)
+            storage.say(DigestRows.Answer(digests, (), packet.stop, 0, 0, 300), request_id)
+        return packet
+
     def is_in_doubt(self):
         """That is all that has changed."""
         write_all(*self.storages)
@@ -61,8 +70,3 @@ class Checked(Desk):
                       if type(packet) is NodesChanged for info in packet.nodes
                       if info.id == self.storages[number].id]
         return conditions[-1] if conditions else ''
-
-
-def one_by_one(storages: int = 2, partitions: int = 2) -> Checked:
-    """Return a cluster with storages of NEO 2.1, which compare one partition at a time."""
-    return Checked(storages, partitions, version=NEO_2_1)

@@ -12,7 +12,6 @@ from typing import Any
 from neo.protocol import packets
 from neo.protocol.limits import AMOUNTS, CollectLimits, HoldLimits, PackCadence
 from neo.protocol.types import MAX_TID, Claim, ClusterState, HoldKind, NodeKind, Site
-from neo.protocol.versions import NEO_2_1
 
 from .conversation import Conversation, Party, begin, finish, grant
 
@@ -215,9 +214,3 @@ def restore_begins(procedure: Procedure) -> Steps:
     procedure.client.say(packets.AdoptFacts(0, 0, 0, True))
     if not procedure.client.hears(packets.Error):
         yield FOREVER
-
-
-def older_client_joins(procedure: Procedure) -> Steps:
-    client = procedure.talk.client(version=NEO_2_1)
-    yield None
-    client.leave()

@@ -4,7 +4,6 @@ from typing import Any
 from neo.cluster.monitoring.activity import INTERVAL, NONE
 from neo.protocol.packets import DescribeActivity, TellActivity
 from neo.protocol.types import MAX_ID, Durations, SlowOperation
-from neo.protocol.versions import NEO_2_0
 
 from .conversation import begin, finish, lock, running
 
@@ -21,7 +20,7 @@ def describe(talk: Any, admin: Any) -> DescribeActivity.Answer:
 
 def test_everybody_is_asked_when_somebody_wants_to_know() -> None:
     talk, (storage,) = running()
-    client, former, admin = talk.client(), talk.client(version=NEO_2_0), talk.admin()
+    client, admin = talk.client(), talk.admin()
     ttid = begin(client)
     finish(client, ttid, [storage])
     talk.now += .04
@@ -39,7 +38,6 @@ def test_everybody_is_asked_when_somebody_wants_to_know() -> None:
     storage.reply(TellActivity, NONE, NONE, 9, 9, 5, 500, ())
     found = describe(talk, admin)
     assert (found.conflicts, found.written, found.storages[0][1:3]) == (3, 7, (5, 500))
-    assert not former.hears(TellActivity)
 
 
 def test_who_does_not_answer_is_not_asked_again() -> None:

@@ -3,12 +3,10 @@ from typing import Any
 
 import pytest
 
-from neo.protocol.packets import (Error, MastersKnown, RequestTerm, SetPackGc, Settle, TableInForce,
-                                  WriteTable)
+from neo.protocol.packets import Error, MastersKnown, RequestTerm, Settle, TableInForce, WriteTable
 from neo.protocol.types import ClusterState, ErrorCode, NodeKind, TableKey
-from neo.protocol.versions import NEO_2_0
 
-from .conversation import Conversation, Desk, grant, refusal, running, write_all
+from .conversation import Conversation, grant, refusal, running, write_all
 from .test_masters import MEMBERS, SECOND, TABLE, THIRD, Masters, Store, canvassed
 
 OURS = {'cluster_id': b'c' * 16, 'history': b'h' * 16}
@@ -52,14 +50,6 @@ def test_neoctl_is_sent_to_an_admin_node() -> None:
 
 def test_a_client_learns_the_number_of_partitions() -> None:
     assert running(partitions=3)[0].client().welcome.partitions == 3
-
-
-@APPLICANTS
-def test_a_newer_feature_does_not_shut_out_older_clients_and_admin_nodes(kind: Any) -> None:
-    desk = Desk()
-    desk.order(SetPackGc(False))
-    assert desk.talk.arrive(kind, version=NEO_2_0).id
-    assert refusal(desk.talk.storage(version=NEO_2_0)) == ErrorCode.VERSION
 
 
 @APPLICANTS

@@ -11,10 +11,9 @@ from neo.protocol.packets import (Error, Follow, Invalidate, OrderPack, PackProg
                                   RemoveAbove, SetClusterState, SetUpstream, TableTaken, Truncate,
                                   WriteTable)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, Pack, Upstream
-from neo.protocol.versions import NEO_2_0, NEO_2_1
 
 from .checked import Checked
-from .conversation import Desk, begin, finish, lock, refusal, write_all
+from .conversation import begin, finish, lock, refusal, write_all
 from .test_truncation import recovered
 
 PARIS = Upstream('paris', b'p' * 16, b'h' * 16, None, None)
@@ -195,12 +194,6 @@ def test_an_operator_who_has_left_gets_no_refusal() -> None:
     assert not desk.admin.hears(Error)
 
 
-def test_no_cluster_follows_while_a_node_of_an_older_release_is_connected() -> None:
-    desk = Desk()
-    desk.talk.client(version=NEO_2_0)
-    assert desk.refusal(START).startswith('C1: an older release')
-
-
 def test_nothing_is_decided_while_the_upstream_is_being_changed() -> None:
     desk = Standby()
     desk.client.say(desk.change())
@@ -296,7 +289,7 @@ def test_applications_get_no_invalidation_of_an_incomplete_state(whole: Any) -> 
     assert application.hears(Invalidate) == (whole is None)
 
 
-# -- dry runs, and followers of NEO 2.1 -----------------------------------------------------------
+# -- dry runs -------------------------------------------------------------------------------------
 def planning() -> Any:
     desk = Standby()
     desk.order(STOP)
@@ -329,11 +322,9 @@ def test_a_dry_run_on_a_standby_removes_nothing() -> None:
     assert not following().order(PlanFollowing()).removes
 
 
-def test_the_real_order_is_logged_and_accepts_a_follower_of_2_1() -> None:
+def test_the_real_order_is_logged() -> None:
     desk = Standby()
     assert any('making the cluster a standby' in line for line in desk.talk.logged)
-    desk.client.leave()
-    assert desk.applies(desk.talk.client(version=NEO_2_1))
 
 
 def test_a_follower_that_has_checked_the_pack_may_go_back_beyond_it() -> None:

@@ -4,14 +4,9 @@ from typing import Any
 import pytest
 
 from neo.cluster.table.blob_settings import exact_size, parse_size
-from neo.cluster.table.stored import downgrade_text, obstacles_in
-from neo.cluster.table.partition_table import NEEDS_BUCKETS
-from neo.cluster.table.policies import HAS_BUCKET, NEW_CLUSTER
 from neo.protocol.limits import MAX_BUCKETS
-from neo.protocol.packets import (AdoptPolicies, Error, SetBlobStore, SetPackMetadata, SetPolicy,
-                                  WriteTable)
-from neo.protocol.types import NO_BUCKETS, NO_POLICIES, Bucket, ErrorCode, NodeKind
-from neo.protocol.versions import NEO_2_1
+from neo.protocol.packets import AdoptPolicies, SetBlobStore, SetPackMetadata, SetPolicy, WriteTable
+from neo.protocol.types import NO_BUCKETS, NO_POLICIES, Bucket
 from neo.scripts import neoctl
 
 from .conversation import Desk, running
@@ -72,26 +67,6 @@ def test_every_prefix_stays_listed() -> None:
     for number in range(2, MAX_BUCKETS):
         desk.order(to(Bucket(b'%08d' % number, 'media', str(number), '')))
     assert '%d prefixes' % MAX_BUCKETS in desk.refusal(to(OTHER._replace(id=b'one more')))
-
-
-@pytest.mark.parametrize('kind', [NodeKind.CLIENT, NodeKind.ADMIN, NodeKind.STORAGE])
-def test_older_peers_prevent_it_and_are_refused_afterwards(kind: NodeKind) -> None:
-    desk = Desk()
-    peer = desk.storages[1] if kind == NodeKind.STORAGE else desk.talk.arrive(kind)
-    joined = desk.talk.node.peers[peer.connection]
-    joined.version = NEO_2_1
-    assert 'upgrade %s first' % joined.id in desk.refusal(to(BUCKET, dry_run=True))
-    talk, _ = running(policies=IN_USE)
-    error, _ = talk.arrive(kind, version=NEO_2_1).take(Error)
-    assert (error.error, error.message) == (ErrorCode.VERSION, NEEDS_BUCKETS)
-
-
-def test_a_downgrade_stays_impossible() -> None:
-    desk = Desk(policies=NEW_CLUSTER)
-    desk.order(to(BUCKET))
-    desk.order(to(None))
-    logged = downgrade_text('database', obstacles_in(desk.table))
-    assert logged.endswith('NEO 2.1 cannot: ' + HAS_BUCKET)
 
 
 @pytest.mark.parametrize('own, restored', [(IN_USE, NO_POLICIES), (NO_POLICIES, IN_USE)])

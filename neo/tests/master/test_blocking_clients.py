@@ -3,14 +3,12 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.nodes import events
 from neo.master.serving.commit.blocking_clients import IDLE, LOOK
 from neo.protocol.limits import LOCK_PATIENCE
 from neo.protocol.packets import (DescribeIds, EndIdle, Fill, Filled, Finish, NodesChanged,
                                   OrderPack, Ping, TableTaken, TransactionBlocks, UndosTaken,
                                   WriteTable)
 from neo.protocol.types import CellState
-from neo.protocol.versions import NEO_2_0
 
 from .conversation import begin, finish, grown, lock, running, write_all
 
@@ -70,15 +68,12 @@ def test_who_denies_what_storages_say_is_named() -> None:
     assert condition(admin) == '' and not client.hears(EndIdle)
 
 
-@pytest.mark.parametrize('former, patience', [(True, 40), (False, 40 + LOCK_PATIENCE)])
-def test_who_does_not_end_what_blocks_others_is_closed(former: bool, patience: float) -> None:
-    talk, storage, client, admin = blocked(timeout=40)
-    if former:
-        talk.step(events.Speaks(client.connection, NEO_2_0))
+def test_who_does_not_end_what_blocks_others_is_closed() -> None:
+    talk, storage, client, _ = blocked(timeout=40)
+    patience = 40 + LOCK_PATIENCE
     storage.say(TransactionBlocks(client.id, begin(client), int(patience) - 1))
     pass_time(talk, LOOK)
-    assert client.open and client.hears(EndIdle) != former
-    assert not former or 'holds up other transactions' in condition(admin)
+    assert client.open and client.hears(EndIdle)
     storage.say(TransactionBlocks(client.id, 1, int(patience)))
     assert not client.open
     storage.say(TransactionBlocks(client.id, 1, int(patience)))     # it has gone

@@ -2,11 +2,11 @@
 import pytest
 
 from neo.master.serving.checks.verdict import verdict
-from neo.protocol.packets import (Check, Digest, DropStorage, Error, Fill, Filled, OrderPack,
-                                  PackProgress, TableTaken)
+from neo.protocol.packets import (Check, Digest, DigestRows, DropStorage, Error, Fill, Filled,
+                                  OrderPack, PackProgress, TableTaken)
 from neo.protocol.types import MAX_TID, CheckedRow, ErrorCode, RecordPosition
 
-from .checked import BROKEN, GOOD, OTHER, Checked, digest, one_by_one
+from .checked import BROKEN, GOOD, OTHER, Checked, digest
 from .conversation import Conversation, write_all
 
 IN = 5, 6                       # tids that were copied, some of those compared
@@ -41,27 +41,26 @@ def test_who_was_copied_from_another_one_is_no_witness_for_it(answers, origins, 
 
 # -- one row after the other -----------------------------------------------------------------------
 def test_all_rows_are_compared_up_to_what_was_told():
-    desk = one_by_one()
+    desk = Checked()
     desk.check()
     assert desk.admin.take(Check.Answer)[0].message.startswith(
         'partitions 0-1: comparing the copies')
     end = RecordPosition(desk.told + 1, None)
-    for row in (0, 1):
-        for metadata in (True, False):
-            assert desk.answer(GOOD, GOOD) == Digest(row, metadata, RecordPosition(0, None), end)
+    for metadata in (True, False):
+        assert desk.answer_together() == DigestRows(
+            (0, 1), metadata, RecordPosition(0, None), end, measures=metadata)
     assert 'the check of 2 partitions has finished: all copies are equal' in desk.talk.logged
     desk.tick()
     assert not desk.storages[0].hears(Digest) and desk.letters() == ['S1 UU', 'S2 UU']
 
 
 def test_a_single_copy_is_not_said_to_be_equal_to_anything():
-    desk = one_by_one(1)
+    desk = Checked(1)
     desk.check()
     assert desk.admin.take(Check.Answer)[0].message.endswith(
         'Only one copy of partitions 0-1 can be read: it is scanned for corrupt records, not'
         ' compared')
-    for _ in range(4):
-        desk.answer(GOOD)
+    desk.answer_together(), desk.answer_together()
     assert desk.talk.logged[-1] == (
         'the check of 2 partitions has finished: nothing wrong was found; only one copy of'
         ' partitions 0-1 could be read, so missing records would not be noticed there')
@@ -82,8 +81,8 @@ def test_the_range_is_as_long_as_the_shortest_of_all():
 
 
 def test_the_cluster_is_not_asked_all_the_time():
-    desk = one_by_one()
-    desk.check()
+    desk = Checked()
+    desk.check((0, None))
     desk.tick()
     desk.talk.now += 3
     desk.answer(GOOD, GOOD)
@@ -114,12 +113,11 @@ def test_what_is_wrong_is_made_anew():
 
 
 def test_the_reference_is_right():
-    desk = one_by_one(3)
+    desk = Checked(3)
     desk.check((None, None), (1, 'S2'))
-    for _ in range(2):
-        desk.answer(GOOD, GOOD, GOOD)
+    desk.answer_together(differing=[1])
     desk.answer(GOOD, OTHER, GOOD)
-    desk.answer(GOOD, GOOD, GOOD)
+    desk.answer_together()
     write_all(*desk.storages)
     assert desk.letters() == ['S1 UC', 'S2 UU', 'S3 UC']
 
@@ -209,11 +207,11 @@ def test_a_reference_that_is_out_of_date():
 
 
 def test_one_check_at_a_time():
-    desk = one_by_one()
-    desk.check()
-    desk.answer(GOOD, GOOD), desk.answer(GOOD, GOOD)
+    desk = Checked()
+    desk.check((0, None))
+    desk.answer(GOOD, GOOD)
     assert desk.refusal(Check([CheckedRow(None, None)], 0, MAX_TID)) == (
-        'another check is in progress: 1 of 2 partitions have been compared')
+        'another check is in progress: 0 of 1 partitions have been compared')
 
 
 def test_tids_in_the_wrong_order():

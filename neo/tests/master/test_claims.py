@@ -5,11 +5,10 @@ from neo.cluster.ids import first_ttid, tid_at
 from neo.protocol import limits
 from neo.protocol.limits import MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD, MAX_TTIDS_OPEN
 from neo.protocol.packets import (ClientIsSilent, DropLocked, Error, Finish, Invalidate, Lock,
-                                  MayBeAhead, NodesChanged, RequestTerm, ReserveOids, Settle,
-                                  TakeOids, TakeTtids)
+                                  MayBeAhead, NodesChanged, ReserveOids, Settle, TakeOids,
+                                  TakeTtids)
 from neo.protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD, Ballot,
                                 ClusterState, ErrorCode, TableKey)
-from neo.protocol.versions import NEO_2_0, PRESENT
 
 from .conversation import (Conversation, begin, finish, grant, lock, never_voted, refusal, running,
                            write)
@@ -257,11 +256,9 @@ def test_what_waits_for_a_table_is_limited(monkeypatch):
     assert first.hears(Lock)
 
 
-def claimed(speaks=PRESENT):
+def claimed():
     """A client says that both have voted; the second one has not."""
     talk, (first, second) = running(2, replicas=1)
-    for storage in first, second:
-        talk.node.members.storages[storage.id].version = speaks
     client = talk.client()
     ttid = begin(client)
     finish(client, ttid, [first, second], oids=(1,))
@@ -292,13 +289,6 @@ def test_a_storage_that_is_lost_meanwhile_is_out_of_date_first():
     assert not client.hears(Error)
     write(second)
     assert refusal(client) == ErrorCode.RETRY
-
-
-def test_a_vote_that_was_not_is_undone_by_recovery_with_storages_of_the_former_version():
-    talk, first, second, client = claimed(NEO_2_0)
-    assert first.open and second.open and not client.hears(Finish.Answer)
-    assert talk.node.phase == ClusterState.RECOVERING
-    assert first.hears(RequestTerm) and second.hears(RequestTerm)
 
 
 def test_a_client_that_is_silent_is_dropped():

@@ -5,7 +5,7 @@ from neo.protocol.packets import (AddStorages, CopiedFrom, Digest, DiskFull, Err
                                   FoundEqual, SetReplicas, TableTaken, Tweak, WriteTable)
 from neo.protocol.types import ErrorCode, Origin, RecordPosition
 
-from .checked import GOOD, OTHER, Checked, one_by_one
+from .checked import GOOD, OTHER, Checked
 from .conversation import back, begin, finish, grant, lock, write_all
 
 
@@ -54,15 +54,16 @@ def test_what_is_to_be_compared_with_a_copy_that_is_right_is_not_given_up():
 
 
 def test_a_row_that_was_put_off_is_compared_after_others():
-    desk = one_by_one()
+    desk = Checked()
     desk.check((0, 'S1'), (1, None))
     write_all(*desk.storages)
-    for _ in range(9):                                  # in turn: row 0 is put off first
+    desk.answer_together(differing=[0])
+    for attempt in range(5):
         desk.asked(0)
         _, request_id = desk.asked(1)
         desk.storages[1].say(Error(ErrorCode.NOT_READY, 'not now'), request_id)
-    assert desk.answer(GOOD, GOOD).row == 1
-    desk.answer(GOOD, GOOD)
+        if not attempt:
+            assert desk.answer_together().rows == (1,)
     desk.tick()                                         # a minute later
     assert desk.answer(GOOD, GOOD).row == 0
     desk.answer(GOOD, GOOD)
@@ -71,8 +72,8 @@ def test_a_row_that_was_put_off_is_compared_after_others():
 
 
 def test_a_digest_of_another_range_is_the_end_of_a_connection():
-    desk = one_by_one()
-    desk.check()
+    desk = Checked()
+    desk.check((0, None))
     packet, request_id = desk.asked(1)
     desk.storages[1].say(Digest.Answer(GOOD, 0, False, packet.start), request_id)
     assert not desk.storages[1].open
@@ -80,14 +81,15 @@ def test_a_digest_of_another_range_is_the_end_of_a_connection():
 
 def test_copies_that_are_right_stay_if_the_others_are_wrong():
     """S2 and S3 are to go, and S1 is found to be wrong while a table is on its way."""
-    desk = one_by_one(3)
+    desk = Checked(3)
     desk.order(SetReplicas(0))
     desk.client.say(TableTaken(desk.table.key))
     desk.order(Tweak(('S2', 'S3'), False))
     desk.client.say(TableTaken(desk.table.key))
-    desk.answer(GOOD, GOOD, GOOD), desk.answer(GOOD, GOOD, GOOD)
-    assert desk.talk.node.tables.pending                # row 0 is on S1 only
-    desk.answer(GOOD, GOOD, GOOD), desk.answer(OTHER, GOOD, GOOD)
+    desk.answer_together(), desk.answer_together(differing=[1])
+    desk.talk.node.tables.write(desk.table.next())
+    desk.talk.act()
+    desk.answer(OTHER, GOOD, GOOD)
     write_all(*desk.storages)
     assert desk.letters() == ['S1 UC', 'S2 .F', 'S3 .F']
     desk.tick()
@@ -157,8 +159,8 @@ def test_a_tweak_does_not_mend_what_its_storage_has_not_heard_of():
 
 
 def test_another_term_is_the_end_of_a_check():
-    desk = one_by_one()
-    desk.check()
+    desk = Checked()
+    desk.check((0, None))
     _, request_id = desk.asked(0)
     desk.talk.node.begin_again('test')
     desk.talk.act()
@@ -279,7 +281,7 @@ def test_a_reference_that_feeds_stays_until_the_check_has_ended():
 @pytest.mark.parametrize('ordered_before', [False, True])
 def test_a_copy_that_is_to_go_does_not_wait_for_a_check_of_other_rows(ordered_before):
     """Packs and later orders may keep that from ever coming to its row."""
-    desk = one_by_one(partitions=3)
+    desk = Checked(partitions=3)
     desk.order(SetReplicas(0))
     if ordered_before:
         desk.check((None, 'S1'))
@@ -293,8 +295,11 @@ def test_a_copy_that_is_to_go_does_not_wait_for_a_check_of_other_rows(ordered_be
     if not ordered_before:
         desk.check((None, 'S1'))
         write_all(*desk.storages)
-    rows = [desk.answer(GOOD, GOOD).row for _ in range(4)]
-    assert rows == ([0, 0, 2, 2] if ordered_before else [2, 2, 0, 0])
+    for _ in range(2):
+        if ordered_before:
+            assert 2 in desk.answer_together().rows
+        else:
+            assert desk.answer(GOOD, GOOD).row == 2
     write_all(*desk.storages)
     assert desk.letters() == ['S1 UUU', 'S2 UU.']
 

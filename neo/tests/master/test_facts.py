@@ -6,7 +6,6 @@ from neo.protocol.packets import (AdoptFacts, Error, Follow, NextOid, PlanFollow
                                   SetClusterState, SetUpstream)
 from neo.protocol.types import (MAX_OID, MOST_OIDS_AHEAD, NO_PACK, ClusterState, Lag, Pack,
                                 Upstream)
-from neo.protocol.versions import NEO_2_1
 
 from .conversation import Desk
 
@@ -49,27 +48,8 @@ def test_facts_that_cannot_be_true(packet: AdoptFacts, said: str) -> None:
     assert said in client.take(Error)[0].message
 
 
-def test_a_restore_is_not_marked_while_a_storage_runs_2_1() -> None:
-    desk = Desk()
-    desk.talk.node.peers[desk.storages[0].connection].version = NEO_2_1
-    client = desk.talk.client()
-    client.say(AdoptFacts(0, 0, 0, True))
-    client.take(AdoptFacts.Answer)
-    assert not desk.talk.node.tables.newest.restoring
-
-
 def test_the_margin_leaves_oids_to_give_out() -> None:
     assert beyond(MAX_OID - 5) == MAX_OID - 5
-
-
-def test_a_follower_of_2_1_is_not_appointed_for_a_dry_run() -> None:
-    desk = Desk()
-    follower = desk.talk.client()
-    desk.talk.node.peers[follower.connection].version = NEO_2_1
-    desk.admin.say(PlanFollowing())
-    follower.say(FOLLOW)
-    assert not follower.take(Follow.Answer)[0].appointed
-    assert 'older release' in desk.admin.take(Error)[0].message
 
 
 @pytest.mark.parametrize('dry_run, last_pack, said', [

@@ -3,13 +3,11 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.nodes import events
 from neo.master.leading.hand_over import HOLD
 from neo.protocol.limits import CANVASS_DELAY_MAX, STOP_GRACE
 from neo.protocol.packets import (Canvass, Error, Finish, HoldFinish, RequestTerm, SetPrimary,
                                   Settle, TakeOver, WriteTable)
 from neo.protocol.types import ErrorCode
-from neo.protocol.versions import NEO_2_0
 
 from .conversation import begin, finish, grant, lock, running, table, write_all
 from .test_masters import MEMBERS, SECOND, THIRD, Masters, Store, canvassed
@@ -134,10 +132,9 @@ def test_who_can_not_lead_is_refused_before_anything_is_done() -> None:
     admin = talk.admin()
     admin.say(SetPrimary('M2', True))
     assert admin.take(Error)[0].message.endswith(' has no vote: start it with --state')
-    talk.step(events.Speaks(third.connection, NEO_2_0))
+    third.leave()
     second.leave()
-    for id, why in {'M9': 'there is no master M9', 'M2': 'is down',
-                    'M3': 'runs an older release: upgrade it first'}.items():
+    for id, why in {'M9': 'there is no master M9', 'M2': 'is down'}.items():
         admin.say(SetPrimary(id, True))
         assert why in admin.take(Error)[0].message
     admin.say(SetPrimary('M1', False))
@@ -156,15 +153,6 @@ def test_nobody_new_is_let_in() -> None:
     assert stop(talk)
     refusal = talk.client().take(Error)[0]
     assert (refusal.error, refusal.message) == (ErrorCode.NOT_READY, 'another master takes over')
-
-
-def test_who_does_not_know_of_it_is_not_asked() -> None:
-    talk, _, second, third = primary()
-    client = talk.client()
-    for party in client, second:
-        talk.step(events.Speaks(party.connection, NEO_2_0))
-    assert stop(talk)
-    assert not client.hears(HoldFinish) and not second.hears(TakeOver) and third.hears(TakeOver)
 
 
 @pytest.mark.parametrize('storages', [1, 2])

@@ -7,7 +7,7 @@ from neo.protocol.types import CHUNKS, ClusterState, HoldKind, Imported, Outcome
 
 from .conversation import begin, finish
 from .interruptions import (FOREVER, MEMBERSHIP, Event, Procedure, Steps, cluster_stops,
-                            import_begins, interrupt_each_step, older_client_joins,
+                            import_begins, interrupt_each_step,
                             other_site_takes_over, restore_begins, table_is_pending, term_ends)
 
 
@@ -110,7 +110,7 @@ def truncation_begins(pack: Procedure) -> Steps:
 
 @pytest.mark.parametrize('event', [
     backup_begins, backup_is_reported, backup_disconnects, standby_reports, snapshot_opens,
-    silent_client_returns, older_client_joins, import_begins, batch_is_imported, restore_begins,
+    silent_client_returns, import_begins, batch_is_imported, restore_begins,
     all_history_is_kept, more_history_is_kept, client_packs, standby_role_is_requested,
     storage_catches_up, truncation_begins, table_is_pending, other_site_takes_over, cluster_stops,
     term_ends])

@@ -6,11 +6,10 @@ import pytest
 
 from neo.protocol import packets
 from neo.protocol.types import NO_PACK, NO_SITE, Attempt, ClusterState, Lag, Offer, Upstream
-from neo.protocol.versions import NEO_2_1
 
 from .conversation import begin, finish
 from .interruptions import (FOREVER, OTHER_SITE, Event, Procedure, Steps, cluster_stops,
-                            import_begins, interrupt_each_step, older_client_joins,
+                            import_begins, interrupt_each_step,
                             other_site_takes_over, restore_begins, table_is_pending, term_ends)
 
 IN_STEP = Lag(0, 0, False, '')
@@ -134,7 +133,7 @@ def standby_would_collect(grant: Grant) -> Steps:
 @pytest.mark.parametrize('event', [
     transaction_stays_open, commit_is_finishing, client_leaves_while_finishing,
     standby_misses_a_commit, pack_is_running, standby_misses_a_pack, standby_misses_a_policy,
-    standby_would_collect, import_begins, restore_begins, older_client_joins, table_is_pending,
+    standby_would_collect, import_begins, restore_begins, table_is_pending,
     other_site_takes_over, cluster_stops, term_ends])
 def test_the_active_site_does_not_hand_over(event: Event) -> None:
     interrupt_each_step(Grant, event)
@@ -226,15 +225,9 @@ def change_is_pending(promotion: Promotion) -> Steps:
     promotion.follow()
 
 
-def older_storage_joins(promotion: Promotion) -> Steps:
-    storage = promotion.connect_storage('older', version=NEO_2_1)
-    yield None
-    storage.leave()
-
-
 @pytest.mark.parametrize('event', [
     offer_is_withdrawn, another_cluster_reports, another_standby_is_chosen, last_commit_is_missing,
-    timeline_changes, copy_becomes_incomplete, change_is_pending, older_storage_joins,
+    timeline_changes, copy_becomes_incomplete, change_is_pending,
     cluster_stops, term_ends])
 def test_the_standby_does_not_promote_itself(event: Event) -> None:
     interrupt_each_step(Promotion, event)

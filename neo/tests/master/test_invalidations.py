@@ -5,7 +5,6 @@ import pytest
 
 from neo.protocol import limits
 from neo.protocol.packets import Error, Finish, Invalidate, Ping, Sync
-from neo.protocol.versions import NEO_2_1
 
 from .conversation import begin, finish, lock, running
 
@@ -44,16 +43,9 @@ def test_every_client_learns_of_every_commit_once_in_order_and_in_time(clients: 
     assert all(tids(client) == committed for client in busy.clients)
 
 
-@pytest.mark.parametrize('options', [{'clients': limits.MANY_CLIENTS - 1}, {'version': NEO_2_1}])
-def test_nothing_is_held_back_with_few_clients_or_an_old_one(options: dict[str, Any]) -> None:
-    busy = Busy(**options)
+def test_nothing_is_held_back_with_few_clients() -> None:
+    busy = Busy(clients=limits.MANY_CLIENTS - 1)
     assert [busy.commit()] == tids(busy.reader) == tids(busy.clients[-1])
-
-
-def test_nothing_is_held_back_once_an_old_client_has_joined() -> None:
-    busy = Busy()
-    old = busy.talk.client(identity=b'o' * 16, version=NEO_2_1)
-    assert [busy.commit()] == tids(old)
 
 
 @pytest.mark.parametrize('packet, reply', [

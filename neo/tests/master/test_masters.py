@@ -4,9 +4,8 @@ import pytest
 from neo.cluster.nodes import events, roles
 from neo.protocol.limits import CANDIDATE_TIME, CANVASS_DELAY_MAX
 from neo.protocol.packets import (Canvass, CompareMasters, Error, Identify, Ping, RequestTerm,
-                                  TableInForce, WriteTable)
-from neo.protocol.types import Address, ErrorCode, Member, NodeKind, TableKey
-from neo.protocol.versions import NEO_2_0
+                                  WriteTable)
+from neo.protocol.types import Address, Member, NodeKind
 
 from .conversation import Conversation, Party, grant, table, write
 
@@ -121,41 +120,6 @@ def test_a_term_is_promised_once():
     assert not talk.asks_for_term(third, 5) and not talk.asks_for_term(third, 4)
     assert talk.asks_for_term(second, 5)                # it has not heard the answer
     assert talk.asks_for_term(third, 6)
-
-
-def test_no_vote_for_who_would_forget_what_the_table_says():
-    """It is of the former release, and has come before that was in the table."""
-    talk = Masters(Store())
-    second, third = talk.caller(SECOND), talk.caller(THIRD)
-    talk.step(events.Speaks(third.connection, NEO_2_0))
-    assert talk.asks_for_term(third, 4) and talk.asks_for_term(second, 5)
-    second.say(WriteTable(b'c' * 16, b'h' * 16, 2, table('S1', 'S2', term=5)._replace(
-        collects=False), MEMBERS))
-    third.say(RequestTerm(6, third.identity))
-    assert third.take(Error)[0].error == ErrorCode.VERSION
-    called = talk.fellows[THIRD]                # nor is it asked for its vote
-    called.leave()
-    talk.wait(1)
-    talk.connecting.remove(THIRD)
-    party = talk.parties[99] = Party(talk, 99, MASTER, IDENTITIES[THIRD])
-    talk.step(events.Connected(99, THIRD), events.Speaks(99, NEO_2_0))
-    party.reply(Identify, 'M3', 'M1', None, None, 0, 0, 0, 0)
-    assert not party.open and not party.hears(CompareMasters)
-    assert talk.asks_for_term(second, 7)
-
-
-def test_the_former_release_is_taken_again_once_the_table_says_nothing_new():
-    """Also by a follower that has last learned of tables while they did."""
-    talk = Masters(Store())
-    second = talk.caller(SECOND)
-    assert talk.asks_for_term(second, 5)
-    for ptid, collects in (1, False), (2, True):
-        second.say(WriteTable(b'c' * 16, b'h' * 16, 2, table('S1', 'S2', term=5)._replace(
-            ptid=ptid, collects=collects), MEMBERS))
-        second.say(TableInForce(TableKey(5, ptid)))
-        if not collects:
-            talk.node.tables.learn()    # as when it starts
-        assert talk.storage(version=NEO_2_0).hears(Error) != collects
 
 
 def test_a_promise_is_kept_by_who_starts_again():

@@ -6,7 +6,6 @@ from neo.protocol.limits import FILL_STUCK
 from neo.protocol.packets import (AdoptFacts, Error, FillProgress, OrderPack, PackAdvanced,
                                   PackProgress, SetPackGc, TableTaken, Truncate)
 from neo.protocol.types import MAX_ID, NO_PACK, ErrorCode, Pack
-from neo.protocol.versions import NEO_2_1, PRESENT
 
 from .checked import GOOD, Checked
 from .conversation import back, begin, finish, lock, never_voted, write_all
@@ -255,13 +254,10 @@ def test_old_revisions_are_packed_without_garbage_collection():
     assert desk.written()[0] == desk.told
 
 
-@pytest.mark.parametrize('has_packed, collects, version, runs', [
-    (False, True, PRESENT, False), (False, False, NEO_2_1, False),
-    (False, True, NEO_2_1, True), (True, False, PRESENT, True)])
-def test_an_adopted_pack_runs_only_where_replicas_could_differ(has_packed, collects, version, runs):
+@pytest.mark.parametrize('has_packed, collects', [(False, True), (False, False), (True, False)])
+def test_an_adopted_pack_runs_only_where_replicas_could_differ(has_packed, collects):
     desk = Packed()
     told = desk.told
-    desk.talk.node.members.storages['S2'].version = version
     if has_packed:
         desk.client.say(OrderPack(told - 1, 0))
         desk.written()
@@ -272,4 +268,4 @@ def test_an_adopted_pack_runs_only_where_replicas_could_differ(has_packed, colle
     desk.take()
     write_all(*desk.storages)
     assert desk.table.packed == told
-    assert desk.table.last_pack == Pack(told * runs, told, told * collects)
+    assert desk.table.last_pack == Pack(told * has_packed, told, told * collects)

@@ -1,7 +1,6 @@
 """The mark of a copy without blobs."""
 from neo.protocol.packets import AdoptPolicies, Error, MarkPlaceholders, WriteTable
 from neo.protocol.types import NO_POLICIES
-from neo.protocol.versions import NEO_2_1
 
 from .conversation import begin, finish, lock, running
 
@@ -15,13 +14,6 @@ def test_only_an_empty_cluster_is_marked() -> None:
     lock(storages[0])
     client.say(MarkPlaceholders())
     assert 'only an empty cluster' in client.take(Error)[0].message
-
-
-def test_an_older_storage_would_forget_the_mark() -> None:
-    talk, _ = running(version=NEO_2_1)
-    client = talk.client()
-    client.say(MarkPlaceholders())
-    assert 'upgrade S1 first' in client.take(Error)[0].message
 
 
 def test_the_policies_of_a_backup_do_not_remove_the_mark() -> None:

@@ -1,47 +1,15 @@
-"""The placement of a new cluster, the ids that fit it, and the nodes that are too old for it."""
+"""The placement of a new cluster, and the ids that fit it."""
 import pytest
 
-from neo.cluster.table.partition_table import MISPLACES
 from neo.protocol import limits
-from neo.protocol.packets import (Error, Lock, ReserveOids, TakeOids, TakeTtids, WhatBecameOf,
-                                  WriteTable)
-from neo.protocol.types import ErrorCode, NodeKind
-from neo.protocol.versions import NEO_2_0, NEO_2_1
+from neo.protocol.packets import Error, Lock, ReserveOids, TakeOids, TakeTtids, WhatBecameOf
+from neo.protocol.types import ErrorCode
 
-from .conversation import Conversation, finish, grant, running, table, write
+from .conversation import Conversation, finish, running, table, write
 
 
-@pytest.mark.parametrize('version', [NEO_2_0, NEO_2_1])
-@pytest.mark.parametrize('kind', [NodeKind.STORAGE, NodeKind.ADMIN])
-def test_a_cluster_created_with_an_older_node_gets_modulo(kind: NodeKind, version: int) -> None:
-    talk = Conversation(autostart=1, run=64)
-    if kind == NodeKind.ADMIN:
-        talk.arrive(kind, version=version)
-    storage = talk.storage(**{'version': version} if kind == NodeKind.STORAGE else {})
-    grant(storage)
-    assert write(storage).table.run == 1
-
-
-def test_an_explicit_placement_waits_for_an_older_node() -> None:
-    talk = Conversation(autostart=1, run=64, needs_run=True)
-    storage = talk.storage(version=NEO_2_1)
-    grant(storage)
-    assert not storage.hears(WriteTable)
-    assert talk.node.reason.startswith('--placement runs needs NEO 2.2 on every node')
-
-
-@pytest.mark.parametrize('kind', [NodeKind.STORAGE, NodeKind.ADMIN, NodeKind.CLIENT])
-def test_older_nodes_and_clients_are_refused(kind: NodeKind) -> None:
-    talk, _ = running(run=64)
-    error, _ = talk.arrive(kind, version=NEO_2_1, address=('10.0.0.9', 1)).take(Error)
-    assert (error.error, error.message) == (ErrorCode.VERSION, MISPLACES)
-
-
-def test_older_nodes_that_came_before_the_table_was_known_are_sent_away() -> None:
-    talk = Conversation()       # the existing table counts, not the options
-    early = talk.storage(version=NEO_2_1), talk.arrive(NodeKind.ADMIN, version=NEO_2_1)
-    storage = talk.known(1, ['S1'], table=table('S1')._replace(run=64))
-    assert not any(party.connection in talk.node.peers for party in early)
+def test_the_existing_table_counts_rather_than_the_options() -> None:
+    storage = Conversation().known(1, ['S1'], table=table('S1')._replace(run=64))
     assert write(storage).table.run == 64
 
 

@@ -3,9 +3,8 @@ import pytest
 
 from neo.cluster.monitoring import summary
 from neo.cluster.table.policies import LONGEST, NEW_CLUSTER, POLICIES
-from neo.protocol.packets import DescribeCluster, SetPackMetadata, SetPolicy
+from neo.protocol.packets import DescribeCluster, SetPolicy
 from neo.protocol.types import NO_POLICIES
-from neo.protocol.versions import NEO_2_1
 from neo.scripts import neoctl
 from neo.simulation.simulation import Simulation
 
@@ -43,17 +42,6 @@ def test_the_primary_validates_too() -> None:
 def test_only_a_new_cluster_gets_the_defaults() -> None:
     assert Desk(policies=NEW_CLUSTER).table.policies == NEW_CLUSTER
     assert Desk().table.policies == NO_POLICIES
-
-
-def test_older_nodes_are_not_locked_out() -> None:
-    desk = Desk()
-    desk.talk.client(version=NEO_2_1)
-    assert 'upgrade C1 first' in desk.refusal(SetPackMetadata(True))
-    desk.order(SetPolicy('rebuild-after', 60))
-    desk.talk.node.peers[desk.storages[1].connection].version = NEO_2_1
-    assert 'upgrade S2 first' in desk.refusal(SetPolicy('check-every', 60))
-    desk.order(SetPolicy('rebuild-after', None))
-    assert desk.table.policies == NO_POLICIES
 
 
 def test_settings_and_notes_survive_a_restart_of_everything() -> None:

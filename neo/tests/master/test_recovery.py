@@ -45,7 +45,7 @@ def test_replicas_need_storages():
 
 
 @pytest.mark.parametrize('autostart', [0, 2])
-def test_a_wait_for_neoctl_start_is_sent_as_a_flag_and_in_the_words_of_2_1(autostart):
+def test_a_wait_for_neoctl_start_is_sent_as_a_flag_and_in_words(autostart):
     talk = Conversation(partitions=2, autostart=autostart)
     early = talk.client()
     grant(talk.storage())
@@ -333,7 +333,7 @@ def test_a_storage_that_tells_of_rows_that_do_not_exist():
     assert talk.node.phase == RUNNING and talk.node.serving.checking.doubtful == {1}
 
 
-def test_a_node_of_the_former_release_has_forgotten_which_copies_are_right():
+def test_a_table_that_2_0_has_stored_lacks_which_copies_are_right():
     talk = Conversation()
     full = table('S1', 'S2')._replace(disputes=(Dispute(1, 'S2', 0, 9),))
     talk.known(1, table=table('S1', 'S2'))

@@ -6,11 +6,9 @@ from typing import Any
 import pytest
 
 from neo.cluster.balancing.moves import moves_text
-from neo.cluster.nodes.events import Speaks
 from neo.protocol.packets import (AddStorages, DropStorage, Error, Fill, Filled, KillNode, Leave,
                                   Retire, SetClusterState, SetReplicas, Tweak)
 from neo.protocol.types import ClusterState
-from neo.protocol.versions import NEO_2_0
 
 from .conversation import Desk, back, begin, finish, write_all
 
@@ -266,23 +264,8 @@ def test_who_is_not_there(packet: Any, why: str) -> None:
     assert Spare().refusal(packet) == why
 
 
-def test_not_while_a_node_would_forget_it() -> None:
-    desk = Spare()
-    desk.talk.step(Speaks(desk.storages[1].connection, NEO_2_0))
-    assert desk.refusal(DROP).startswith('S2 is of an older release')
-    assert 'drop' not in desk.refusal(DRAIN)
-
-
 def test_a_refused_drain_does_not_propose_a_drop() -> None:
     assert proposed(Desk(2, replicas=1).refusal(DRAIN)) == [SetReplicas(0)]
-
-
-def test_the_refusal_names_all_older_nodes() -> None:
-    desk = Spare()
-    for storage in desk.storages[1:]:
-        desk.talk.step(Speaks(storage.connection, NEO_2_0))
-    why = desk.refusal(DROP)
-    assert why.startswith('S2, S3 are of an older release') and 'drop --now' in why
 
 
 def test_the_answers_and_the_log_say_who_goes_and_when() -> None:

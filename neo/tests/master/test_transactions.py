@@ -2,13 +2,11 @@
 import pytest
 
 from neo.cluster.ids import time_of
-from neo.cluster.nodes.roles import READER
 from neo.master.serving.commit.oids import MAX_WAITING
 from neo.protocol.limits import MAX_OIDS_AHEAD, OIDS_RESERVED
 from neo.protocol.packets import (Error, Finish, Invalidate, Lock, NodesChanged, ReserveOids, Sync,
                                   TakeOids, TakeTtids, Unlock, WhatBecameOf)
 from neo.protocol.types import ErrorCode
-from neo.protocol.versions import NEO_2_0
 
 from .conversation import begin, finish, lock, refusal, running
 
@@ -152,13 +150,9 @@ def test_what_became_of_a_transaction_in_finish():
     assert again.take(WhatBecameOf.Answer)[0].tid == tid
 
 
-@pytest.mark.parametrize('others', [{}, {'version': NEO_2_0, 'role': READER},
-                                    {'version': NEO_2_0, 'host': '10.0.0.2'}])
-def test_who_asks_about_a_transaction_of_another_client_does_not_end_it(others):
-    """Nor a client of the former release, which may ask about any of its host, if it is elsewhere
-    or may only read."""
+def test_who_asks_about_a_transaction_of_another_client_does_not_end_it():
     talk, (storage,) = running()
-    client, other = talk.client(), talk.client(**others)
+    client, other = talk.client(), talk.client()
     ttid = begin(client)
     other.say(WhatBecameOf(ttid))
     assert refusal(other) == ErrorCode.REFUSED

@@ -1,18 +1,15 @@
 """The operator brings the cluster back to a tid, step by step."""
 import pytest
 
-from neo.cluster.nodes import events
 from neo.protocol.packets import (Check, Digest, Error, FindLast, FindTransactions, Finish,
                                   Identify, Lock, OrderPack, PackProgress, RemoveAbove, RequestTerm,
                                   SetPackGc, Settle, TableInForce, TableTaken, Truncate, Unlock,
                                   WriteTable)
 from neo.protocol.types import (MAX_TID, NO_PACK, CheckedRow, ClusterState, Cut, ErrorCode,
-                                Imported, NodeKind, RowTid, Span, Table, Unfinished)
-from neo.protocol.versions import NEO_2_0, PRESENT
+                                Imported, RowTid, Unfinished)
 from neo.simulation.packs import EXCUSED
 
-from .conversation import (CLUSTER, Conversation, Party, begin, finish, grant, lock, running, table,
-                           write)
+from .conversation import Conversation, begin, finish, grant, lock, running, table, write
 
 RUNNING, RECOVERING = ClusterState.RUNNING, ClusterState.RECOVERING
 HISTORY, NEW = b'h' * 16, b'n' * 16
@@ -49,6 +46,11 @@ def ordered(talk, storages, admin, tid, last=None):
 
 def told(tid):
     return RowTid(0, tid), RowTid(1, tid)
+
+
+def as_of_2_0(table):
+    """Return a successor of this table, with its branch points as NEO 2.0 stored them."""
+    return table._replace(ptid=table.ptid + 1, cuts=tuple(Cut(*cut[:5]) for cut in table.cuts))
 
 
 def recovered(talk, storages, written, last_tid, history):
@@ -104,11 +106,10 @@ def test_a_check_that_waits_for_the_table_ends_with_its_term():
 
 
 def test_what_was_found_in_the_former_history_is_not_packed():
-    """What has brought garbage back, or has referred to it, may be what was removed.  A client of
-    the present release sees to that itself."""
+    """What has brought garbage back, or has referred to it, may be what was removed."""
     talk, storages, _, admin, tids = committing()
     history = talk.node.cluster.history
-    written = ordered(talk, storages, admin, tids[0])
+    written = as_of_2_0(ordered(talk, storages, admin, tids[0]))
     recovered(talk, storages, written, tids[1], history)
     for storage in storages:
         storage.reply(RemoveAbove, tids[0])
@@ -117,29 +118,10 @@ def test_what_was_found_in_the_former_history_is_not_packed():
     for storage in storages:
         lock(storage)
     assert talk.node.serving.transactions.last_told > tids[1]
-    talk.step(events.Speaks(client.connection, NEO_2_0))
     client.say(OrderPack(tids[0], tids[1]))
     refusal = client.take(Error)[0].message
     assert any(text in refusal for text in EXCUSED)         # the simulation recognizes it
     assert 'was reverted' in refusal
-
-
-def test_a_cut_beside_the_former_release_is_the_same_on_each_disk():
-    talk, storages, client, admin, tids = committing(3)
-    client.say(OrderPack(tids[0], 0))
-    while any(storage.hears(WriteTable) for storage in storages):
-        for storage in storages:
-            write(storage)
-        client.say(TableTaken(talk.node.tables.in_force.key))
-    for storage in storages:
-        storage.say(PackProgress(talk.node.tables.in_force.last_pack, 1000, 0))
-        talk.step(events.Speaks(storage.connection, NEO_2_0))
-    admin.say(Truncate(tids[1]))
-    for storage in storages:
-        storage.reply(FindTransactions, (0,))
-    written = write(storages[0]).table
-    assert written.cuts and written.last_pack.tid == tids[0]
-    assert Table.of_version(1, Table.as_version(1, written)) == written
 
 
 def test_no_tid_is_given_once_it_is_ordered():
@@ -321,21 +303,14 @@ def test_an_order_that_was_sent_is_done_unless_others_have_led_since(overtaken):
 
 
 # -- what was removed may come back -------------------------------------------------------------
-def removed(former=()):
+def removed(by_2_0=False):
     """A cluster that was brought back to its first transaction; its storages, a client, the
     operator, and the tids."""
     talk, storages, client, admin, tids = committing(3)
-    for peer in former:
-        talk.node.peers[storages[peer].connection].version = NEO_2_0
     history = talk.node.cluster.history
-    admin.say(Truncate(tids[0]))
-    for number, storage in enumerate(storages):
-        if number in former:
-            asked = storage.reply(FindTransactions, (0,))
-            assert asked == FindTransactions((Span(0, 1, tids[0]),))
-        else:
-            storage.reply(FindLast, tids[0])
-    written = [write(storage) for storage in storages][0].table
+    written = ordered(talk, storages, admin, tids[0])
+    if by_2_0:
+        written = as_of_2_0(written)
     recovered(talk, storages, written, tids[2], history)
     for storage in storages:
         storage.reply(RemoveAbove, tids[0])
@@ -367,14 +342,12 @@ def test_what_has_come_back_is_packed():
     assert not client.hears(Error) and write(storages[0]).table.packed == tids[1]
 
 
-def test_it_does_not_as_long_as_somebody_is_there_who_would_take_it_for_what_was_removed():
-    talk, storages, client, admin, tids = removed(former=[1])
+def test_it_does_not_after_a_truncation_by_2_0_until_that_is_repeated():
+    talk, storages, client, admin, tids = removed(by_2_0=True)
     assert talk.node.tables.in_force.cuts[0].term == 0
     finish(client, begin(client), storages, imposed=(Imported(tids[1], (1,)),))
     assert 'neoctl truncate %#x' % tids[0] in client.take(Error)[0].message
-    for storage in storages:
-        talk.node.peers[storage.connection].version = PRESENT
-    order(storages, admin, tids[0])                 # … and when it was upgraded
+    order(storages, admin, tids[0])
     assert write(storages[0]).table.cuts[1].term
 
 
@@ -436,24 +409,10 @@ def test_who_lacks_what_came_back_is_behind_though_it_has_heard_of_higher_tids()
     assert talk.node.tables.newest.readable == [('S1',), ('S1', 'S2')]
 
 
-@pytest.mark.parametrize('kind', [NodeKind.STORAGE, NodeKind.MASTER])
-def test_nodes_of_the_former_release_do_not_come_back_to_it(kind):
-    talk, storages, *_ = removed()
-    connection = 1000
-    party = talk.parties[connection] = Party(talk, connection, kind, b'o' * 16)
-    talk.step(events.Accepted(connection))
-    talk.step(events.Speaks(connection, NEO_2_0))
-    party.say(Identify(kind, 'S3' if kind == NodeKind.STORAGE else None, party.identity, CLUSTER,
-                       talk.node.cluster.id, None, 1, '', ('10.0.0.9', 1), talk.now, '', ''))
-    error = party.take(Error)[0]
-    assert error.error == ErrorCode.VERSION and 'upgrade it' in error.message
-
-
 def test_storages_that_find_no_transaction_or_do_not_answer_vouch_for_none():
     talk, storages, _, admin, tids = committing()
-    talk.step(events.Speaks(storages[0].connection, NEO_2_0))
     admin.say(Truncate(tids[0] - 1))
-    storages[0].reply(FindTransactions, ())
+    storages[0].reply(FindLast, 0)
     storages[1].say(Error(ErrorCode.NOT_READY, 'no'), storages[1].take(FindLast)[1])
     assert 'is before the first transaction' in admin.take(Error)[0].message
 
@@ -503,10 +462,8 @@ def test_a_cut_records_how_far_the_history_was_packed():
 def test_tids_that_stay_used_below_the_last_transaction_need_no_truncation():
     talk, storages, _, admin, tids = committing()
     history = talk.node.cluster.history
-    talk.step(events.Speaks(storages[0].connection, NEO_2_0))
     admin.say(Truncate(0))
-    talk.step(events.Speaks(storages[0].connection, PRESENT))
-    written = [write(storage) for storage in storages][0].table
+    written = as_of_2_0([write(storage) for storage in storages][0].table)
     recovered(talk, storages, written, tids[1], history)
     for storage in storages:
         storage.reply(RemoveAbove, 0)

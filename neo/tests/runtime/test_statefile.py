@@ -7,6 +7,7 @@ import pytest
 from neo.cluster.table.partition_table import PartitionTable
 from neo.master.leading.state import FORMATS, OLDEST, State, StateError
 from neo.protocol.types import CellState, Member, Table
+from neo.protocol.versions import NEO_2_2, NEO_2_3
 from neo.runtime.daemon.statefile import SavedState, StateFile
 
 from ..full_disk import SmallDisk
@@ -120,34 +121,31 @@ def test_one_of_an_earlier_version(path):
     saved(path, format=2, table=table, in_force=table)
     file, state = opened(path)
     assert state.table == state.in_force == Table(*table[:-1], (900, 1000, 0))
-    assert state.format == FORMATS[1]
+    assert state.format == FORMATS[NEO_2_2]
     file.close()
 
 
-def test_it_has_the_former_format_unless_a_table_says_more(path):
-    file, said = StateFile(path), []
-    state = State(file, 'test', IDENTITY, said.append)
-    newer = TABLE._replace(collects=False)
-    for values, format in (({'table': TABLE, 'in_force': TABLE}, FORMATS[1]),
-                           ({'table': newer}, FORMATS[2]), ({'in_force': newer}, FORMATS[2]),
-                           ({'table': TABLE}, FORMATS[2]), ({'in_force': TABLE}, FORMATS[1])):
+def test_its_format_follows_the_cluster_version(path):
+    file, state = opened(path)
+    finalized = TABLE._replace(version=NEO_2_3)
+    for values, format in (({'table': TABLE, 'in_force': TABLE}, 5), ({'table': finalized}, 6),
+                           ({'in_force': finalized}, 6)):
         state.put(**values)
         state.commit()
         again = State(SavedState(path), 'test', IDENTITY)
         assert (again.table, again.in_force) == (state.table, state.in_force)
         assert file.load()['format'] == format and not again.is_converted
-    assert file.load()['table'] == file.load()['in_force'] == TABLE[:8]
-    assert said == ["the former release can open this state file; NEO 2.0 cannot: pack-gc is false",
-                    'the former release can open this state file']
     file.close()
 
 
-def test_one_that_has_the_new_format_without_need(path):
-    saved(path, format=FORMATS[2], table=TABLE, in_force=TABLE)
+@pytest.mark.parametrize('format, first_unknown', [(3, 'collects'), (4, 'restoring')])
+def test_one_of_2_0_or_2_1_is_converted_to_the_format_of_2_2(path, format, first_unknown):
+    table = TABLE[:Table._fields.index(first_unknown)]
+    saved(path, format=format, table=table, in_force=table)
     file, state = opened(path)
     assert state.table == state.in_force == TABLE and state.is_converted
     state.commit()
-    assert (file.load()['format'], file.load()['table']) == (FORMATS[1], TABLE[:8])
+    assert (file.load()['format'], file.load()['table']) == (5, Table.as_version(NEO_2_2, TABLE))
     file.close()
 
 

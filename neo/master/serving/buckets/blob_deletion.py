@@ -179,8 +179,7 @@ class BlobDeletion:
         return min(LONGEST, max(SHORTEST, grace / ROUNDS))
 
     def _admins(self) -> list[Peer]:
-        return [peer for peer in self._members.admins.values()
-                if peer.knows(Sweep) and not peer.silent]
+        return [peer for peer in self._members.admins.values() if not peer.silent]
 
     def _url(self, round: Round) -> str:
         bucket = bucket_of(round.settings, round.bucket)

@@ -1,5 +1,4 @@
 """The command that sets where new blobs go (docs/blobs-in-s3.md)."""
-
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.blob_settings import bucket_of, location_of, store_text, why_invalid
 from ....protocol.limits import MAX_BUCKETS
@@ -7,7 +6,6 @@ from ....protocol.packets import SetBlobStore
 from ....protocol.types import MAX_ID, BlobSettings, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
-from ..settings.policies import check_releases
 
 
 def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, str]:
@@ -45,7 +43,6 @@ def set_blob_store(master: MasterWithServing, peer: Peer, packet: SetBlobStore,
         # All clusters begin with the same generation, and the prefix may have its markers.
         settings = settings._replace(generation=master.rnd.randint(1, MAX_ID))
     policies = table.policies._replace(blobs=settings)
-    check_releases(master.members, table.policies, policies)
     if packet.dry_run or policies == table.policies == master.tables.in_force.policies:
         master.answer(peer, request_id, SetBlobStore.Answer(text))
         return

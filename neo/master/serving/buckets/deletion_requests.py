@@ -1,5 +1,4 @@
 """What operators, workers and standbys request about deletion in buckets."""
-
 from ....cluster.formatting import printable
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
@@ -10,7 +9,6 @@ from ....protocol.packets import CommitRound, PinStandby, SetDeletion
 from ....protocol.types import BlobSettings, ClusterState, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
-from ..settings.policies import check_releases
 
 
 def _changed(settings: BlobSettings, packet: SetDeletion) -> tuple[BlobSettings, str]:
@@ -49,7 +47,6 @@ def set_deletion(master: MasterWithServing, peer: Peer, packet: SetDeletion,
     if policies == table.policies == master.tables.in_force.policies:
         master.answer(peer, request_id, SetDeletion.Answer(text))
         return
-    check_releases(master.members, table.policies, policies)
     ordered(master, peer, '%s', text)
     master.serving.commands.write(peer, request_id, table.with_policies(policies),
                                   SetDeletion.Answer(text))

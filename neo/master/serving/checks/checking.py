@@ -17,7 +17,6 @@ from collections import deque
 from collections.abc import Callable
 
 from ....cluster.nodes.node import Node, Peer
-from ....protocol.packets import DigestRows
 from ....protocol.types import MAX_TID, ClusterState, Dispute, TableKey
 from ...members import Members
 from ...tables import Tables
@@ -172,18 +171,14 @@ class Checking:
 
     def _companions(self, first: Comparison, rank: int) -> list[Comparison]:
         """Return `first`, and the comparisons of the waiting tasks that one sweep can serve too."""
-        readable = self._tables.in_force.readable
-        older = {id for id, peer in self._members.storages.items() if not peer.knows(DigestRows)}
         found = {first.task.row: first}
-        if older.isdisjoint(first.peers):
-            tasks, self._tasks = self._tasks, deque()
-            for task in tasks:
-                if (task.row in found or not older.isdisjoint(readable[task.row])
-                        or (task.start, task.last) != (first.task.start, first.task.last)
-                        or self._rank(task) != rank):
-                    self._tasks.append(task)
-                elif (comparison := self._comparison(task)) is not None:
-                    found[task.row] = comparison
+        tasks, self._tasks = self._tasks, deque()
+        for task in tasks:
+            has_same_range = (task.start, task.last) == (first.task.start, first.task.last)
+            if task.row in found or not has_same_range or self._rank(task) != rank:
+                self._tasks.append(task)
+            elif (comparison := self._comparison(task)) is not None:
+                found[task.row] = comparison
         return list(found.values())
 
     def timer(self) -> None:

@@ -112,8 +112,7 @@ class Comparison:
         return self.metadata and pruned > 0 and self.start.tid <= pruned and self._can_list()
 
     def _can_list(self) -> bool:
-        return not all(answer.broken for answer in self._answers.values()) and all(
-            peer.knows(ListEntries) for peer in self._storages())
+        return not all(answer.broken for answer in self._answers.values())
 
     def _listed(self, entries: Entries) -> None:
         self._answers = entries.digests()
@@ -167,9 +166,7 @@ class RepairingComparison(Comparison):
         if super()._needs_entries():
             return True
         would_help = len(self.peers) > 2 or not self._explained
-        return (would_help
-                and not any(answer.broken for answer in self._answers.values())
-                and self._can_list())
+        return would_help and not any(answer.broken for answer in self._answers.values())
 
     def _judge(self, entries: Entries | None) -> None:
         corrupt = {id for id, answer in self._answers.items() if answer.broken}

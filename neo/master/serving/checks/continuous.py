@@ -4,7 +4,6 @@ import logging
 from ....cluster.formatting import duration, rows_text
 from ....cluster.nodes.node import Node
 from ....cluster.table.policies import CHECK_EVERY, POLICIES, period_words
-from ....protocol.packets import DigestRows
 from ....protocol.types import MAX_ID, ClusterState, Figure, PolicyStatus, RecordPosition
 from ...members import Members
 from ...notes import Notes
@@ -88,8 +87,7 @@ class ContinuousCheck:
                 self._sweep is not None and self._sweep.is_waiting):
             return
         running = self.running or self._begin()
-        if self._checking.current is not None or not all(
-                peer.knows(DigestRows) for peer in self._members.storages.values()):
+        if self._checking.current is not None:
             self._drop_sweep()          # what it has found in this range may be repaired meanwhile
             self._schedule(AGAIN)
             return

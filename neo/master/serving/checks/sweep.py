@@ -22,7 +22,7 @@ MENDED = .2                     # seconds between requests while a record is bei
 class Sweep:
     """Compares the tids from `first` to `last`, one step at a time.  Calls `on_step(pause)` after
     each step, with the seconds to leave to other work.  Unless it reads the partitions `together`,
-    it only narrows, which storages of NEO 2.1 can do too."""
+    it only narrows."""
 
     def __init__(self, node: Node, turns: Turns, comparisons: Iterable[Comparison], first: int,
                  last: int, together: bool, on_step: Callable[[float], None]) -> None:

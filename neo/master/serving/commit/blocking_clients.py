@@ -4,8 +4,7 @@ transactions that stay idle too long are aborted.
 Moved partitions stay on their old storage while a transaction may have written only there; a pack
 waits for undos; and storages report contended locks.  Only the client knows when its application
 was last active, so it is asked, and aborts the transaction itself (neo/client/core/commit/idle.py):
-an active one is never aborted.  A client of NEO 2.0 cannot be asked: it is reported, and
-disconnected only if it blocks others.
+an active one is never aborted.
 """
 from collections.abc import Callable
 from math import inf
@@ -76,9 +75,7 @@ class BlockingClients:
             self.watch()
 
     def _ask(self, peer: Peer, packet: EndIdle, what: str) -> None:
-        if not peer.knows(EndIdle):
-            self._say(peer, 'an open transaction holds up %s' % what)
-        elif self._node.now - self._asked.setdefault(peer, self._node.now) > limits.LOCK_PATIENCE:
+        if self._node.now - self._asked.setdefault(peer, self._node.now) > limits.LOCK_PATIENCE:
             self._node.drop(peer, 'it holds up %s, and does not answer' % what)
         else:
             self._node.ask(peer, packet, IdleQuestion(self, packet, what))
@@ -119,10 +116,10 @@ class BlockingClients:
 
     # -- locks --------------------------------------------------------------------------------
     def blocks(self, peer: Peer, ttid: int, seconds: int) -> None:
-        """Handle a storage's report.  A client that cannot abort the transaction, or does not
-        answer, is disconnected.  Any other aborts it only if idle: it may be storing elsewhere."""
+        """Handle a storage's report.  A client that does not answer is disconnected.  Any other
+        aborts the transaction only if it is idle: it may be storing elsewhere."""
         now = self._node.now
-        patience = self._idle_timeout + limits.LOCK_PATIENCE * peer.knows(EndIdle)
+        patience = self._idle_timeout + limits.LOCK_PATIENCE
         answers = now - self._answered.get(peer, -inf) < limits.LOCK_PATIENCE
         if self._idle_timeout and seconds >= patience and not answers:
             self._node.drop(peer, 'it blocks other transactions, and does not answer')

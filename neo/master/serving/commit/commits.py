@@ -1,6 +1,5 @@
 """The rules for finishing a transaction, and what the primary does once it has ended."""
 import logging
-from collections.abc import Callable
 
 from ....cluster.ids import tid_text, without_chunks
 from ....cluster.nodes.node import Node, Peer, Refused
@@ -114,15 +113,15 @@ class Commits:
     """Concludes the transactions of one term once all their storages have answered."""
 
     def __init__(self, node: Node, invalidations: Invalidations, tables: Tables,
-                 outcomes: Outcomes, begin_again: Callable[[str], None]) -> None:
+                 outcomes: Outcomes) -> None:
         self._node, self._invalidations, self._tables = node, invalidations, tables
-        self._outcomes, self._begin_again = outcomes, begin_again
+        self._outcomes = outcomes
 
     def conclude(self, transaction: Finishing) -> None:
         """Acknowledge a transaction, queue its invalidations, and let its storages show it."""
         node, client = self._node, transaction.client
         if transaction.refusal is not None:
-            self._fail(transaction, *transaction.refusal)
+            self._fail(transaction, transaction.refusal)
             return
         if client.connection in node.peers:
             node.answer(client, transaction.request_id, Finish.Answer(
@@ -136,14 +135,9 @@ class Commits:
             node.send(storage, unlock)
         self._outcomes.known(transaction.ttid, transaction.tid)
 
-    def _fail(self, transaction: Finishing, storage: Peer, error: Error) -> None:
+    def _fail(self, transaction: Finishing, error: Error) -> None:
         """Fail a transaction for which a storage has not voted as the client claims."""
         client = transaction.client
-        if transaction.storages:
-            # Others have locked it, and are of a version in which only a recovery ends that.
-            self._begin_again('client %s claims a vote that %s never gave: %s' % (
-                client.id, storage, error.message))
-            return
         if client.connection in self._node.peers:
             self._node.refuse(client, transaction.request_id, ErrorCode.RETRY, error.message)
         self._outcomes.known(transaction.ttid, None)

@@ -3,13 +3,12 @@ from functools import partial
 
 from ....cluster.ids import highest_oid, term_of
 from ....cluster.nodes.node import Peer, Refused, handles
-from ....cluster.nodes.roles import READER, may_send_commands
+from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.sites import is_paused
 from ....protocol.limits import MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
 from ....protocol.packets import (ClientIsSilent, Finish, Lock, MayBeAhead, Sync, TakeOids,
                                   TakeTtids, WhatBecameOf)
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
-from ....protocol.versions import NEO_2_1
 from ... import outdating
 from ...status import SERVING
 from ..parts import MasterWithServing
@@ -138,9 +137,7 @@ def what_became_of(master: MasterWithServing, peer: Peer, packet: WhatBecameOf,
     # contradict this answer.  The client keeps its identity when it reconnects.
     for client in master.members.clients.values():
         if (slot := client.data.slot(ttid)) in client.data.ttids:
-            # A client of NEO 2.0 changes its identity, but not its host.
-            if client.data.identity != peer.data.identity and (
-                    peer.version >= NEO_2_1 or peer.role == READER or client.host != peer.host):
+            if client.data.identity != peer.data.identity:
                 raise Refused(ErrorCode.REFUSED, 'transaction %#x belongs to another client' % ttid)
             del client.data.ttids[slot]
     outcomes.ask_storages(ttid, peer, request_id)

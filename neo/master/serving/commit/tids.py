@@ -35,7 +35,7 @@ class Finishing(Context):
         self.rows: tuple[int, ...] = ()     # the partitions that it writes to
         self.storages = storages            # that voted
         self.waiting = set(storages)        # those that have not answered
-        self.refusal: tuple[Peer, Error] | None = None      # of one that has not voted so
+        self.refusal: Error | None = None   # of one that has not voted so
         self.asked = 0.0                    # when Lock was sent
         # Called with a storage that is catching up, and has not voted.
         self.missed_by: Callable[[Peer], None] = lambda peer: None
@@ -51,8 +51,7 @@ class Finishing(Context):
         self.waiting.discard(peer)
         if self.waiting or self._transactions.by_ttid.get(self.ttid) is not self:
             return
-        if self.refusal is not None and self.storages and all(
-                [storage.knows(DropLocked) for storage in self.storages]):
+        if self.refusal is not None and self.storages:
             # Before any later tid is acknowledged: a recovery keeps what is below that.
             storages, self.storages = self.storages, []
             self.waiting = set(storages)
@@ -73,7 +72,7 @@ class Finishing(Context):
                       ' %s' % error.message)
             self.lost(node, peer)
             return
-        self.refusal = peer, error
+        self.refusal = error
         self.storages.remove(peer)
         self.answered(node, peer, None)
 

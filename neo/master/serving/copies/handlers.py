@@ -9,7 +9,6 @@ from ....cluster.table.policies import period_words
 from ....protocol.limits import LONGEST_MAINTENANCE, MAX_NODES
 from ....protocol.packets import FillProgress, Filled, Retire, SetMaintenance
 from ....protocol.types import Maintenance, NodeInfo, NodeKind, as_reason
-from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
 from ..checks.departing_cells import taken
 from ..parts import MasterWithServing
@@ -30,7 +29,7 @@ def _are(ids: Iterable[str]) -> str:
 def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenance,
                     request_id: int) -> None:
     master.status.check_runs()
-    members, table = master.members, master.tables.newest
+    table = master.tables.newest
     if packet.seconds > LONGEST_MAINTENANCE:
         raise refused('maintenance lasts %s at most: for longer work, use neoctl drain',
                       period_words(LONGEST_MAINTENANCE))
@@ -42,10 +41,6 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
                       ' node', packet.target)
     entries = [entry for entry in table.maintenance if entry.node not in ids]
     if packet.seconds:
-        older = [id for id, other in members.reached().items() if other.version < NEO_2_2]
-        if older:
-            raise refused('maintenance needs NEO 2.2: upgrade %s first',
-                          ', '.join(sorted(older, key=node_order)))
         entries += [Maintenance(id, table.ptid + 1, packet.seconds) for id in ids]
         if len(entries) > MAX_NODES:
             raise refused('at most %d nodes can be in maintenance', MAX_NODES)

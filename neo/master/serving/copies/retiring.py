@@ -20,7 +20,6 @@ from ....cluster.nodes.node import Node, Peer, refused
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.packets import Leave, Retire
 from ....protocol.types import ClusterState
-from ....protocol.versions import NEO_2_1
 from ...announcements import Announcements, ordered
 from ...members import Members
 from ...storages import Storages
@@ -99,7 +98,6 @@ class Retiring:
         gone += lost
         new = [id for id in table.leaving if id not in before.leaving]
         if new:                         # a drop in progress may wait for others to come back
-            self._check_versions(drains)
             self._check_room(table, new, drains)
         text = self._text(table, ids)
         answer = Retire.Answer(text, table.leaving)
@@ -116,17 +114,6 @@ class Retiring:
         words = [future_text(table, id) for id in ids if id in table.leaving]
         gone = [id for id in ids if id not in table.leaving]
         return '. '.join(words + [self._dropped.text(table, gone)] * bool(gone))
-
-    def _check_versions(self, drains: bool) -> None:
-        """Refuse if a node runs NEO 2.0, which would forget which storages are leaving."""
-        former = [peer.id for peer in self._members.obedient() if peer.version < NEO_2_1]
-        if former:
-            order, or_else = ('drained', '') if drains else (
-                'dropped', ', and neoctl drop --now NODE drops it')
-            raise refused('%s %s of an older release: a running storage can be %s once all'
-                          ' masters and storages are upgraded. Until then, neoctl tweak NODE copies'
-                          ' its partitions%s', ','
-                          ' '.join(former), 'is' if len(former) == 1 else 'are', order, or_else)
 
     def _check_room(self, table: PartitionTable, ids: list[str], drains: bool) -> None:
         """Refuse if too few storages remain for the copies, suggesting only remedies that work."""

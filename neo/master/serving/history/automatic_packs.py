@@ -129,8 +129,7 @@ class AutomaticPacks:
             self._holds.poll(last, lambda: self._start(kept, last, reason, found))
 
         self._is_asking, self._measured = True, self._settled
-        Gathering(self._node, {peer: MeasureGrowth(upto) for peer in self._tables.present()
-                               if peer.knows(MeasureGrowth)}, measured)
+        Gathering(self._node, dict.fromkeys(self._tables.present(), MeasureGrowth(upto)), measured)
 
     def _reason(self, kept: int, found: dict[Peer, MeasureGrowth.Answer]) -> str:
         """Return why a pack is due, or ''."""

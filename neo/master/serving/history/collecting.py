@@ -23,7 +23,7 @@ from .holds import Holds
 
 COLLECT = 'collect'             # timer
 POLL = 2.0                      # seconds between two looks while a run is overdue
-NO_ADMIN = 'no admin node of NEO 2.2 is connected to run the worker: start neoadmin'
+NO_ADMIN = 'no admin node is connected to run the worker: start neoadmin'
 
 
 class Run(Context):
@@ -182,8 +182,7 @@ class Collecting:
         return min(objects, chunks), objects <= chunks
 
     def _admins(self) -> list[Peer]:
-        return [peer for peer in self._members.admins.values()
-                if peer.knows(Collect) and not peer.silent]
+        return [peer for peer in self._members.admins.values() if not peer.silent]
 
     def _advance(self) -> None:
         now, hindrance, run = self._node.now, self._hindrance(), self._run

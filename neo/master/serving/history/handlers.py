@@ -2,20 +2,18 @@
 from collections.abc import Collection
 from typing import Any
 
-from ....cluster.ids import node_order, tid_text
+from ....cluster.ids import tid_text
 from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
 from ....cluster.table.timelines import binding, is_removed
-from ....protocol.packets import (CollectProgress, HoldHistory, OrderPack, PackProgress,
+from ....protocol.packets import (CollectProgress, FindLast, HoldHistory, OrderPack, PackProgress,
                                   PlanHistory, PruningWanted, ReleaseHold, SetPackGc, Truncate)
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
-from ....protocol.versions import NEO_2_1
 from ...announcements import ordered
 from ...status import SERVING
 from ..parts import MasterWithServing
 from .automatic_packs import POLICY
 from .packing import COLLECTS, KEEPS
-from .truncation import last_before
 
 
 @handles(PlanHistory, sender=NodeKind.ADMIN)
@@ -61,16 +59,12 @@ def order_pack(master: MasterWithServing, peer: Peer, packet: OrderPack, request
     if packet.tid and master.tables.newest.restoring:
         raise refused('a restore has not finished, and could not resume after a pack. Repeat it,'
                       ' with more disk space if it needs that, or abandon it with neoctl truncate')
-    if peer.version < NEO_2_1 and not master.tables.newest.collects:
-        # It orders this before it deletes what it has found.
-        raise refused('packs keep garbage here (neoctl set pack-gc false), and this client is of an'
-                      ' older release, which collects it: upgrade it, or use neoctl pack')
     if packet.tid > last_told:
         raise Refused(ErrorCode.REFUSED, 'cannot pack up to %s: the last transaction is %s' % (
             tid_text(packet.tid), tid_text(last_told)))
-    # Reimported transactions have the tids of removed ones.  Since NEO 2.1, clients discard what
-    # they found before a truncation; for an older client, the timeline is unknown.
-    cuts = binding(master.tables.cuts) if peer.version >= NEO_2_1 else master.tables.cuts
+    # Reimported transactions have the tids of removed ones.  Clients discard what they found
+    # before a truncation.
+    cuts = binding(master.tables.cuts)
     if packet.collected > last_told or is_removed(cuts, packet.collected):
         raise refused('the cluster was reverted to an earlier state after the pack began')
     if master.truncations:
@@ -89,13 +83,6 @@ def set_pack_gc(master: MasterWithServing, peer: Peer, packet: SetPackGc, reques
     if collects == table.collects:
         master.answer(peer, request_id, answer)
         return
-    there = {**master.members.joined, **master.members.reached()}
-    former = sorted([] if collects else [
-        id for id, other in there.items() if other.version < NEO_2_1], key=node_order)
-    if former:
-        raise refused('%s %s of an older release, which would continue to collect garbage: upgrade'
-                      ' all nodes and clients first', ', '.join(former),
-                      'is' if len(former) == 1 else 'are')
     ordered(master, peer, '%s', answer.message)
     # Once this is answered, no client requests garbage collection.
     master.serving.commands.write(peer, request_id, table.with_collection(collects), answer,
@@ -133,5 +120,5 @@ def truncate(master: MasterWithServing, peer: Peer, packet: Truncate, request_id
               request_id: int) -> None:
         master.status.check_runs()
         master.serving.truncation.order(peer, request_id, packet.tid, answers)
-    Gathering(master, {storage: last_before(storage, packet.tid)
+    Gathering(master, {storage: FindLast(packet.tid)
                        for storage in master.tables.present() if packet.tid}, found)

@@ -73,7 +73,7 @@ class LimitedHolds:
         return [hold for hold in holds if hold.until > now]
 
     def without_snapshots(self, kept: int) -> list[Hold]:
-        return [*self._limited(kept), *self._of_clock(kept), *self._holds.of_clients()]
+        return [*self._limited(kept), *self._of_clock(kept), *self._holds.of_importers()]
 
     def stopped_by(self, snapshots: list[Hold]) -> None:
         """Record the clients' holds if they have prevented the last attempt to pack, else []."""

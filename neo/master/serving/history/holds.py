@@ -8,7 +8,7 @@ from contextlib import suppress
 from math import inf
 from typing import Any, NamedTuple
 
-from ....cluster.ids import standby_key, tid_at
+from ....cluster.ids import standby_key
 from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import READER
@@ -95,26 +95,21 @@ class Holds:
         last = self._backups.last
         return last if last and (last.tid, int(last.time)) != self._notes.get(RELEASED) else None
 
-    def of_clients(self) -> list[Hold]:
-        """Return the holds of importers and of older clients, which no `poll` changes."""
-        return [*[Hold('the import by ' + self._members.describe(peer.id), 0)
-                  for peer in self._importers],
-                *[self._of_client(peer) for peer in self._members.clients.values()
-                  if not peer.knows(OldestSnapshot)]]
+    def of_importers(self) -> list[Hold]:
+        """Return the holds of importers, which no `poll` changes."""
+        return [Hold('the import by ' + self._members.describe(peer.id), 0)
+                for peer in self._importers]
 
     def snapshots(self) -> list[Hold]:
-        """Return the holds of all other clients, as of the last `poll` or their disconnection."""
+        """Return the holds of all clients, as of the last `poll` or their disconnection."""
         overdue = self.now() - self._limits.snapshot
         away = [hold for hold in self._away if hold.until > self.now()]
         connected = [self._of_client(peer) for peer in self._members.clients.values()
-                     if peer.knows(OldestSnapshot) and self._asked.get(peer, inf) > overdue]
+                     if self._asked.get(peer, inf) > overdue]
         return away + connected
 
     def _of_client(self, peer: Peer) -> Hold:
         name = self._members.describe(peer.id)
-        if not peer.knows(OldestSnapshot):
-            return Hold('%s, a client older than NEO 2.2' % name,
-                        tid_at(max(0.0, self.now() - self._limits.older_client)))
         return self._snapshots.get(peer) or Hold('a snapshot of ' + name, 0)
 
     def for_copies(self) -> int:
@@ -139,9 +134,8 @@ class Holds:
 
     def _ask(self, clients: Iterable[Peer], wanted: int, done: Callable[..., None]) -> 'Asking':
         question = OldestSnapshot(wanted, int(self._limits.snapshot))
-        asking = Asking(self._node, {
-            peer: question for peer in clients
-            if peer.knows(question) and peer not in self._asked}, done, self._answered)
+        questions = {peer: question for peer in clients if peer not in self._asked}
+        asking = Asking(self._node, questions, done, self._answered)
         self._asked.update(dict.fromkeys(asking.waiting, self.now()))
         return asking
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from ....cluster.ids import tid_text
-from ....cluster.nodes.node import Node, Peer, Refused, refused
+from ....cluster.nodes.node import Node, Peer, Refused
 from ....cluster.table.collecting import WORKER
 from ....cluster.table.facts import packed_so_far
 from ....cluster.table.partition_table import PartitionTable
@@ -19,7 +19,6 @@ from ....protocol import limits
 from ....protocol.packets import OrderPack, PackAdvanced, PackProgress
 from ....protocol.types import MAX_ID, NO_PACK, ErrorCode, Pack, TableKey
 from ....protocol.types import Packing as Progress
-from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
 from ...members import Members
 from ...past_cells import BEFORE_ALL
@@ -74,11 +73,6 @@ class Packing:
     # -- the command ----------------------------------------------------------------------------
     def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
         table = self._tables.newest
-        if peer.version < NEO_2_2 and self._is_automatic and 0 < packet.tid <= table.packed:
-            # It has replaced the requested time by that of the automatic pack.
-            raise refused('keep-history has already packed up to %s, so this client of an older'
-                          ' release could remove objects that it was asked to spare: upgrade it, or'
-                          ' use neoctl pack', tid_text(table.packed))
         if packet.tid > table.packed:
             self.wait_for_automatic()
             if not self.is_over():
@@ -124,11 +118,9 @@ class Packing:
 
     def adopt(self, table: PartitionTable, packed: int, collected: int) -> PartitionTable:
         """Return the table in which a copy has the pack of its source, when `is_over`.  Only a
-        cluster that has run a pack of its own, or is being upgraded, removes anything for that."""
+        cluster that has run a pack of its own removes anything for that."""
         packed, collected = max(packed, table.packed), max(collected, table.last_pack.collected)
-        # An older storage would remove collected objects that its replicas keep.
-        if table.last_pack.tid or collected and any(
-                peer.version < NEO_2_2 for peer in self._members.storages.values()):
+        if table.last_pack.tid:
             return self.schedule(table, Pack(packed, 0, collected))
         return table.with_adopted_pack(packed, collected)
 

@@ -90,7 +90,7 @@ class Pruning:
                 self._is_wanted() and self._packing.has_run()):
             return
         table, storages = self._tables.in_force, self._members.storages
-        if not all(id in storages and storages[id].knows(Prune) for id in table.readers()):
+        if not all(id in storages for id in table.readers()):
             self._fail()
             return
         self._covered = self._subject()

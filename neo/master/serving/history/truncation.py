@@ -13,10 +13,9 @@ from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.table.partition_table import PartitionTable, read_only_text
 from ....cluster.table.timelines import PACKED, binding
-from ....protocol.packets import FindLast, FindTransactions, Truncate
-from ....protocol.types import NO_PACK, Cut, ErrorCode, Span
+from ....protocol.packets import FindLast, Truncate
+from ....protocol.types import NO_PACK, Cut, ErrorCode
 from ...announcements import ordered
-from ...members import Members
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .packing import Packing
@@ -33,9 +32,9 @@ class Order(NamedTuple):
 class Truncation:
     """The truncations of one term; `orders` are the unanswered ones, from earlier terms too."""
 
-    def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 packing: Packing, orders: list[Order]) -> None:
-        self._node, self._members, self._tables = node, members, tables
+    def __init__(self, node: Node, tables: Tables, transactions: Transactions, packing: Packing,
+                 orders: list[Order]) -> None:
+        self._node, self._tables = node, tables
         self._transactions, self._packing, self._orders = transactions, packing, orders
 
     def check(self, tid: int) -> None:
@@ -57,11 +56,7 @@ class Truncation:
         """Truncate to the last transaction up to `tid` in the storages' `answers`.  Raises
         Refused."""
         self.check(tid)
-        last = tid
-        if tid:
-            last = max([tid if type(answer) is FindTransactions.Answer and answer.found
-                        else answer.tid if type(answer) is FindLast.Answer else 0
-                        for answer in answers], default=0)
+        last = max([answer.tid for answer in answers if type(answer) is FindLast.Answer], default=0)
         if last < tid and not last:
             raise refused('%s is before the first transaction: nothing would be left. To remove'
                           ' everything: neoctl truncate 0x0', tid_text(tid))
@@ -80,12 +75,9 @@ class Truncation:
 
     def cut(self, table: PartitionTable, last: int, history: bytes) -> Cut:
         """Write a successor of `table` that branches to timeline `history` after tid `last`."""
-        # NEO 2.0 would mistake reimported transactions for removed ones.  The branch point then has
-        # nothing that such nodes or their format would lose, because branch points are compared.
-        term = table.term if all(it.knows(FindLast) for it in self._members.obedient()) else 0
         # No tid is given any more until that is committed, and then this term ends.
         cut = Cut(self._tables.history_of(table), history, last,
-                  self._transactions.last_given, (), term, table.last_pack.tid if term else 0)
+                  self._transactions.last_given, (), table.term, table.last_pack.tid)
         following = table.cut(cut)
         if not last:                    # where nothing is left, nothing was packed
             following = following.amended(packed=0, last_pack=NO_PACK, pruned=0,
@@ -112,9 +104,3 @@ class Truncation:
                             ' master took over before the truncation was committed. Repeat the'
                             ' command')
         self._orders.clear()
-
-
-def last_before(storage: Peer, tid: int) -> FindLast | FindTransactions:
-    """Return the request for the last transaction up to `tid`.  A storage of NEO 2.0 is asked only
-    whether there is any."""
-    return FindLast(tid) if storage.knows(FindLast) else FindTransactions((Span(0, 1, tid),))

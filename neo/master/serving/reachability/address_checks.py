@@ -118,8 +118,7 @@ def _is_conclusive(probes: dict[Peer, Probe]) -> bool:
 
 def _probers(target: Peer, storages: list[Peer]) -> list[Peer]:
     """Choose storages on other machines if there are any: a loopback address works locally."""
-    able = [peer for peer in storages
-            if peer is not target and peer.knows(ProbeStorage) and not peer.silent]
+    able = [peer for peer in storages if peer is not target and not peer.silent]
     remote = [peer for peer in able if peer.data.topology != target.data.topology]
     return (remote or able)[:PROBERS]
 

@@ -149,7 +149,7 @@ class Reachability:
         cut_off = {peer: self._cut_off_from(peer) for peer in storages}
         # A read-only client must not be able to take a copy out of service.
         writers = {peer: set(filter(self._writes, cut_off[peer])) for peer in storages}
-        by_most = [peer for peer in storages if self._is_lost_to_most(peer, writers[peer], clients)]
+        by_most = [peer for peer in storages if self._are_most(writers[peer], clients)]
         self._exclude([peer for peer in by_most
                        if _processes(writers[peer]) + self.checks.has_failed(peer) > 1], by_most)
         self._release(by_most, bool(clients))
@@ -199,20 +199,15 @@ class Reachability:
             self.checks.hasten(storage)
         return found
 
-    def _is_lost_to_most(self, storage: Peer, cut_off: Collection[Peer],
-                         clients: list[Peer]) -> bool:
-        """Return whether most clients are cut off.  A client of NEO 2.1 reports nothing, and counts
-        as connected unless the address has failed its verification."""
+    def _are_most(self, cut_off: Collection[Peer], clients: list[Peer]) -> bool:
         if not cut_off:
             return False
-        failed = self.checks.has_failed(storage)
-        return _is_majority(map(_machine, cut_off), [
-            _machine(peer) for peer in clients
-            if peer not in cut_off and (peer.knows(CannotReach) or not failed)])
+        connected = [_machine(peer) for peer in clients if peer not in cut_off]
+        return _is_majority(map(_machine, cut_off), connected)
 
     def _has_clients(self, storage: Peer, clients: list[Peer]) -> bool:
         """Return whether a client had time to complain about this storage, and did not."""
-        return any(peer.knows(CannotReach) and storage.id not in self._complaints.get(peer, ())
+        return any(storage.id not in self._complaints.get(peer, ())
                    and self._node.now - max(peer.since, storage.since) > limits.PEER_TIMEOUT
                    for peer in clients)
 

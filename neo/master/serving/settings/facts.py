@@ -1,5 +1,4 @@
 """How a primary reports and adopts the facts of a timeline (docs/design/history.md)."""
-
 from ....cluster.ids import highest_oid, tid_text
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import may_send_commands
@@ -8,11 +7,8 @@ from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.policies import are_valid, for_restore, settings_text
 from ....protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, NextOid, NoteRestore
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
-from ....protocol.versions import NEO_2_2
 from ...announcements import ordered
-from ...members import Members
 from ..parts import MasterWithServing
-from .policies import check_may_lack_metadata, check_releases
 
 CHECKPOINT = 'restore'          # a note
 
@@ -47,7 +43,6 @@ def adopt_policies(master: MasterWithServing, peer: Peer, packet: AdoptPolicies,
     if policies == table.policies:
         master.answer(peer, request_id, AdoptPolicies.Answer())
         return
-    check_releases(master.members, table.policies, policies)
     ordered(master, peer, 'adopting the policies of %s: %s', 'cluster ' + table.upstream.cluster
             if table.follows else 'a backup', settings_text(policies))
     master.serving.commands.write(peer, request_id, table.with_policies(policies),
@@ -117,16 +112,9 @@ def _adopt_pruning(master: MasterWithServing, peer: Peer, pruned: int, request_i
         raise refused('pack-metadata is false here')
     if pruned > table.packed:
         raise refused('the history is not packed up to %s', tid_text(pruned))
-    check_may_lack_metadata(master.members)
     ordered(master, peer, 'the copied history lacks emptied transactions up to %s',
             tid_text(pruned))
     master.serving.commands.write(peer, request_id, table.with_pruned(pruned), AdoptFacts.Answer())
-
-
-def _has_older_server(members: Members) -> bool:
-    peers = [*members.joined.values(), *members.reached().values()]
-    return any(peer.version < NEO_2_2 and peer.kind in (NodeKind.MASTER, NodeKind.STORAGE)
-               for peer in peers)
 
 
 def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, request_id: int) -> None:
@@ -135,9 +123,7 @@ def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, reques
     master.check_no_change()
     policies = (suspend_deletion(for_restore(table.policies), 'a restore') if restoring
                 else table.policies)
-    is_unchanged = (restoring, policies) == (table.restoring, table.policies)
-    # An older master or storage would be locked out by the mark.
-    if is_unchanged or restoring and _has_older_server(master.members):
+    if (restoring, policies) == (table.restoring, table.policies):
         master.answer(peer, request_id, AdoptFacts.Answer())
         return
     if not table.restoring:

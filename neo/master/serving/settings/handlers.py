@@ -6,7 +6,6 @@ from ....protocol.packets import SetPackMetadata, SetPolicy
 from ....protocol.types import NodeKind, Policies
 from ...announcements import ordered
 from ..parts import MasterWithServing
-from .policies import check_releases
 
 
 def _with_policy(before: Policies, packet: SetPolicy) -> tuple[Policies, str]:
@@ -48,7 +47,6 @@ def set_policy(master: MasterWithServing, peer: Peer, packet: SetPolicy | SetPac
     if table.follows:
         text += ('. This standby returns to the policies of cluster %s once it can copy them'
                  % table.upstream.cluster)
-    check_releases(master.members, table.policies, policies)
     ordered(master, peer, '%s', text)
     master.serving.commands.write(peer, request_id, table.with_policies(policies),
                                   packet.Answer(text))

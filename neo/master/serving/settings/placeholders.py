@@ -1,12 +1,10 @@
 """The mark of a copy whose blobs are empty placeholders (docs/design/backups.md, "One state")."""
-
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.policies import PLACEHOLDERS
 from ....protocol.packets import MarkPlaceholders
 from ....protocol.types import ClusterState, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
-from .policies import check_releases
 
 
 @handles(MarkPlaceholders, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
@@ -21,7 +19,6 @@ def mark_placeholders(master: MasterWithServing, peer: Peer, packet: MarkPlaceho
     if master.serving.transactions.last_told:
         raise refused('only an empty cluster can become a copy without blobs')
     policies = table.policies._replace(placeholders=True)
-    check_releases(master.members, table.policies, policies)
     ordered(master, peer, '%s', PLACEHOLDERS)
     master.serving.commands.write(peer, request_id, table.with_policies(policies),
                                   MarkPlaceholders.Answer())

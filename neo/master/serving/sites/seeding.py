@@ -1,5 +1,4 @@
 """The last step of `neobackup --restore --standby`: the restored cluster becomes a standby."""
-
 from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import may_send_commands
@@ -8,7 +7,6 @@ from ....protocol.packets import FinishSeeding
 from ....protocol.types import ClusterState, ErrorCode, NodeKind, Pack
 from ...announcements import ordered
 from ..parts import MasterWithServing
-from ..settings.policies import check_releases
 
 
 @handles(FinishSeeding, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
@@ -25,15 +23,13 @@ def finish_seeding(master: MasterWithServing, peer: Peer, packet: FinishSeeding,
         return
     master.check_writable()
     if not table.restoring:
-        raise refused('the cluster is not being restored, or some of its nodes are older than'
-                      ' NEO 2.2')
+        raise refused('the cluster is not being restored')
     if serving.transactions.are_under_way or packet.last_tid != serving.transactions.last_told:
         raise refused('another client has committed to this cluster during the restore')
     policies = table.policies._replace(blobs=packet.blobs)
     if (upstream.cluster_id == serving.sites.cluster_id or upstream.whole is not None
             or upstream.ended is not None or not are_valid(policies)):
         raise refused('this upstream is not valid')
-    check_releases(master.members, table.policies, policies)
     ordered(master, peer, 'the cluster is now a read-only standby of cluster %s, seeded up to %s',
             upstream.cluster, tid_text(packet.last_tid))
     table = table.with_policies(policies).with_upstream(upstream)

@@ -3,15 +3,14 @@ stops (docs/design/standby.md).  A client, the follower, does the replication.""
 
 from typing import Any
 
-from ....cluster.ids import node_order, tid_text, time_of
+from ....cluster.ids import tid_text, time_of
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.sites import is_paused, without_fence
 from ....protocol.limits import FOLLOWER_WAIT
 from ....protocol.packets import PlanFollowing, SetClusterState, SetUpstream
-from ....protocol.types import NO_PACK, ErrorCode, Lag, NodeKind, Pack, Site, as_reason
-from ....protocol.versions import NEO_2_1, NEO_2_2
+from ....protocol.types import NO_PACK, ErrorCode, Lag, Pack, Site, as_reason
 from ...announcements import ordered
 from ...members import Members
 from ...tables import Tables
@@ -20,7 +19,6 @@ from ..history.holds import Holds
 from ..history.packing import Packing
 from ..history.truncation import Order, Truncation
 from ..settings.pending_commands import PendingCommands
-from ..settings.policies import check_may_lack_metadata
 
 START = 'start following'       # timer
 FRESH = 2.0                     # seconds for which it is believed that nothing is missing
@@ -70,8 +68,7 @@ class Standby:
     def is_in_step(self) -> bool:
         """Return whether the follower would overwrite a policy that is set here."""
         follower = self._follower()
-        return bool(self._tables.in_force.follows and follower is not None
-                    and follower.version >= NEO_2_2 and not self._lag.trouble)
+        return bool(self._tables.in_force.follows and follower and not self._lag.trouble)
 
     def lag(self) -> Lag | None:
         if not self._tables.in_force.follows:
@@ -105,7 +102,6 @@ class Standby:
                         else SetClusterState.Answer(text))
             return
         self.check_no_change()
-        self._check_releases()
         if not dry_run:
             ordered(node, peer, 'making the cluster a standby')
         self._packing.yields()
@@ -124,14 +120,6 @@ class Standby:
             self._node.log('STARTING_BACKUP is refused: %s', message)
             if peer.connection in self._node.peers:
                 self._node.refuse(peer, request_id, error, message)
-
-    def _check_releases(self) -> None:
-        there = {**self._members.joined, **self._members.reached()}
-        former = sorted([id for id, peer in there.items() if peer.version < NEO_2_1],
-                        key=node_order)
-        if former:
-            raise refused('%s: an older release cannot be part of a standby cluster. Upgrade all'
-                          ' nodes and clients first', ', '.join(former))
 
     def _check_settled(self) -> None:
         """Refuse to decide anything from a table that may never be committed."""
@@ -202,9 +190,6 @@ class Standby:
             self._heard(lag)
             if lag.trouble:
                 self._refuse_start(ErrorCode.REFUSED, lag.trouble)
-        if self.is_dry_run and peer.version < NEO_2_2:    # it would take that for the command
-            self._refuse_start(ErrorCode.REFUSED, 'the admin node that copies runs an older'
-                               ' release, without this command: upgrade it')
         if not follows and self._starting is None:
             return False
         if peer is not follower:
@@ -231,7 +216,7 @@ class Standby:
         before = self._tables.newest
         table = before.with_upstream(packet.upstream)
         if not before.follows:
-            table = table.with_site(self._site_as_standby(packet))
+            table = table.with_site(without_fence(packet.site or before.site))
         operator, self._starting = self._starting, None
         if packet.dry_run:
             self._node.answer(peer, request_id, SetUpstream.Answer())
@@ -258,14 +243,6 @@ class Standby:
         if operator is not None:
             self._commands.write(*operator, table.next(), answer)
 
-    def _site_as_standby(self, packet: SetUpstream) -> Site:
-        """Return the upstream's epoch, unless that would lock out an older node."""
-        there = {**self._members.joined, **self._members.reached()}
-        adopts = packet.site is not None and all(
-            server.version >= NEO_2_2 for server in there.values()
-            if server.kind in (NodeKind.MASTER, NodeKind.STORAGE))
-        return without_fence(packet.site if packet.site and adopts else self._tables.newest.site)
-
     def _check(self, peer: Peer, packet: SetUpstream) -> None:
         self._check_settled()
         table, transactions = self._tables.newest, self._transactions
@@ -281,18 +258,15 @@ class Standby:
             raise Refused(ErrorCode.NOT_READY, 'this client is not the one appointed to replicate')
         if transactions.are_under_way or packet.last_tid != last:
             raise refused('applications are still committing to this cluster: stop them first')
-        self._check_releases()
         kept = last if keep is None else keep
         if packet.upstream.ended is not None or max(
                 kept, pack.tid, pack.collected, packet.upstream.whole or 0) > last:
             raise refused('that is above the last transaction, %s', tid_text(last))
         if packet.pruned > max(pack.tid, table.packed):
             raise refused('the history is not packed up to %s', tid_text(packet.pruned))
-        if packet.pruned > table.pruned:
-            check_may_lack_metadata(self._members)
         if packet.last_pack not in (None, Pack(table.packed, 0, table.last_pack.collected)):
             raise Refused(ErrorCode.NOT_READY, 'this cluster was packed meanwhile')
-        if packet.last_pack is None and 0 < kept < table.packed:    # a follower of NEO 2.1
+        if packet.last_pack is None and 0 < kept < table.packed:
             raise refused('this cluster was packed beyond %s, to which it would have to be'
                           ' truncated', tid_text(kept))
         if (pack != NO_PACK or kept < last) and not self._packing.is_over():

@@ -16,7 +16,7 @@ from ....cluster.table.sites import (IMPORTING, SiteRole, is_granted, is_paused,
                                      without_fence)
 from ....protocol.limits import SWITCH_LAG, SWITCH_PAUSE, SWITCH_PREPARE
 from ....protocol.packets import Switchover
-from ....protocol.types import (Attempt, ClusterState, ErrorCode, NodeKind, Offer, Pack, SiteReport,
+from ....protocol.types import (Attempt, ClusterState, ErrorCode, Offer, Pack, SiteReport,
                                 SiteStatus, as_reason)
 from ...announcements import ordered
 from ...members import Members
@@ -29,7 +29,7 @@ from .takeover import Sites
 
 SWITCH = 'switchover'           # timer
 UNHEARD = ('no admin node of cluster %s reaches the other site: a switchover needs both sites'
-           ' running NEO 2.2, each with the `upstream-*` options for the other')
+           ' running, each with the `upstream-*` options for the other')
 
 
 def _not_yet(text: str, *arguments: str) -> Refused:
@@ -83,8 +83,6 @@ class Switching:
         """Return why this cluster cannot take part in a switchover, or ''."""
         full = sorted([id for id, peer in self._members.storages.items()
                        if peer.data.full or peer.data.disk and peer.data.disk.full], key=node_order)
-        if older := self._sites.older(*NodeKind):
-            return '%s must be upgraded to NEO 2.2' % older
         if self._tables.in_force.follows:
             return 'the disk of %s is full' % ', '.join(full) if full else ''
         if self._tables.newest.restoring or self._holds.has_importers():
@@ -285,5 +283,4 @@ class Switching:
             return False
         follows_other = ((table.upstream.cluster_id, table.whole) == (other.cluster_id, None)
                          and table.upstream.history in (offer.history, other.history))
-        return (follows_other and table.site.epoch == other.site.epoch
-                and not self._sites.older_servers())
+        return follows_other and table.site.epoch == other.site.epoch

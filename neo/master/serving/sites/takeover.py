@@ -3,7 +3,7 @@ and fencing (docs/design/standby.md).  The admin nodes fetch the other site's re
 import logging
 from collections.abc import Callable
 
-from ....cluster.ids import node_order, time_of
+from ....cluster.ids import time_of
 from ....cluster.nodes.node import Node, Peer, refused
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import (SiteRole, are_related, claim_in, is_paused, outranks, role_of,
@@ -11,10 +11,8 @@ from ....cluster.table.sites import (SiteRole, are_related, claim_in, is_paused,
 from ....cluster.table.timelines import since
 from ....protocol.limits import MAX_EPOCH_STEP, RESTART_CHECK, RESTART_IDLE, SITE_FRESH
 from ....protocol.packets import Takeover
-from ....protocol.types import Claim, NodeKind, Site, SiteReport, as_reason
-from ....protocol.versions import NEO_2_2
+from ....protocol.types import Claim, Site, SiteReport, as_reason
 from ...announcements import ordered
-from ...members import Members
 from ...tables import Tables
 from ..commit.tids import Transactions
 from ..history.holds import Holds
@@ -27,16 +25,15 @@ CHECK = 'other site'            # timer
 class Sites:
     """The knowledge of one term.  `release()` finishes the commits that `holds_commits` parked."""
 
-    def __init__(self, node: Node, cluster_id: bytes, members: Members, tables: Tables,
+    def __init__(self, node: Node, cluster_id: bytes, tables: Tables,
                  transactions: Transactions, standby: Standby, commands: PendingCommands,
                  holds: Holds, release: Callable[[], None]) -> None:
-        self._node, self.cluster_id, self._members, self._tables = node, cluster_id, members, tables
+        self._node, self.cluster_id, self._tables = node, cluster_id, tables
         self._standby, self._commands, self._release = standby, commands, release
         self._holds = holds
         self._other: SiteReport | None = None
         self._heard = 0.0
         self._not_following = ''        # why a fenced cluster does not follow by itself
-        self._unfenced = ''             # why it cannot record that the other site has taken over
         # After an outage, the standby may have taken over.  Nobody decides that within seconds.
         active = max(time_of(transactions.last_told), tables.in_force.site.time)
         self.holds_commits = (holds.awaits_standby() and not tables.in_force.read_only
@@ -66,17 +63,15 @@ class Sites:
         self._not_following = as_reason(not_following)
         if not table.follows:
             self.consider(claim_in(report))
-        elif (report.cluster_id == table.upstream.cluster_id and not self.older_servers()
+        elif (report.cluster_id == table.upstream.cluster_id
               and self._is_plausible(report.site) and outranks(report.site, table.site)):
             self._tables.write(table.with_site(without_fence(report.site)))
         self.allow_commits()
 
     def last_site_of(self, cluster_id: bytes) -> Site | None:
-        """Return the epoch that this cluster has last reported, however long ago, unless its
-        adoption would lock out an older node."""
+        """Return the epoch that this cluster has last reported, however long ago."""
         other = self._other
-        if (other is None or other.cluster_id != cluster_id or self.older_servers()
-                or not self._is_plausible(other.site)):
+        if other is None or other.cluster_id != cluster_id or not self._is_plausible(other.site):
             return None
         return without_fence(other.site)
 
@@ -93,15 +88,6 @@ class Sites:
         if claim is None or not self._is_plausible(claim.site) or not supersedes(
                 claim, table, self.cluster_id):
             return
-        if older := self.older_servers():
-            text = ('cluster %s has taken over, but this cluster cannot be fenced until %s run NEO'
-                    ' 2.2: stop its applications, then run STARTING_BACKUP'
-                    % (claim.cluster, older))
-            if text != self._unfenced:
-                self._node.log('%s', text, level=logging.ERROR)
-            self._unfenced = text
-            return
-        self._unfenced = ''
         self._node.log('cluster %s has taken over, in epoch %d: this cluster is read-only',
                        claim.cluster, claim.site.epoch,
                        level=logging.INFO if table.site.fenced else logging.WARNING)
@@ -113,21 +99,12 @@ class Sites:
         return bool(self._standby.is_superseded() and other is not None and claim_in(other)
                     and self._is_related(other) and other.site.epoch >= site.epoch)
 
-    def older_servers(self) -> str:
-        """Name the masters and storages that a site epoch would lock out."""
-        return self.older(NodeKind.MASTER, NodeKind.STORAGE)
-
-    def older(self, *kinds: int) -> str:
-        there = {**self._members.joined, **self._members.reached()}
-        return ', '.join(sorted([id for id, peer in there.items()
-                                 if peer.kind in kinds and peer.version < NEO_2_2], key=node_order))
-
     def problem(self) -> str:
         """Return why the cluster is fenced and what ends that, or ''."""
         table = self._tables.in_force
         site = table.site
         if not site.fenced:
-            return '' if table.follows else self._unfenced
+            return ''
         if is_paused(table):
             return 'writes are paused for a switchover'
         other = self.other
@@ -196,9 +173,6 @@ class Sites:
 
     def _check_takeover(self, table: PartitionTable) -> None:
         self._standby.check_no_change()
-        if older := self.older_servers():
-            raise refused('a takeover needs NEO 2.2: upgrade %s, or promote the standby without'
-                          ' fencing: neoctl set cluster STOPPING_BACKUP', older)
         if table.restoring:
             raise refused('a restore has not finished')
         if role_of(table) is SiteRole.TRIAL and any(
