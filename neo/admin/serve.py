@@ -6,7 +6,8 @@ from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeClust
                                 ForgetAdmin, KillNode, PlanFollowing, PlanHistory, PlanForcedStart,
                                 ReleaseHold, Retire, SetBlobStore, SetDeletion, SetClusterState,
                                 SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
-                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak)
+                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak,
+                                Finalize)
 from ..protocol.types import ErrorCode, NodeKind
 
 CTL = NodeKind.CTL
@@ -82,7 +83,7 @@ def describe(admin, peer, packet, request_id):
          SetClusterState, ForceStart, AddStorages, Tweak, DropStorage, SetReplicas, KillNode, Check,
          Retire, Truncate, Shrink, SetPackGc, SetPrimary, PlanForcedStart, DescribeConflicts,
          PlanFollowing, SetPolicy, SetPackMetadata, PlanHistory, SetMaintenance, ReleaseHold,
-         ChangeMasters, ForgetAdmin, Switchover, Takeover, sender=CTL)
+         ChangeMasters, ForgetAdmin, Switchover, Takeover, Finalize, sender=CTL)
 def pass_on(admin, peer, packet, request_id):
     if admin.primary is None:
         raise Refused(ErrorCode.NOT_READY, admin.why())

@@ -9,6 +9,7 @@ from .. import __version__
 from ..cluster.addresses import advertisable, parse, parse_list, readable
 from ..cluster.placement import MODULO, RUNS
 from ..cluster.quotes_and_comments import plain
+from ..cluster.table.cluster_version import CURRENT, PREVIOUS
 from ..protocol import limits
 from ..runtime.security.tls import ONLY, STAGES
 from ..storage.engine import ADAPTERS
@@ -113,6 +114,10 @@ OPTIONS = [
            'how a new cluster assigns objects to partitions; it cannot be changed later. `runs`'
            ' keeps neighboring objects together, and needs NEO 2.2 on all nodes and clients',
            'runs|modulo', [MASTER], default='runs; modulo if a node is older than NEO 2.2'),
+    Option('cluster-version', None, choice(PREVIOUS, CURRENT),
+           'the release whose formats a new cluster writes. With %s, it serves that release too,'
+           ' until `neoctl finalize`' % PREVIOUS, '%s|%s' % (PREVIOUS, CURRENT), [MASTER],
+           default='%s; %s if a node runs that release' % (CURRENT, PREVIOUS)),
     Option('autostart', 'A', integer(1, 10000),
            'create a new cluster as soon as this many storages have connected', 'N', [MASTER],
            default='wait for `neoctl start`'),

@@ -4,7 +4,8 @@ from ..cluster.monitoring import wording_2_1
 from ..cluster.nodes.node import handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
                                 DescribeConflicts, DropStorage, Error, ForceStart, ForgetAdmin,
-                                Identify, KillNode, PlanFollowing, PlanHistory, PlanForcedStart,
+                                Finalize, Identify, KillNode, PlanFollowing, PlanHistory,
+                                PlanForcedStart,
                                 ReleaseHold, Retire, SetBlobStore, SetDeletion, SetClusterState,
                                 SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
                                 SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak)
@@ -32,7 +33,7 @@ def accepted(ctl, peer, answer, context):
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
          PlanFollowing.Answer, SetPolicy.Answer, SetPackMetadata.Answer, PlanHistory.Answer,
          SetMaintenance.Answer, ReleaseHold.Answer, ForgetAdmin.Answer, Switchover.Answer,
-         Takeover.Answer, sender=ADMIN)
+         Takeover.Answer, Finalize.Answer, sender=ADMIN)
 def answered(ctl, peer, answer, context):
     ctl.answered(peer, answer)
 

@@ -12,7 +12,8 @@ from ..protocol.limits import MAINTENANCE, MAX_NAME, TOP_ROWS
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
                                 ForgetAdmin, KillNode, ReleaseHold, Retire, SetClusterState,
                                 SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
-                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak)
+                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak,
+                                Finalize)
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
 from . import awaited, blobs, deletion, policies, show
 from .tids import tid, tid_to_keep
@@ -476,6 +477,10 @@ def _add_changes(commands, add):
     sub.add_argument('holder', type=node, metavar='backup|KEY',
                      help='`backup`, or the 8 digits by which the summary names a backup directory'
                           ' or a standby')
+    sub = add(commands, 'finalize', lambda options: message(Finalize(options.dry_run)),
+              'end an upgrade: enable the formats of this release, and give up the downgrade. Asks'
+              ' for confirmation on a terminal')
+    _add_care(sub, 'only check that it is possible, and show what it enables')
     add(commands, 'shrink', _shrink, 'return unused space of the databases to the file systems,'
         ' in the background. Useful after a pack')
     sub = add(commands, 'kill', _kill, 'stop a storage or an admin node, or disconnect a client to'

@@ -31,6 +31,7 @@ from ..cluster.placement import Placement
 from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import NO_POLICIES, ClusterState, NodeKind
+from ..protocol.versions import OLDEST
 from . import admission, disconnections, site_watchers
 from . import handlers as master_handlers
 from .acknowledged import SHARE, Acknowledged
@@ -65,7 +66,7 @@ from .serving.parts import MasterWithServing, Serving
 from .serving.reachability import handlers as reachability_handlers
 from .serving.reachability import reports
 from .serving.settings import handlers as settings_handlers
-from .serving.settings import facts, placeholders
+from .serving.settings import facts, finalize, placeholders
 from .serving.sites import handlers as sites_handlers
 from .serving.sites import seeding
 from .silent_storages import Suspicion
@@ -88,9 +89,9 @@ SAVE = 'save reports'           # timer
 
 
 class Master(MasterWithServing):
-    """`partitions`, `replicas`, `autostart`, `run`, `needs_run` and `policies` count for a new
-    cluster only (starting/creation.py).  `masters` are the configured addresses of all, unless this
-    is the only one; they replace a stored list only if it `resets_masters`.
+    """`partitions`, `replicas`, `autostart`, `run`, `needs_run`, `policies` and `cluster_version`
+    count for a new cluster only (starting/creation.py).  `masters` are the configured addresses of
+    all, unless this is the only one; they replace a stored list only if it `resets_masters`.
     `store` keeps the State of a master that votes; StateError says
     why it can't be that of this one.  `idle_timeout` are the seconds for which a transaction may do
     nothing while others wait for it (0: no limit), and `vote_timeout` those for one that has
@@ -102,7 +103,8 @@ class Master(MasterWithServing):
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
                  amounts=limits.AMOUNTS, masters=(), store=None,
                  idle_timeout=limits.LOCK_PATIENCE, vote_timeout=limits.VOTE_TIMEOUT, run=1,
-                 needs_run=False, policies=NO_POLICIES, resets_masters=False):
+                 needs_run=False, policies=NO_POLICIES, resets_masters=False,
+                 cluster_version=OLDEST):
         super().__init__(rnd)
         self.address, self.name, self.amounts = address, name, amounts
         self.idle_timeout, self.vote_timeout = idle_timeout, vote_timeout
@@ -149,7 +151,7 @@ class Master(MasterWithServing):
         start_requests = self.start_requests = StartRequests(self, status)
         self.creation = Creation(
             self, status, self.cluster, members, start_requests, Placement(partitions, run),
-            needs_run, replicas, autostart, policies)
+            needs_run, replicas, autostart, policies, cluster_version)
         self.verification = Verification(
             self, status, members, tables, start_requests, self.acknowledged, self.serve)
         self.recovery = Recovery(
@@ -512,5 +514,5 @@ class Master(MasterWithServing):
     handlers = handler_table(
         master_handlers, site_watchers, vitals, leading_handlers, starting_handlers, commands,
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
-        reachability_handlers, reports, settings_handlers, facts, placeholders,
+        reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
         sites_handlers, seeding)

@@ -1,5 +1,5 @@
 """Where the daemons are, or were last: their machines, and the admin nodes that are down
-(docs/design/operators.md).  This serves only reports; no decision depends on it."""
+(docs/design/operators.md).  Apart from reports, only `finalize` depends on it."""
 import re
 from itertools import count
 from typing import NamedTuple

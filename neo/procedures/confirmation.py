@@ -2,12 +2,24 @@
 import sys
 from argparse import Namespace
 
+from ..cluster.formatting import printable
 from ..cluster.monitoring.summary import Nothing
 from ..cluster.table.policies import period_words
 
 
 def is_terminal() -> bool:
     return all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
+
+
+def asks(options: Namespace) -> bool:
+    return not options.yes and not getattr(options, 'dry_run', False) and is_terminal()
+
+
+def confirm_plan(plan: str, question: str) -> None:
+    """Raise Nothing if the operator declines."""
+    print('neoctl: ' + printable(plan), file=sys.stderr)
+    if not confirmed(question):
+        raise Nothing('nothing was changed')
 
 
 def confirmed(question: str) -> bool:
@@ -24,6 +36,5 @@ def confirm_minutes(options: Namespace) -> None:
     if getattr(options, 'ambiguity', None) is None:
         return
     print('neoctl: ' + options.ambiguity, file=sys.stderr)
-    asks = not options.yes and not getattr(options, 'dry_run', False) and is_terminal()
-    if asks and not confirmed('Do you mean %s?' % period_words(options.seconds)):
+    if asks(options) and not confirmed('Do you mean %s?' % period_words(options.seconds)):
         raise Nothing('nothing was changed')

@@ -2,15 +2,20 @@
 import sys
 import time
 from collections.abc import Callable
-from typing import TextIO
+from contextlib import suppress
+from math import inf
+from typing import Any, TextIO
 
 from ..cluster.formatting import printable
 from ..ctl.awaited import Awaited, Abandoned
 from ..migrate import progress
+from ..protocol.limits import SITE_FRESH
 from ..protocol.packets import DescribeCluster
-from ..runtime.ask import TIMEOUT, NoAnswer
+from ..runtime.ask import TIMEOUT, NoAnswer, NotReady
+from .admin_connection import Admins
 
 FIRST, LAST = .05, 2.0          # seconds between two polls, increasing
+REPEAT = .1                     # seconds before a request that came too early is repeated
 
 
 class Line(progress.Line):
@@ -61,3 +66,14 @@ def wait(ask: Callable[[DescribeCluster], DescribeCluster.Answer], awaited: Awai
         raise
     finally:
         line.end()
+
+
+def answer_when_ready(answers: Admins, request: Any) -> Any:
+    """Return the answer to a request that can safely be repeated.  Just after a change, a primary
+    has outdated reports of the other site, or lacks some clients: outwait that."""
+    until = min(time.monotonic() + SITE_FRESH, answers.until or inf)
+    while time.monotonic() + REPEAT < until:
+        with suppress(NotReady):
+            return answers(request)
+        time.sleep(REPEAT)
+    return answers(request)

@@ -22,7 +22,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     Site, SiteReport, SiteStatus, SlowOperation, Span, Spent, StorageActivity,
                     StorageId, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Term, Text,
                     Tid, Time, TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached,
-                    JobProblem, Upstream, Uuid, Vitals, VoterId, Certificate, NodeProtocol)
+                    JobProblem, Upstream, Uuid, Vitals, VoterId, Certificate, NodeProtocol, Version)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -1492,6 +1492,7 @@ class HoldHistory:
     kind: HoldKindType
     tid: Optional(Tid)
     key: Count                      # tells standbys, or backup directories, apart; otherwise 0
+    version: New(Version, 3, since=4)       # a standby's cluster version
 
     class Answer:
         pass
@@ -1537,6 +1538,16 @@ class ReleaseHold:
 
     class Answer:
         message: Text
+
+
+@request(code=381, since=4, route='ctl -> admin, admin -> master')
+class Finalize:
+    """Raise the cluster version to that of this release."""
+    dry_run: Bool
+
+    class Answer:
+        message: Text
+        changes: Bool
 
 
 # -- space usage ----------------------------------------------------------------------------

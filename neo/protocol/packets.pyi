@@ -856,6 +856,7 @@ class HoldHistory(_Packet):
     kind: int
     tid: int | None
     key: int
+    version: int = ...
     class Answer(_Packet): ...
 
 class OldestSnapshot(_Packet):
@@ -882,6 +883,12 @@ class ReleaseHold(_Packet):
     holder: str
     class Answer(_Packet):
         message: str
+
+class Finalize(_Packet):
+    dry_run: bool
+    class Answer(_Packet):
+        message: str
+        changes: bool
 
 class SumObjects(_Packet):
     start: int

@@ -540,7 +540,8 @@ is a request to its upstream.  `obstacle` says why it cannot take part in a swit
                     cluster=Name, cluster_id=Uuid, history=Uuid, site=Site,
                     upstream=Optional(Upstream), last_tid=Tid, pack=Pack, collects=Bool,
                     policies=Policies, lag=Optional(Lag), watches=Optional(Uuid),
-                    saw_offer=Optional(Uuid), attempt=Optional(Attempt), obstacle=Text)
+                    saw_offer=Optional(Uuid), attempt=Optional(Attempt), obstacle=Text,
+                    version=New(Version, OLDEST, since=4))
 SiteStatus = Struct('SiteStatus', """Why a cluster is fenced (`problem`), its last switchover, and
 a recent report of the `other` site.""",
                     problem=Text, attempt=Optional(Attempt), other=Optional(SiteReport))

@@ -648,6 +648,7 @@ class SiteReport(NamedTuple):
     saw_offer: bytes | None
     attempt: Attempt | None
     obstacle: str
+    version: int = ...
     @staticmethod
     def of(value: Any) -> SiteReport: ...
     @staticmethod

@@ -16,7 +16,7 @@ from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError
                                      tls_options, typed)
 from ..ctl import completion, masters, top
 from ..ctl.commands import Command, Misused, NotAvailable, add_commands, message, named, names_nodes
-from ..procedures import keep_history, sites
+from ..procedures import finalize, keep_history, sites
 from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, settings_of,
                                            tls_files)
 from ..procedures.confirmation import confirm_minutes, confirmed, is_terminal
@@ -259,6 +259,8 @@ def run(options):
     command = options.make(options)
     if options.command in ('switchover', 'takeover'):
         return show(options, command, sites.run(options, answers))
+    if options.command == 'finalize':
+        return show(options, command, finalize.run(options, answers))
     if options.command == 'check':
         return check_all(options, command.request, answers, tls)
     if options.command == 'truncate' and not truncates(

@@ -5,11 +5,13 @@ import sys
 
 from ..cluster.addresses import is_wildcard
 from ..cluster.placement import MODULO, RUN, RUNS
+from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.policies import NEW_CLUSTER
 from ..configuration import advertising
 from ..configuration.options import MASTER, UsageError, ask
 from ..master.leading.state import State, StateError
 from ..master.node import Master
+from ..protocol.versions import OLDEST, PRESENT
 from ..runtime.daemon.statefile import SavedState, StateFile
 from .daemon.checks import check_writable, collide
 from .daemon.lifecycle import run_daemon
@@ -50,7 +52,8 @@ def make(options, address):
         partitions=options.partitions, replicas=options.replicas, autostart=options.autostart,
         idle_timeout=options.idle_timeout, vote_timeout=options.vote_timeout,
         run=1 if options.placement == MODULO else RUN, needs_run=options.placement == RUNS,
-        policies=NEW_CLUSTER))
+        policies=NEW_CLUSTER,
+        cluster_version=OLDEST if options.cluster_version == PREVIOUS else PRESENT))
     master.verifies_addresses = True
     master.topology = options.topology or ''
     return master

@@ -250,9 +250,10 @@ class Site:
         table = self.session.core.table
         return table and table.site
 
-    def hold(self, standby: bytes, tid: int) -> None:
-        """Hold the history at `tid` for the standby with this cluster id."""
-        self.session.run(Client.hold_history, HoldKind.STANDBY, tid, standby_key(standby))
+    def hold(self, standby: State, tid: int) -> None:
+        """Hold the history at `tid` for this standby."""
+        self.session.run(Client.hold_history, HoldKind.STANDBY, tid,
+                         standby_key(standby.cluster_id), standby.table.version)
 
     def abandon_hold(self) -> None:
         """Stop renewing the hold.  It stays until its limit, so that the sites can swap roles."""

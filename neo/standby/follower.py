@@ -4,13 +4,14 @@ import logging
 from collections.abc import Callable
 from contextlib import closing, suppress
 from itertools import islice
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from ZODB.POSException import ReadOnlyError, StorageError
 
 from ..client.exception import NEOStorageError, RequestRefused, TransactionFailed
 from ..client.writing.imports import BATCH_TRANSACTIONS
 from ..cluster.ids import tid_text
+from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.facts import beyond
 from ..cluster.table.sites import SiteRole, is_granted, outranks, role_of
 from ..cluster.table.timelines import binding
@@ -49,6 +50,13 @@ class Host(Protocol):
         """Durably save these transactions of the local cluster, and return their location."""
 
 
+class Held(NamedTuple):
+    """The last hold upstream, and the cluster version that it reported."""
+    tid: int
+    time: float
+    version: int
+
+
 class Follower:
     """`here` and `there` are the sessions (see Site) with the local and the upstream cluster.  At
     most `batch` transactions are committed together."""
@@ -66,7 +74,7 @@ class Follower:
         self._compared: Any = None              # the connections with which both agreed
         self._kept: tuple[Any, str] = None, ''  # the last rescue, and its location
         self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
-        self._held: tuple[int, float] | None = None     # the hold upstream: its tid, and when
+        self._held: Held | None = None
         self._reconciled: Any = None            # see _close_gap
         self._refused: tuple[Any, float] = None, 0.0    # policies: why, and when
         self._counted: tuple[Any, str] = None, ''       # see _own
@@ -205,6 +213,7 @@ class Follower:
         name = self._there.name
         if there.cluster_id == here.cluster_id:
             raise RequestRefused('`upstream-masters` points to this cluster itself')
+        self._check_version(here, there)
         if here.last and not there.last:
             raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
                                  % (name, ELSEWHERE))
@@ -241,9 +250,17 @@ class Follower:
             if self._report()[1].last != here.last:
                 raise RequestRefused('applications are committing to this cluster: stop them first')
             text += '. ' + self._keep(fork, here.last)
+        if here.table.version > there.table.version:
+            text += ('. This cluster is finalized, and refuses applications of NEO %s: upgrade and'
+                     ' finalize cluster %s before you rely on a failover' % (PREVIOUS, name))
         self._set(here, Upstream(name, there.cluster_id, there.history, None, None),
                   fork if fork < here.last else None, message=text, dry_run=dry_run,
                   site=theirs, automatic=automatic)
+
+    def _check_version(self, here: State, there: State) -> None:
+        if here.table.version < there.table.version:
+            raise RequestRefused('cluster %s is finalized, and this one is not: run `neoctl'
+                                 ' finalize` here' % self._there.name)
 
     def _last_in_both(self, most: int) -> int:
         last = last_in_both(self._here, self._there, most)
@@ -281,6 +298,7 @@ class Follower:
             self._there.session.call(Core.doubt)
             raise RequestRefused('cluster %s is not the cluster that was replicated so far. %s'
                                  % (self._there.name, RESYNC))
+        self._check_version(here, there)
         if (upstream.whole or 0) > here.last:           # a forced start here has lost some
             self._set(here, upstream._replace(whole=here.last))
         elif there.history != upstream.history and is_granted(
@@ -326,10 +344,11 @@ class Follower:
     def _hold(self, here: State, last: int) -> None:
         """Keep the upstream's automatic packs from removing what this cluster still lacks."""
         now, held = self._host.now(), self._held
-        if held is None or last < held[0] or now - held[1] >= (
-                SKIPPING if last == held[0] else COUNTING):
-            self._there.hold(here.cluster_id, last)
-            self._held = last, now
+        if held is not None and last >= held.tid and held.version == here.table.version:
+            if now - held.time < (SKIPPING if last == held.tid else COUNTING):
+                return
+        self._there.hold(here, last)
+        self._held = Held(last, now, here.table.version)
 
     def _apply_pack(self, here: State, there: State) -> bool:
         """Apply an upstream pack.  Return True if copying can continue in this round."""

@@ -4,6 +4,7 @@ from ..cluster.addresses import readable
 from ..cluster.nodes.discovery import TIMER, Seek
 from ..cluster.nodes.master_list import addresses_in, list_of, may_be_listed, supersedes
 from ..cluster.nodes.node import handles
+from ..cluster.table.cluster_version import TOO_OLD, is_too_old
 from ..protocol import limits
 from ..protocol.packets import MastersKnown, MasterListKnown
 from ..protocol.types import NO_LIST, NodeKind
@@ -123,6 +124,12 @@ class Masters:
         for peer in list(node.peers.values()):
             if peer.data is link:
                 node.close(peer)
+
+    def part_with_older(self, node):
+        """Leave the masters that would undo the finalization if they led the cluster."""
+        for link in self.joined():
+            if is_too_old(link.peer, node.state.table):
+                node.part(link.peer, TOO_OLD)
 
     def patience(self, peer):
         """Where there are others to be obeyed, a short one."""

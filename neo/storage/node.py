@@ -1,6 +1,7 @@
 """The storage: its connections, and in which phase it is."""
 from ..cluster.monitoring import vitals
 from ..cluster.nodes.node import handler_table
+from ..cluster.table.cluster_version import TOO_OLD, is_too_old
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
@@ -142,6 +143,9 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
                 link.seek.failed(self, reason)
 
     def joined(self, peer, id, session):
+        if is_too_old(peer, self.state.table):
+            self.part(peer, TOO_OLD)
+            return
         if self.masters.corrects(self, peer):
             self.part(peer, 'its list of masters is outdated')
             return

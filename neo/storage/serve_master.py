@@ -141,6 +141,7 @@ def write_table(node, peer, packet, request_id):
     node.masters.elected()
     node.durable()
     node.answer(peer, request_id, WriteTable.Answer(key))
+    node.masters.part_with_older(node)
 
 
 @handles(TableInForce, sender=MASTER)

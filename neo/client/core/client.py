@@ -14,6 +14,7 @@ from ...protocol.limits import STORED_AT_ONCE
 from ...protocol.packets import (HoldHistory, ListObjects, ListRecords, ListTransactions,
                                  ObjectHistory)
 from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK, HoldKind
+from ...protocol.versions import OLDEST
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
 from . import id_blocks
@@ -196,10 +197,10 @@ class Client(ClientNode):
     def has_automatic_packs(self):
         return self.table is not None and removes_history(self.table.policies)
 
-    def hold_history(self, kind, tid, key=0):
+    def hold_history(self, kind, tid, key=0, version=OLDEST):
         """Hold the history at `tid` for a BACKUP, a STANDBY or an IMPORT, in place of this client's
         previous hold of that HoldKind, also under later primaries.  None ends the hold."""
-        return self.attempt(HoldRequest(self.holds, HoldHistory(kind, tid, key)))
+        return self.attempt(HoldRequest(self.holds, HoldHistory(kind, tid, key, version)))
 
     def hold_snapshot(self, snapshot):
         """Hold the history for a Snapshot (holds.py).  Afterwards `table.packed` shows whether a

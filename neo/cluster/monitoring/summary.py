@@ -14,6 +14,7 @@ from ..formatting import duration
 from ..ids import moment, node_order, utc
 from ..placement import Placement
 from ..table.blob_settings import bucket_of, store_text, url_of
+from ..table.cluster_version import CURRENT, RELEASES, is_finalized
 from ..table.facts import packed_so_far
 from ..table.partition_table import PartitionTable
 from ..table.policies import BLOB_GRACE, MAINTENANCE_LEFT, POLICIES, period_text
@@ -344,6 +345,18 @@ def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]
     return Security.TLS, ''
 
 
+def version(description: DescribeCluster.Answer) -> Data | None:
+    """Return the cluster version, with a reminder while an upgrade is not finalized."""
+    table = description.table
+    if table is None:
+        return None
+    text = release = RELEASES[table.version]
+    if not is_finalized(table):
+        text += (', not finalized: run `neoctl finalize` once everything runs NEO %s and you need'
+                 ' no downgrade' % CURRENT)
+    return {'release': release, 'finalized': is_finalized(table), 'text': text}
+
+
 def has_room(found: Data) -> bool:
     """Return whether the summary `found` has enough storages for the configured copies."""
     return bool(found['storages_running'] > found['replicas'])
@@ -385,5 +398,6 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'jobs': dict(description.jobs),
             'following': following(description),
             'site': site(description),
+            'version': version(description),
             'security': protection and protection.value + (step and '. Next: ' + step),
             'trouble': {node['id']: node['condition'] for node in found if node['condition']}}

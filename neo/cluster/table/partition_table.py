@@ -5,7 +5,7 @@ A table is a value: every change makes another one, with the next ptid.
 from ...protocol.limits import MAX_CUTS
 from ...protocol.types import (NO_PACK, NO_POLICIES, NO_REBUILD, NO_SITE, Cell, CellState, Pack,
                                Policies, Rebuild, Site, Table, TableKey)
-from ...protocol.versions import OLDEST
+from ...protocol.versions import OLDEST, PRESENT
 from ..ids import node_order
 from ..placement import Placement
 from .blob_settings import suspend_deletion
@@ -137,10 +137,6 @@ class PartitionTable:
         """The same cells, as the first table of the primary of `term`."""
         return self._changed(term=term)
 
-    def placed(self, run, policies=NO_POLICIES):
-        """Return the first table of a new cluster, with this run length and these policies."""
-        return self.amended(run=run, policies=policies)
-
     def amended(self, **changes):
         """Return this table, which was not sent yet, with other fields but the same ptid."""
         return PartitionTable(**_fields_of(self, **changes))
@@ -206,6 +202,10 @@ class PartitionTable:
     def suspending_deletion(self, reason):
         """Return this very table, with deletion in buckets suspended."""
         return self.amended(policies=suspend_deletion(self.policies, reason))
+
+    def finalized(self):
+        """Return the next table, with the cluster version of this release."""
+        return self._changed(version=PRESENT)
 
     def with_pruned(self, tid):
         """Return the next table, in which emptied transactions up to `tid` may lack metadata."""

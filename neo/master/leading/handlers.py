@@ -3,6 +3,7 @@ import logging
 
 from ...cluster.nodes.node import Peer, Refused, handles, refused
 from ...cluster.nodes.quorum import grants_term
+from ...cluster.table.cluster_version import TOO_OLD, is_too_old
 from ...protocol.packets import (Canvass, ChangeMasters, ClusterStateChanged, CompareMasters,
                                  ConfirmTerm, DescribeMaster, MasterListKnown, RequestTerm,
                                  SetPrimary, TableInForce, TakeOver, WriteTable)
@@ -125,6 +126,8 @@ def confirm_term(master: MasterWithServing, peer: Peer, packet: ConfirmTerm,
 def request_term(master: MasterWithServing, peer: Peer, packet: RequestTerm,
                  request_id: int) -> None:
     state = master.state
+    if is_too_old(peer, state.table):
+        raise Refused(ErrorCode.VERSION, TOO_OLD)
     granted = grants_term(packet, state.term, state.candidate)
     if granted:
         members = master.members

@@ -13,6 +13,7 @@ from ...cluster.nodes.discovery import FINAL, BackOff
 from ...cluster.nodes.master_list import words
 from ...cluster.nodes.misdirection import Refusals, callee_text
 from ...cluster.nodes.node import Node, Peer, Refused
+from ...cluster.table.cluster_version import TOO_OLD, is_too_old
 from ...protocol.packets import CompareMasters, DescribeMaster, Error, Identify, ProtectionTold
 from ...protocol.types import Address, ErrorCode, NodeKind
 from ..members import Members
@@ -139,7 +140,10 @@ class Links:
     def answered(self, fellow: PeerMaster, peer: Peer, answer: Any, greeting: Greeting) -> None:
         """Continue the handshake after the answer to Identify or CompareMasters."""
         node, state = self._node, self._state
-        if type(answer) is Identify.Answer:
+        if is_too_old(peer, state.table):
+            node.close(peer)
+            self._failed(fellow, TOO_OLD)
+        elif type(answer) is Identify.Answer:
             fellow.term = max(fellow.term, answer.term)
             node.accept(peer, MASTER, self._members.id_of(fellow))
             node.ask(peer, CompareMasters(self._fellows.listed, state.is_durable), greeting)

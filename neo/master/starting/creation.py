@@ -5,6 +5,7 @@ from typing import Any
 from ...cluster.balancing import balance
 from ...cluster.nodes.node import Node
 from ...cluster.placement import Placement
+from ...cluster.table.cluster_version import PREVIOUS
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import Policies
 from ..cluster import Cluster
@@ -21,10 +22,10 @@ class Creation:
 
     def __init__(self, node: Node, status: Status, cluster: Cluster, members: Members,
                  orders: StartRequests, placement: Placement, needs_run: bool, replicas: int,
-                 autostart: int | None, policies: Policies) -> None:
+                 autostart: int | None, policies: Policies, version: int) -> None:
         self._node, self._status, self._cluster = node, status, cluster
         self._members, self._orders = members, orders
-        self._placement, self._needs_run = placement, needs_run
+        self._placement, self._needs_run, self._version = placement, needs_run, version
         self._replicas, self._autostart, self._policies = replicas, autostart, policies
 
     # -- rules ----------------------------------------------------------------------------------
@@ -120,5 +121,14 @@ class Creation:
         homes = {id: members.storages[id].data.topology for id in storages}
         partitions, run = self._placement
         sizes = {id: members.storages[id].data.space.size for id in storages}
-        return balance.first(term, partitions, self._replicas, homes, masters, sizes).placed(
-            run, self._policies)
+        table = balance.first(term, partitions, self._replicas, homes, masters, sizes)
+        return table.amended(run=run, policies=self._policies, version=self._first_version())
+
+    def _first_version(self) -> int:
+        """Return the wanted cluster version, unless that would lock out a connected node."""
+        oldest = min(self._members.protocols(), key=lambda entry: entry.version)
+        if oldest.version >= self._version:
+            return self._version
+        self._node.log('the cluster is not finalized, because %s runs NEO %s',
+                       self._members.describe(oldest.id), PREVIOUS, level=logging.WARNING)
+        return int(oldest.version)

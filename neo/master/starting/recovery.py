@@ -15,6 +15,7 @@ from typing import Any
 
 from ...cluster.nodes.node import Node
 from ...cluster.nodes.quorum import all_of
+from ...cluster.table.cluster_version import TOO_OLD, is_too_old
 from ...cluster.table.timelines import LEFT_OUT, is_left_out
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged
@@ -55,6 +56,9 @@ class Recovery:
             if table is not None:
                 tables.write(table, lambda: self._verification.begin([], [], states))
             return
+        if self._part_with_older():
+            self.consider()
+            return
         if members.part_with_misnamed():
             return                      # they come back under their own names
         left_out = [peer for id, peer in members.storages.items() if id in states and is_left_out(
@@ -69,6 +73,14 @@ class Recovery:
             self._candidate.withdraw()
         else:
             self._recover(term, states)
+
+    def _part_with_older(self) -> bool:
+        """Disconnect a node that is too old, but joined before the table was known."""
+        for peer in *self._members.reached().values(), *self._members.admins.values():
+            if is_too_old(peer, self._tables.newest):
+                self._node.part(peer, TOO_OLD)
+                return True
+        return False
 
     def _force(self, term: int, states: dict[str, Any], is_question: bool) -> None:
         """Continue a forced start, if it is possible, once all connected nodes grant the term."""

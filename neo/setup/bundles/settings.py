@@ -17,7 +17,7 @@ MAX_SIZE = 1 << 20              # bytes of all files, so that NEO 2.2 can read t
 RESERVED = re.compile(r'ca\.crt|(node|monitor)\.(crt|key)|(monitor|neoctl|local)\.conf'
                       r'|installed\.json|clients|other-site|proposed|release|neo\.conf\.edited')
 # A running node does not need these keys: they apply to a new cluster, or the cluster stores them.
-INITIAL = 'masters', 'autostart', 'replicas', 'partitions', 'placement'
+INITIAL = 'masters', 'autostart', 'replicas', 'partitions', 'placement', 'cluster-version'
 SITE = """\
 # Settings for all machines of the site; `neoctl deploy` applies them. docs/options.md lists the
 # keys. The sections are [DEFAULT], [master], [storage] and [admin], or such as [storage on db2].

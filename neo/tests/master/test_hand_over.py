@@ -4,13 +4,13 @@ from typing import Any
 import pytest
 
 from neo.master.leading.hand_over import HOLD
-from neo.protocol.limits import CANVASS_DELAY_MAX, STOP_GRACE
+from neo.protocol.limits import ABSENT_GRACE, CANVASS_DELAY_MAX, STOP_GRACE
 from neo.protocol.packets import (Canvass, Error, Finish, HoldFinish, RequestTerm, SetPrimary,
-                                  Settle, TakeOver, WriteTable)
-from neo.protocol.types import ErrorCode
+                                  Settle, TableInForce, TakeOver, WriteTable)
+from neo.protocol.types import ErrorCode, Member, TableKey
 
 from .conversation import begin, finish, grant, lock, running, table, write_all
-from .test_masters import MEMBERS, SECOND, THIRD, Masters, Store, canvassed
+from .test_masters import IDENTITIES, MEMBERS, SECOND, THIRD, Masters, Store, canvassed
 
 
 def primary() -> tuple[Any, ...]:
@@ -101,6 +101,27 @@ def test_it_does_not_stand_again() -> None:
         party.heard.clear()
     talk.wait(2 * CANVASS_DELAY_MAX)
     assert not any(party.hears(Canvass) or party.hears(RequestTerm) for party in storages)
+
+
+def test_the_successor_waits_for_a_storage_that_has_only_returned_to_the_primary() -> None:
+    talk = Masters(Store())
+    storage, restarted = talk.two_storages()
+    caller = talk.caller(SECOND)
+    members = (*MEMBERS, *[
+        Member('M%d' % number, identity, '', None, False) for number, identity
+        in enumerate([talk.node.state.identity, *IDENTITIES.values()], 1)])
+    known = table('S1', 'S2', term=5)._replace(masters=('M1', 'M2', 'M3'))
+    assert talk.asks_for_term(caller, 5)
+    caller.say(WriteTable(b'c' * 16, b'h' * 16, 2, known, members))
+    caller.say(TableInForce(TableKey(5, known.ptid)))
+    restarted.leave()
+    for _ in range(int(2 * ABSENT_GRACE) + 1):
+        talk.wait(.5)
+        talk.all_are_alive()
+    caller.say(TakeOver())
+    for party in storage, *talk.fellows.values():
+        grant(party, known, members)
+    assert 'waiting for S2' in talk.node.reason and not storage.hears(WriteTable)
 
 
 def test_patience_is_bounded() -> None:

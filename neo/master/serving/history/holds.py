@@ -16,6 +16,7 @@ from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
 from ....protocol.packets import HoldHistory, Identify, OldestSnapshot
 from ....protocol.types import MAX_TID, Backup, ErrorCode, HoldKind
+from ....protocol.versions import OLDEST
 from ...backups import Backups
 from ...members import Members
 from ...notes import Notes
@@ -90,6 +91,16 @@ class Holds:
         return min(['standby %08x' % key for key, copy in self._standbys.by_key.items()
                     if key in self._unheard and (key, copy.tid) != former
                     and self.now() < copy.time + kept + self._limits.standby], default='')
+
+    def not_upgraded(self) -> tuple[list[int], list[int]]:
+        """Return the keys of the backup directories, and of the standbys, that still hold packs
+        back and need the formats of the previous release."""
+        table, limits = self._tables.in_force, self._limits
+        since = self.now() - (POLICIES[KEEP_HISTORY].of(table.policies) or 0)
+        upstream = standby_key(table.upstream.cluster_id) if table.follows else None
+        standbys = self._standbys.not_upgraded(since - limits.standby)
+        return (self._directories.not_upgraded(since - limits.backup),
+                [key for key in standbys if key != upstream])
 
     def _last_backup(self) -> Backup | None:
         last = self._backups.last
@@ -176,7 +187,7 @@ class Holds:
         if policies.keep_history is not None or key in self._standbys.by_key:
             self._standbys.remove(key)      # so that the new hold is noted before this term ends
             with suppress(Refused):
-                self._hold_for_standby(key, last)
+                self._hold_for_standby(key, last, OLDEST)
 
     def has_standbys(self) -> bool:
         return bool(self._standbys.by_key)
@@ -207,7 +218,7 @@ class Holds:
             self._snapshots[peer] = before._replace(
                 tid=MAX_TID if tid is None else min(tid, before.tid))
         elif packet.kind == HoldKind.STANDBY:
-            self._hold_for_standby(packet.key, tid)
+            self._hold_for_standby(packet.key, tid, packet.version)
         elif tid is None:
             (self._running if packet.kind == HoldKind.BACKUP else self._importers).pop(peer, None)
         elif packet.kind == HoldKind.BACKUP:
@@ -222,7 +233,8 @@ class Holds:
         """Hold the history for the directory in which this client has completed a backup."""
         key = self._writing_to.get(peer)
         if key:     # beyond the limit, it only counts as the last backup
-            self._directories.put(key, Progress(backup.tid, min(backup.time, self.now())))
+            progress = Progress(backup.tid, min(backup.time, self.now()))
+            self._directories.put(key, progress, peer.version)
 
     def release(self, holder: str) -> str:
         """End the hold of a retired copy, and return its description.  Raises Refused."""
@@ -248,11 +260,13 @@ class Holds:
             return before
         return Progress(tid, self.now())
 
-    def _hold_for_standby(self, key: int, tid: int | None) -> None:
+    def _hold_for_standby(self, key: int, tid: int | None, version: int) -> None:
         self._unheard.discard(key)
         if tid is None:
             self._standbys.remove(key)
-        elif not self._standbys.put(key, self._advanced(self._standbys.by_key.get(key), tid)):
+            return
+        progress = self._advanced(self._standbys.by_key.get(key), tid)
+        if not self._standbys.put(key, progress, version):
             raise refused('the history is already held for %d standbys, which is the limit',
                           MAX_STANDBYS)
 

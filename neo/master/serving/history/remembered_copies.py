@@ -2,6 +2,7 @@
 from typing import NamedTuple
 
 from ....protocol.limits import MAX_STANDBYS
+from ....protocol.versions import PRESENT
 from ...notes import Notes
 
 NOTE_EVERY = 60.0               # seconds; an older note holds more
@@ -14,7 +15,8 @@ class Progress(NamedTuple):
 
 
 class RememberedCopies:
-    """The note `name` has the key, tid and time of each copy.  Its hold lasts `limit` seconds."""
+    """The note `name` has the key, tid and time of each copy.  Its hold lasts `limit` seconds.
+    A second note has the keys of the copies that can take the formats of this release."""
 
     def __init__(self, notes: Notes, name: str, limit: float, now: float) -> None:
         self._notes, self._name, self._limit = notes, name, limit
@@ -22,8 +24,15 @@ class RememberedCopies:
         self.by_key = {key: Progress(tid, min(time, now)) for key, tid, time in zip(
             numbers[::3], numbers[1::3], numbers[2::3])}
         self._noted = dict(self.by_key)
+        self._upgraded = '%s of version %d' % (name, PRESENT)
 
-    def put(self, key: int, progress: Progress) -> bool:
+    def not_upgraded(self, since: float) -> list[int]:
+        """Return the keys of the copies that need older formats, and were active `since` then."""
+        upgraded = self._notes.get(self._upgraded)
+        return sorted([key for key, copy in self.by_key.items()
+                       if key not in upgraded and copy.time > since])
+
+    def put(self, key: int, progress: Progress, version: int) -> bool:
         """Record a copy's progress.  Return False if too many others still hold."""
         copies = self.by_key
         if key not in copies and len(copies) >= MAX_STANDBYS:
@@ -36,6 +45,10 @@ class RememberedCopies:
         if noted is None or progress.tid < noted.tid or progress.time - noted.time >= (
                 NOTE_EVERY if progress.tid != noted.tid else self._limit / 100):
             self._note()
+        upgraded = set(self._notes.get(self._upgraded)).intersection(copies) - {key}
+        if version == PRESENT:
+            upgraded.add(key)
+        self._notes.put(self._upgraded, *sorted(upgraded))
         return True
 
     def remove(self, key: int) -> None:

@@ -68,7 +68,7 @@ class Switching:
             self._name, self._sites.cluster_id, self._tables.history or b'', table.site,
             table.upstream, last, Pack(facts.packed, 0, facts.collected), table.collects,
             table.policies, self._standby.lag(), other.cluster_id if other else None,
-            offer.id if offer else None, self._attempt, as_reason(self._obstacle()))
+            offer.id if offer else None, self._attempt, as_reason(self._obstacle()), table.version)
 
     def status(self) -> SiteStatus | None:
         status = SiteStatus(as_reason(self._sites.problem()), self._attempt, self._sites.other)
@@ -83,6 +83,9 @@ class Switching:
         """Return why this cluster cannot take part in a switchover, or ''."""
         full = sorted([id for id, peer in self._members.storages.items()
                        if peer.data.full or peer.data.disk and peer.data.disk.full], key=node_order)
+        other = self._sites.other
+        if other is not None and other.version < self._tables.newest.version:
+            return 'the upgrade is finalized: run `neoctl finalize` in cluster %s' % other.cluster
         if self._tables.in_force.follows:
             return 'the disk of %s is full' % ', '.join(full) if full else ''
         if self._tables.newest.restoring or self._holds.has_importers():

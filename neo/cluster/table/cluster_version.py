@@ -1,0 +1,26 @@
+"""The cluster version, which is the only barrier against the previous release
+(docs/design/upgrades.md).  A new format may be written once the committed table `is_finalized`."""
+from typing import Protocol
+
+from ...protocol.versions import NEO_2_2, NEO_2_3, OLDEST, PRESENT
+
+RELEASES = {NEO_2_2: '2.2', NEO_2_3: '2.3'}
+PREVIOUS, CURRENT = RELEASES[OLDEST], RELEASES[PRESENT]
+ENABLES = 'databases and state files in the format of NEO 2.3'
+TOO_OLD = ('this cluster is finalized for NEO %s, and refuses NEO %s: upgrade the node, application'
+           ' or tool that still runs it' % (CURRENT, PREVIOUS))
+
+
+class Versioned(Protocol):
+    """A partition table, or a peer."""
+
+    @property
+    def version(self) -> int: ...
+
+
+def is_finalized(table: Versioned) -> bool:
+    return table.version == PRESENT
+
+
+def is_too_old(peer: Versioned, table: Versioned | None) -> bool:
+    return table is not None and peer.version < table.version
