@@ -191,7 +191,8 @@ class Player:
 
 
 @pytest.mark.parametrize('name, seed', [
-    *[('sqlite', seed) for seed in range(12)], ('mysql', 13), ('rocksdb', 17),
+    *[('sqlite', seed) for seed in range(4)], ('mysql', 13), ('rocksdb', 17),
+    *[pytest.param('sqlite', seed, marks=pytest.mark.long) for seed in range(4, 12)],
     *[pytest.param(*it, marks=pytest.mark.long)
       for it in [('mysql', 12), ('mysql', 14), ('mysql', 15), ('rocksdb', 16)]]])
 def test_engines_answer_alike(tmp_path, mariadb, name, seed):

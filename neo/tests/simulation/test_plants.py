@@ -1,6 +1,7 @@
 """The oracles find bugs that are planted: an oracle that finds nothing may be blind."""
 import inspect
 import re
+import warnings
 
 import pytest
 
@@ -10,14 +11,18 @@ from . import plants
 from .plants import AIMED, LIKELY, PLANTS, PRUNED, TRUNCATED
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('bug', PLANTS)
 def test_a_planted_bug_is_found(bug):
-    for seed in (LIKELY.get(bug, 1), *range(1, 201)):
+    likely = LIKELY.get(bug, 1)
+    for seed in dict.fromkeys([likely, *range(1, 201)]):
         violations = Run(seed, nodes=PLANTS[bug], aimed=bug in AIMED, prunes=bug in PRUNED,
                          truncates=bug in TRUNCATED)().violations
         if violations:
             # An oracle has found it, and not the interpreter.
             assert not re.search(r'\b(Type|Attribute|Name)Error: ', '\n'.join(violations))
+            if seed != likely:
+                warnings.warn('update LIKELY in plants.py: %r: %d,' % (bug, seed), stacklevel=1)
             return
     pytest.fail('200 seeds have not shown that %s' % bug)
 

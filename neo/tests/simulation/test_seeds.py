@@ -11,6 +11,7 @@ from neo.simulation.mysql_disk import MysqlDisk
 from neo.simulation.run import Run
 
 SIMULATE = Path(__file__).parents[3] / 'tools' / 'simulate'
+SHORT = '--aimed', '--seconds', 1       # for the tests of the command itself
 
 
 def simulate(*arguments, hash_seed='random'):
@@ -20,7 +21,7 @@ def simulate(*arguments, hash_seed='random'):
 
 
 @pytest.mark.parametrize('first', [
-    *range(1, 81, 20), *[pytest.param(it, marks=pytest.mark.long) for it in range(81, 201, 20)]])
+    1, *[pytest.param(it, marks=pytest.mark.long) for it in range(21, 201, 20)]])
 def test_20_seeds(first):
     counts = Counter()
     for seed in range(first, first + 20):
@@ -48,27 +49,27 @@ def test_seeds_on_mariadb(mariadb, seed):
 
 
 def test_the_command_counts_what_it_has_done():
-    run = simulate('--seeds', 4, '--jobs', 2)
+    run = simulate(*SHORT, '--seeds', 4, '--jobs', 2)
     assert run.returncode == 0, run.stdout + run.stderr
     assert '0 of 4 seeds failed' in run.stdout and 'commits' in run.stdout
 
 
 def test_a_long_run_goes_on_where_it_was(tmp_path):
     kept = tmp_path / 'progress'
-    simulate('--seeds', 2, '--resume', kept)
-    run = simulate('--seeds', 3, '--resume', kept)
+    simulate(*SHORT, '--seeds', 2, '--resume', kept)
+    run = simulate(*SHORT, '--seeds', 3, '--resume', kept)
     assert run.returncode == 0 and '0 of 3 seeds failed' in run.stdout
-    assert run.stdout.splitlines()[:-1] == simulate('--seeds', 3).stdout.splitlines()[:-1]
+    assert run.stdout.splitlines()[:-1] == simulate(*SHORT, '--seeds', 3).stdout.splitlines()[:-1]
 
 
-def test_a_seed_replays_exactly():
-    for seed in (8, 28, 61, 81):         # the last one has databases in files
-        outputs = {simulate('--seed', seed, hash_seed=hash_seed).stdout
-                   for hash_seed in ('1', '2')}
-        assert len(outputs) == 1 and 'trace ' in min(outputs)
+@pytest.mark.parametrize('seed', [      # 81 has databases in files
+    8, 81, *[pytest.param(seed, marks=pytest.mark.long) for seed in (28, 61)]])
+def test_a_seed_replays_exactly(seed):
+    outputs = {simulate('--seed', seed, hash_seed=hash_seed).stdout for hash_seed in ('1', '2')}
+    assert len(outputs) == 1 and 'trace ' in min(outputs)
 
 
 def test_a_trace_tells_what_happened_and_is_of_the_same_run():
-    run = simulate('--seed', 5, '--trace')
+    run = simulate(*SHORT, '--seed', 5, '--trace')
     assert ' -> ' in run.stdout and 'Lock.Answer(ttid=' in run.stdout
-    assert run.stdout.splitlines()[-1] == simulate('--seed', 5).stdout.splitlines()[-1]
+    assert run.stdout.splitlines()[-1] == simulate(*SHORT, '--seed', 5).stdout.splitlines()[-1]
