@@ -8,7 +8,6 @@ from ..client.core.client import to_repeat
 from ..client.core.commit.retry import BeginAgain
 from ..client.exception import StoreAgain
 from ..protocol.limits import CLIENT_PATIENCE, LOCK_PATIENCE
-from ..protocol.packets import HasVoted
 from . import application, history
 
 
@@ -47,8 +46,7 @@ class Work(application.Work):
         since, readable = world.now, voted.table.readable
         storages = {machine: machine.process for machine in world.machines.values()
                     if machine.name[0] == 'S'}
-        is_promised = voted.imposed is None and voted.error is None and all(
-            [part.peer.knows(HasVoted) for part in voted.parts.values()])
+        is_promised = voted.imposed is None and voted.error is None
 
         def is_intact() -> bool:
             return (is_promised and world.now - since < CLIENT_PATIENCE

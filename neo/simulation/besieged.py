@@ -75,12 +75,6 @@ class Besieged(Run):
         self.strangers.begin()
         super()._boot()
 
-    def _choose_versions(self, rnd: Random) -> None:
-        """Disable upgrades: with an older storage, a client that lies about votes causes a
-        recovery."""
-        self.upgraded = False
-        self.sim.introduced = rnd.random() < .7
-
     def _disturb(self) -> None:
         self.strangers.daring = self.faults is not None
         super()._disturb()

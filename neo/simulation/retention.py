@@ -11,7 +11,7 @@ from .application import REFERRED, load
 
 SHARE = .25                     # of the runs in which it is possible
 LOOK = .1                       # seconds between two looks of the oracle
-HOLDS = HoldLimits(snapshot=4, backup=8, standby=8, storage=3, older_client=2, reconnect=1.5)
+HOLDS = HoldLimits(snapshot=4, backup=8, standby=8, storage=3, reconnect=1.5)
 CADENCE = PackCadence(shortest=1, longest=2, least=2000, tick=.2)
 
 

@@ -5,7 +5,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from ..protocol.versions import NEO_2_0, NEO_2_1
+from ..protocol.versions import OLDEST
 from .ambush import Ambush
 from .calm import Calm
 from .checks import Checks, check_continuously
@@ -37,10 +37,11 @@ CACHES = .6                     # of those in which clients save their caches
 COLLECTING = .5                 # of those in which it can be
 CHUNK_ROWS = 100                # for that
 REFERENCES = .5                 # of those in which copies are compared
-REBUILDING = .4                 # of those with replicas, and no older release
+REBUILDING = .4                 # of those with replicas
 MOVING = .5                     # of those in which disks are damaged, if nothing else is in the way
 OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, and afterwards
 AIMED = .25                     # of all seeds
+UPGRADED = .2                   # of all seeds
 
 
 class Scenario:
@@ -102,16 +103,16 @@ class Scenario:
             sim.use_readers(sim.storage_names)
             sim.world.slice_rows = 1    # truncated records stay on the disks for a while
         # What moves, and who stops, would wait for them for as long as that may take.
-        self.workers.hang_voted = self.operator is None and not self.upgraded
+        self.workers.hang_voted = self.operator is None
         self.stops = rnd.random() < .5
         if self.operator is not None:
             self.operator.changes = rnd.random() < .6
         self.packer = Packer(sim, self.calm, rnd) if maybe(.4) else None
-        self.retention = None if aimed or self.upgraded or options.get('nodes') else (
+        self.retention = None if aimed or options.get('nodes') else (
             choose_retention(sim, seed))
         if prunes is None:              # planted bugs lie elsewhere
             packs = self.packer is not None or self.retention is not None
-            prunes = packs and not (self.upgraded or options.get('nodes')) and (
+            prunes = packs and not options.get('nodes') and (
                 Random('prunes %s' % seed).random() < PRUNES)
         sim.policies = sim.policies._replace(prunes=prunes)
         references = Random('right %s' % seed)
@@ -125,7 +126,7 @@ class Scenario:
         self.damage = self._choose_damage(Random('damage %s' % seed), aimed)
         self.rebuilds = None if aimed or options.get('nodes') else self._choose_rebuilds(
             Random('rebuilds %s' % seed))
-        if not (aimed or self.upgraded or options.get('nodes')):
+        if not (aimed or options.get('nodes')):
             self._choose_continuous_check(Random('check-every %s' % seed))
         books = Random('books %s' % seed)
         if not aimed and books.random() < PAGES:
@@ -156,7 +157,7 @@ class Scenario:
 
     def _choose_rebuilds(self, rnd: Random) -> Rebuilds | None:
         """Disks are swapped only if nothing else knows them by their machines."""
-        if not self.sim.replicas or self.upgraded or not self.faults or rnd.random() > REBUILDING:
+        if not self.sim.replicas or not self.faults or rnd.random() > REBUILDING:
             return None
         is_alone = self.operator is None or not self.operator.changes
         swaps = is_alone and not (self.real_disks or self.damage) and rnd.random() < .6
@@ -169,11 +170,10 @@ class Scenario:
         return Rebuilds(self.sim, rnd, is_alone=is_alone, swaps=swaps)
 
     def _choose_damage(self, rnd: Random, aimed: bool) -> tuple[Any, ...]:
-        """What harms disks.  Nothing does where the former release copies whole partitions for a
-        record, nor where the past changes, or what is to be dropped may have the only copy that
-        is whole: if partitions move, they do it in a way of their own."""
+        """What harms disks.  Nothing does where the past changes, or what is to be dropped may
+        have the only copy that is whole: if partitions move, they do it in a way of their own."""
         sim, operator = self.sim, self.operator
-        if (aimed or self.real_disks or self.collecting or self.upgraded
+        if (aimed or self.real_disks or self.collecting
                 or not sim.replicas or sim.amounts.chunk_rows < CHUNK_ROWS):
             return ()
         moving = Random('rows %s' % self.seed)
@@ -215,13 +215,10 @@ class Scenario:
     def _choose_versions(self, rnd: Random) -> None:
         """In some runs a cluster is upgraded, node by node as they are started again.  In others
         everybody knows one master only."""
-        self.upgraded = rnd.random() < .2
-        if self.upgraded:
-            self.sim.run_length = 1     # an older release has created it
-            older = NEO_2_1 if self.seed % 3 else NEO_2_0
+        if rnd.random() < UPGRADED:
             for machine in self.sim.world.machines.values():
                 if rnd.random() < .7:
-                    machine.versions = NEO_2_0, older
+                    machine.versions = OLDEST, OLDEST
         else:
             self.sim.introduced = rnd.random() < .7
 

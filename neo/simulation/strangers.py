@@ -30,7 +30,7 @@ from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, C
                                 Tweak, Unlock, Vote, WhatBecameOf)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
                               Encoding, Metadata, NodeKind, Record)
-from ..protocol.versions import NEO_2_0, VERSIONS, preamble
+from ..protocol.versions import OLDEST, VERSIONS, preamble
 from .mutations import Mutations, Seen
 from .network import FIN, OPENED, End
 from .world import Machine
@@ -183,7 +183,7 @@ class Liar:
         self.strangers = strangers
         self.sim, self.rnd = strangers.sim, strangers.rnd
         self.label = name
-        self.versions = VERSIONS if self.rnd.random() < .8 else (NEO_2_0, NEO_2_0)
+        self.versions = VERSIONS if self.rnd.random() < .8 else (OLDEST, OLDEST)
         self.machine = Machine(name, None, None, permanent=False)
         self.machine.process = self
         self.lines: dict[int, Line] = {}
@@ -340,7 +340,7 @@ class Liar:
         """Send something that gets the connection closed."""
         rnd, mutations = self.rnd, self.strangers.mutations
         kind = rnd.randrange(6)
-        packet = self._decent(line, mutations.packet(rnd.choice(ANYTHING)))
+        packet = self._decent(mutations.packet(rnd.choice(ANYTHING)))
         if kind == 0 or packet is None:
             line.write(rnd.randbytes(rnd.randint(1, 200)))
         elif kind == 1:
@@ -354,7 +354,7 @@ class Liar:
             except ProtocolError:
                 line.write(bytes(data))
             else:
-                if self._decent(line, changed) is not None:
+                if self._decent(changed) is not None:
                     line.send(changed, request_id)
         elif packet.is_answer or type(packet) is Error:
             line.send(packet, rnd.choice([0, 1, 2, 77, 1 << 62]))
@@ -371,7 +371,7 @@ class Liar:
         packets = [kind for kind in ROUTES[line.kind, line.receiver] if not kind.is_answer]
         packet = mutations.packet(rnd.choice(packets))
         self._make_plausible(line, packet)
-        decent = self._decent(line, packet)
+        decent = self._decent(packet)
         if decent is not None:
             line.send(decent)
 
@@ -456,13 +456,13 @@ class Liar:
         elif change == 4 and line.receiver == STORAGE:
             steps.insert(rnd.randint(0, len(steps)), (line, GaveWay(packet.ttid, 1)))
         else:
-            mutated = self._decent(line, self.strangers.mutations.mutated(packet))
+            mutated = self._decent(self.strangers.mutations.mutated(packet))
             if mutated is not None:
                 steps[place] = line, mutated
         return steps
 
     # -- what is no lie, and harms others all the same --------------------------------------------
-    def _decent(self, line: Line, packet: Any) -> Any:
+    def _decent(self, packet: Any) -> Any:
         """Return the packet without its legitimately harmful parts, or None if nothing remains."""
         kind = type(packet)
         if kind in (Store, Vote):
@@ -485,10 +485,6 @@ class Liar:
             packet.oids = self._given(packet.oids)
             packet.imposed = tuple(txn._replace(tid=self._near(txn.tid), oids=self._given(txn.oids))
                                    for txn in packet.imposed)
-        elif kind is WhatBecameOf and line.end.decoder.version in (None, NEO_2_0):
-            # Older clients may ask this under another name.
-            if packet.ttid not in self.strangers.ttids:
-                return None
         elif kind is SetPackGc:
             packet.collects = True
         elif kind is OrderPack:

@@ -6,7 +6,7 @@ from operator import attrgetter
 from ..cluster.ids import term_of
 from ..cluster.table.timelines import was_removed
 from ..protocol.limits import LOCK_PATIENCE
-from ..protocol.packets import (ClientIsSilent, DiskFull, Error, Filled, Finish, Load, Lock,
+from ..protocol.packets import (ClientIsSilent, Error, Filled, Finish, Load, Lock,
                                 OrderPack, NodesChanged, RemoveAbove, RequestTerm, ReserveOids,
                                 Settle, TableInForce, WhatBecameOf, WriteTable)
 from ..protocol.types import CellState, ErrorCode, NodeKind
@@ -32,8 +32,7 @@ def closes(process, error):
 def refuses(process, error):
     """No storage keeps clients from writing while others have all that it has, and space."""
     node, world = process.node, process.world
-    if error.error == ErrorCode.FULL and node.kind == NodeKind.STORAGE and (
-            node.master is not None and node.master.knows(DiskFull)):
+    if error.error == ErrorCode.FULL and node.kind == NodeKind.STORAGE and node.master is not None:
         others = {machine.process.node.id for machine in world.machines.values()
                   if machine.name[0] == 'S' and machine.process is not None
                   and machine.process is not process and not machine.disk.full}

@@ -10,7 +10,6 @@ from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.packets import DescribeCluster, SetPolicy
 from neo.protocol.types import MAX_ID, CheckedRow, RecordPosition, StoredRecord
-from neo.protocol.versions import NEO_2_0, NEO_2_1
 from neo.simulation.simulation import Simulation
 from neo.storage.engine.interface import COPIED
 
@@ -20,12 +19,9 @@ DAY = 86400
 TINY_PAGES = AMOUNTS._replace(fill_chunk=1)     # a pass sleeps after every range
 
 
-def cluster(storages: int = 3, replicas: int = 2, commits: int = 6, older: str = '',
-            **options: Any) -> Any:
+def cluster(storages: int = 3, replicas: int = 2, commits: int = 6, **options: Any) -> Any:
     sim: Any = Simulation(storages=storages, replicas=replicas,
                           **{'partitions': PARTITIONS, 'amounts': FEW} | options)
-    if older:
-        sim.world.machines[older].versions = NEO_2_0, NEO_2_1
     sim.start()
     sim.neoctl, sim.tids = Neoctl(sim), []
     for value in range(commits):
@@ -271,11 +267,3 @@ def test_the_log_says_how_two_copies_differ() -> None:
     logged = '\n'.join([line for line in lines if 'logs: ' in line and 'first difference' in line])
     assert 'S2 lacks object 0x5 of transaction 0x%016x' % sim.tids[2] in logged
     assert 'the contents of object 0x6 of transaction' in logged
-
-
-def test_a_storage_of_the_previous_release_is_compared_too() -> None:
-    sim = cluster(older='S3')
-    assert sim.primary().members.storages['S3'].version == NEO_2_1
-    plant(sim, 'S3', 5, sim.tids[2])
-    sim.neoctl.check()
-    assert content(sim, 'S3') == sim.expected and not sim.world.counts['DigestRows']

@@ -6,12 +6,10 @@ from typing import Any
 import pytest
 
 from neo.cluster.monitoring import health, summary
-from neo.cluster.table.stored import obstacles_in
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS, OID_MARGIN, STALE_NAME
 from neo.protocol.packets import DescribeCluster, ForceStart, PlanFollowing, SetPackGc, Truncate
 from neo.protocol.types import CHUNKS, Encoding, Record
-from neo.protocol.versions import NEO_2_0, PRESENT
 from neo.simulation.two_sites import START, STOP, Site, TwoSites, run_two_sites
 from neo.standby.follower import Follower
 
@@ -103,7 +101,7 @@ def test_what_operators_see(sites: TwoSites) -> None:
     found = described(sites.b)
     assert summary.state_of(found) == 'BACKINGUP' and health.check(found)[0] == health.OK
     assert following(sites.b)['text'].endswith('0 s and 0 transactions behind')
-    assert obstacles_in(found.table) and not found.table.collects
+    assert not found.table.collects
     sites.cut_line()
     sites.run_for(45)
     assert following(sites.b)['seconds'] >= 45
@@ -197,19 +195,6 @@ def test_who_can_not_begin_to_follow(sites: TwoSites) -> None:
     for host in b.hosts:
         host.kill()
     assert 'no admin node' in refusal(b)
-
-
-def downgrade_client(sites: TwoSites) -> None:
-    machine = sites.b.world.machines['C1b']
-    sites.b.sim.kill('C1b')
-    machine.versions, machine.incarnations = (NEO_2_0, NEO_2_0), 0
-    sites.b.sim.restart('C1b')
-    sites.run_for(1)
-
-
-def test_a_node_of_the_former_release_is_in_the_way(sites: TwoSites) -> None:
-    downgrade_client(sites)
-    assert 'older release' in (sites.b.ask(START)[1] or '')
 
 
 def test_what_only_the_former_one_had_is_kept(sites: TwoSites) -> None:
@@ -364,13 +349,9 @@ def test_the_number_of_a_copied_chunk_is_not_given_again(sites: TwoSites) -> Non
     assert described(sites.b).last_oid >= 10 ** 7
 
 
-@pytest.mark.parametrize('is_held_up', [False, True])
-def test_a_forced_start_is_followed_and_what_it_loses_is_kept_once(
-        sites: TwoSites, is_held_up: bool) -> None:
+def test_a_forced_start_is_followed_and_what_it_loses_is_kept_once(sites: TwoSites) -> None:
     a, b = sites.a, sites.b
     b.order(START)
-    if is_held_up:
-        downgrade_client(sites)
     a.sim.kill('S1a')
     write(a)
     a.sim.kill('S2a', 'M1a')
@@ -384,10 +365,6 @@ def test_a_forced_start_is_followed_and_what_it_loses_is_kept_once(
     write(a, 5)
     assert {last for host in b.hosts for _, last in host.kept} == {lost} and a.tids[-1] > lost
     assert all(len(host.kept) <= 1 for host in b.hosts)
-    if is_held_up:
-        assert 'older release' in following(b)['trouble']
-        b.sim.kill('C1b')
-        b.world.machines['C1b'].versions = PRESENT, PRESENT
     assert sites.judge() == []
 
 

@@ -6,19 +6,17 @@ from typing import Any
 import pytest
 
 from neo.client.core.holds import Snapshot
-from neo.client.exception import RequestRefused
 from neo.cluster.ids import time_of
 from neo.cluster.monitoring import summary
 from neo.protocol.limits import AMOUNTS, FILL_STUCK, HoldLimits, PackCadence
 from neo.protocol.packets import DescribeCluster, PlanHistory, ReleaseHold, SetPolicy, Truncate
 from neo.protocol.types import MAX_TID, HoldKind
-from neo.protocol.versions import NEO_2_0, NEO_2_1
 from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, STOP, TwoSites
 
 from .clusters import Neoctl, disk
 
-HOLDS = HoldLimits(snapshot=40, backup=80, standby=60, storage=40, older_client=20, reconnect=10)
+HOLDS = HoldLimits(snapshot=40, backup=80, standby=60, storage=40, reconnect=10)
 SHORT = AMOUNTS._replace(holds=HOLDS, packs=PackCadence(shortest=3, least=10_000))
 
 
@@ -211,27 +209,6 @@ def test_standbys_are_remembered_after_a_failover() -> None:
     site.fail_over()
     assert site.packed(2 * HOLDS.reconnect) == site.first
     assert len(site.ctl.ask(PlanHistory(0)).copies) == 2
-
-
-def test_an_older_client_holds_a_fixed_time() -> None:
-    site = Site()
-    site.world.machines['C2'].versions = NEO_2_0, NEO_2_1
-    last = site.begin().write()
-    assert not site.packed(10) and 'older than' in site.report()['status']
-    assert site.packed(HOLDS.older_client - 12) < last
-    assert site.packed(8) == last
-
-
-def test_an_older_client_cannot_collect_as_of_an_automatic_pack() -> None:
-    site = Site()
-    site.world.machines['C2'].versions = NEO_2_0, NEO_2_1
-    assert site.begin().packed(2 * HOLDS.older_client) == site.first
-    with pytest.raises(RequestRefused, match='asked to spare'):
-        site.call('order_pack', site.first)
-    last = site.write()
-    site.call('sync')
-    site.call('order_pack', last)
-    site.call('order_pack', last, last)
 
 
 def test_an_import_stops_the_packs() -> None:

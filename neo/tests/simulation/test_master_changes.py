@@ -4,12 +4,10 @@ from typing import Any
 import pytest
 
 from neo.cluster.monitoring import health, summary
-from neo.cluster.table.partition_table import HAS_LIST
 from neo.ctl.node import Ctl
 from neo.protocol.packets import (ChangeMasters, DescribeCluster, ForceStart, SetClusterState,
                                   TableInForce, WriteTable)
 from neo.protocol.types import Address, ClusterState
-from neo.protocol.versions import NEO_2_0, NEO_2_1
 from neo.simulation.run import Run
 from neo.simulation.simulation import Simulation
 
@@ -175,23 +173,6 @@ def test_what_cannot_be_added() -> None:
     sim.restart('M4')
     assert 'another cluster' in change(sim, add='M4')
     assert sim.primary().tables.newest.key == key and not exits(sim) and not sim.world.violations
-
-
-def test_older_nodes_and_downgrades() -> None:
-    sim = cluster()
-    name = spare(sim)
-    sim.kill('C2')
-    machine = sim.world.machines['C2']
-    machine.versions, machine.incarnations = (NEO_2_0, NEO_2_1), 0
-    sim.restart('C2')
-    sim.run_for(2)
-    assert 'needs NEO 2.2: upgrade C' in change(sim, add=name)
-    assert 'needs NEO 2.2: upgrade C' in change(sim, drop='M3')
-    assert not any(sim.world.node(it).state.obstacles for it in (*ALL, 'S1'))
-    sim.kill('C2')
-    change(sim, add=name)
-    sim.run_for(1)
-    assert all(HAS_LIST in sim.world.node(it).state.obstacles for it in (*ALL, name, 'S1'))
 
 
 # -- dropping -------------------------------------------------------------------------------------
@@ -409,7 +390,6 @@ def test_all_addresses_change_at_once() -> None:
     description = ask(sim, DescribeCluster()).result
     assert description.table.masters == ('M1', 'M2') and not description.table.listed
     assert not any(it['condition'] for it in summary.nodes(description))
-    assert not any(sim.world.node(it).state.obstacles for it in others)
 
 
 @pytest.mark.parametrize('masters', [1, 3])

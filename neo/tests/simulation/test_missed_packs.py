@@ -4,7 +4,6 @@ import pytest
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.packets import Truncate
 from neo.protocol.types import MAX_ID
-from neo.protocol.versions import NEO_2_1, OLDEST
 from neo.simulation.simulation import Simulation
 
 from .clusters import Neoctl, content, plant
@@ -104,7 +103,7 @@ def test_a_source_that_missed_the_pack_too_has_inherited_the_tombstones():
     assert content(sim, 'S3') == content(sim, 'S2') and disk(sim, 'S3').current(5) is None
 
 
-@pytest.mark.parametrize('meanwhile', ['nothing', 'pack', 'truncation', 'older source'])
+@pytest.mark.parametrize('meanwhile', ['nothing', 'pack', 'truncation'])
 def test_an_interrupted_catch_up_is_not_taken_for_a_copy(meanwhile):
     sim = cluster()
     sim.kill('S2')
@@ -112,7 +111,7 @@ def test_an_interrupted_catch_up_is_not_taken_for_a_copy(meanwhile):
     node = until_purge(sim)
     node.engine.commit()
     assert {it.tid for it in node.cells.copies().filled} == {0}     # for a forced start
-    assert node.engine.get('cells') == ((0, (0, 1, 2, 3)),)         # for NEO 2.1
+    assert node.engine.get('cells') == ((0, (0, 1, 2, 3)),)
     sim.kill('S2')
     if meanwhile == 'pack':
         delete_and_pack(sim, 8)
@@ -120,12 +119,8 @@ def test_an_interrupted_catch_up_is_not_taken_for_a_copy(meanwhile):
         tid = disk(sim, 'S1').last_tid()
         write(sim, [1], ['removed'])
         Neoctl(sim).ask(Truncate(tid))
-    elif meanwhile == 'older source':
-        sim.kill('S1')
-        sim.restart('S1')
-        sim.world.machines['S1'].process.versions = OLDEST, NEO_2_1
     sim.run_for(5)
-    assert (catch_up(sim) == 1) == (meanwhile in ('truncation', 'older source'))
+    assert (catch_up(sim) == 1) == (meanwhile == 'truncation')
     assert content(sim, 'S2') == content(sim, 'S1') and disk(sim, 'S2').current(5) is None
 
 

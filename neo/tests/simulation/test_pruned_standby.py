@@ -5,10 +5,8 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.monitoring import summary
 from neo.protocol.packets import SetBlobStore, SetPolicy
 from neo.protocol.types import Bucket
-from neo.protocol.versions import NEO_2_1
 from neo.simulation.two_sites import START, STOP, Site, TwoSites
 from neo.standby.follower import Follower
 
@@ -181,28 +179,12 @@ def test_a_promoted_standby_completes_the_collection_of_its_upstream(sites: TwoS
     assert [(job.objects, job.resumes) for job in jobs] == [(False, True)]
 
 
-def test_an_older_storage_keeps_policies_out_but_not_transactions() -> None:
+def test_a_standby_adopts_the_bucket_of_its_upstream() -> None:
     with closing(TwoSites(1, storages=1, replicas=0, masters=1, stateful=())) as sites:
         sites.b.order(START)
-        sites.b.sim.primary().members.storages['S1'].version = NEO_2_1
-        sites.a.order(SetPolicy('check-every', 3600))
-        write(sites.a)
-        assert described(sites.b).last_tid == sites.a.tids[-1]
-        assert described(sites.b).table.policies.check_every is None
-
-
-def test_a_standby_copies_nothing_until_it_knows_the_bucket() -> None:
-    with closing(TwoSites(1, storages=1, replicas=0, masters=1, stateful=())) as sites:
-        sites.b.order(START)
-        storage = sites.b.sim.primary().members.storages['S1']
-        present, storage.version = storage.version, NEO_2_1
         bucket = Bucket(bytes(8), 'media', 'main', '')
         sites.a.order(SetBlobStore(bucket, None, False))
         write(sites.a)
-        assert described(sites.b).last_tid < sites.a.tids[-1]
-        assert 'upgrade S1 first' in str(summary.following(described(sites.b)))
         assert 'is a standby' in str(sites.b.ask(SetBlobStore(None, None, False))[1])
-        storage.version = present
-        sites.run_for(20)
         assert described(sites.b).last_tid == sites.a.tids[-1]
         assert described(sites.b).table.policies.blobs.buckets == (bucket,)

@@ -7,7 +7,7 @@ from neo.admin.alerts import Alerts
 from neo.cluster.monitoring import health
 from neo.cluster.nodes.roles import READER
 from neo.protocol.packets import AddStorages, DescribeCluster, SetPrimary
-from neo.protocol.versions import NEO_2_1, OLDEST
+from neo.protocol.versions import NEO_2_2
 from neo.simulation.disk import Disk
 from neo.simulation.simulation import Simulation
 
@@ -17,13 +17,13 @@ CLIENTS = 'C1', 'C2', 'C3'
 
 
 def cluster(previous: Any = (), **options: Any) -> Any:
-    """Start a cluster in which the nodes named in `previous` speak the protocol of NEO 2.1."""
+    """Start a cluster in which the nodes named in `previous` speak the protocol of NEO 2.2."""
     lines: list[str] = []
     sim: Any = Simulation(**dict(storages=3, replicas=1, partitions=3, clients=3) | options,
                           show=lines.append)
     sim.verifies_addresses, sim.lines = True, lines
     for name in previous:
-        sim.world.machines[name].versions = OLDEST, NEO_2_1
+        sim.world.machines[name].versions = NEO_2_2, NEO_2_2
     sim.start()
     sim.neoctl = Neoctl(sim)
     sim.wait(commit(sim, 'C1'))
@@ -350,9 +350,3 @@ def test_nodes_of_the_previous_release_take_part(previous: Any) -> None:
     assert commits(sim, 'C3') and 'S3: unreachable' in check(sim)[1]
     cut(sim, CLIENTS, 'S3', undo=True)
     recovers(sim)
-
-
-def test_clients_of_the_previous_release_are_presumed_to_be_connected() -> None:
-    sim = cluster(['C2', 'C3'])
-    cut(sim, ['C1'], 'S3')
-    assert stays_unchanged(sim)

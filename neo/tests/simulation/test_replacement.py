@@ -6,8 +6,6 @@ import pytest
 from neo.cluster.monitoring import health, summary
 from neo.protocol.packets import (DescribeCluster, DropStorage, ForceStart, SetMaintenance,
                                   SetPolicy, Truncate)
-from neo.protocol.types import Member
-from neo.protocol.versions import NEO_2_0, NEO_2_1
 
 from .clusters import content, disk, plant
 from .rebuild_site import MASTERS, PERIOD, Site
@@ -228,33 +226,6 @@ def test_what_maintenance_can_name() -> None:
         site.ask(SetMaintenance(target, 0))
     assert 'no storage, master, machine or zone A1' in site.neoctl.refused(SetMaintenance('A1', 9))
     assert '30 days at most' in site.neoctl.refused(SetMaintenance('S1', 1 << 40))
-
-
-def test_maintenance_prevents_a_downgrade_until_it_ends() -> None:
-    site = Site(**MASTERS)
-    site.ask(SetPolicy('rebuild-after', None))
-    for seconds, fields in (60, len(Member._fields)), (0, 5):
-        site.ask(SetMaintenance('S2', seconds))
-        site.run_for(2)
-        assert ('maintenance' in site.sim.world.node('S1').state.going_back) == bool(seconds)
-        stored = [*disk(site.sim, 'S1').engine.get('members'),
-                  *site.sim.world.machines['M2'].store.load()['members']]
-        assert set(map(len, stored)) == {fields}
-
-
-def test_an_older_release_may_return_during_maintenance_but_prevents_another() -> None:
-    site = Site()
-    site.ask(SetPolicy('rebuild-after', None))
-    site.ask(SetMaintenance('S2', 60))
-    site.lose('S2')
-    while (process := site.sim.world.machines['S2'].process) is None or (
-            process.machine.versions[-1] != NEO_2_1):       # a start may upgrade it
-        site.sim.kill('S2')
-        site.sim.world.machines['S2'].versions = NEO_2_0, NEO_2_1
-        site.sim.restart('S2')
-    site.until_redundant()
-    assert 'upgrade S2 first' in site.neoctl.refused(SetMaintenance('S1', 60))
-    site.ask(SetMaintenance('S2', 0))
 
 
 def test_a_replaced_storage_is_not_reported_as_down_after_a_failover() -> None:

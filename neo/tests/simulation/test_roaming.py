@@ -15,7 +15,6 @@ from neo.cluster.table.sites import SiteRole, is_paused
 from neo.protocol import limits
 from neo.protocol.packets import Finish, ListTransactions
 from neo.protocol.types import ClusterState
-from neo.protocol.versions import NEO_2_1, OLDEST
 from neo.simulation.inventory import Thread, records_of
 from neo.simulation.roaming import Roamer
 from neo.simulation.switchovers import SWITCHOVER, TAKEOVER, role, table_of
@@ -460,13 +459,6 @@ def test_one_site_without_fallback_waits_for_the_promotion(sites: TwoSites) -> N
     assert not outcome.done and roamer.site is None
     sites.b.order(STOP)
     assert end(sites, outcome) == sites.b.tids[-1]
-
-
-def test_an_older_master_is_named(unrelated: TwoSites) -> None:
-    roamer = start(unrelated, listed=[unrelated.b])
-    roamer.application.process.versions = OLDEST, NEO_2_1
-    error = call(unrelated, roamer, 'when_ready')
-    assert type(error) is ClusterRefused and 'older than NEO 2.2' in str(error)
 
 
 def test_a_watcher_is_no_member_and_gets_no_invalidations(sites: TwoSites) -> None:

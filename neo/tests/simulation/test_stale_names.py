@@ -66,7 +66,7 @@ def test_the_address_of_a_dead_master_disturbs_nobody(target: str) -> None:
 
 
 class Unsuspecting(Master):
-    """Ignores for whom a call is meant, as NEO 2.1 does."""
+    """Ignores for whom a call is meant."""
 
     def identify(self, peer: Any, packet: Any, request_id: int) -> None:
         packet.database = ''

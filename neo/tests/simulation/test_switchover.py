@@ -18,7 +18,6 @@ from neo.procedures import sites as command
 from neo.protocol.limits import RESTART_CHECK, RESTART_IDLE, SWITCH_PAUSE
 from neo.protocol.packets import ForceStart, ReportTakeover, Switchover, Takeover, Truncate
 from neo.protocol.types import MAX_ID, NO_SITE, Offer
-from neo.protocol.versions import NEO_2_1, PRESENT
 from neo.runtime.ask import NoAnswer, NotReady
 from neo.simulation.inventory import record_of
 from neo.simulation.simulation import Simulation
@@ -396,59 +395,6 @@ def test_a_standby_that_still_follows_ends_the_delay(sites: TwoSites) -> None:
     a.sim.restart()
     voted, began = run(a, vote(a)), a.client.now
     assert run(a, finish(a, voted)) and a.client.now - began < RESTART_CHECK - 1
-
-
-def test_older_nodes_are_neither_locked_out_nor_ignored(sites: TwoSites) -> None:
-    a = sites.a
-    machine = a.world.machines['S1a']
-    a.sim.kill('S1a')
-    machine.versions, machine.incarnations = (NEO_2_1, NEO_2_1), 0
-    a.sim.restart('S1a')
-    sites.run_for(5)
-    assert 'S1 must be upgraded' in str(sites.b.ask(SWITCHOVER)[1])
-    assert 'needs NEO 2.2: upgrade S1' in str(a.ask(TAKEOVER)[1])
-    sites.b.order(TAKEOVER)
-    sites.run_for(2)
-    assert table_of(a).site == NO_SITE and 'cannot be fenced until S1' in problem(a)
-    a.order(START)
-    assert state(sites) == [STANDBY, 0, ACTIVE, 1]
-
-
-@pytest.mark.parametrize('sites', [dict(storages=2, replicas=1, stateful=('M1a',))], indirect=True)
-def test_the_warning_about_older_nodes_ends_with_their_upgrade(sites: TwoSites) -> None:
-    a = sites.a
-
-    def run_release(version: int) -> None:
-        machine = a.world.machines['S1a']
-        a.sim.kill('S1a')
-        machine.versions, machine.incarnations = (version, version), 0
-        a.sim.restart('S1a')
-        sites.run_for(5)
-    run_release(NEO_2_1)
-    sites.b.order(TAKEOVER)
-    write(a, 1)
-    assert 'cannot be fenced' in problem(a)
-    run_release(PRESENT)
-    assert role(a) is FENCED
-    a.order(TAKEOVER)
-    assert not problem(a)
-
-
-def test_an_older_application_on_a_fenced_site_fails_before_its_vote(sites: TwoSites) -> None:
-    """It does not see the fence.  After its vote, another database would commit without it."""
-    a = sites.a
-    machine = a.world.machines['C1a']
-    a.sim.kill('C1a')
-    machine.versions, machine.incarnations = (NEO_2_1, NEO_2_1), 0
-    a.sim.restart('C1a')
-    sites.cut_line()
-    assert run(a, finish(a, run(a, vote(a))))
-    sites.b.order(TAKEOVER)
-    sites.heal()
-    sites.run_for(5)
-    assert role(a) is FENCED
-    with pytest.raises(ReadOnlyError, match='has taken over'):
-        run(a, vote(a))
 
 
 def test_a_grant_that_meets_a_trial_says_what_to_do(sites: TwoSites) -> None:
