@@ -9,5 +9,9 @@ class VersionMismatch(ProtocolError):
     pass
 
 
+class ObsoletePeer(VersionMismatch):
+    """The peer runs a release whose protocol was dropped."""
+
+
 class TooLarge(ProtocolError):
     """A packet exceeds the frame size limit, and is not sent."""

@@ -1,7 +1,7 @@
 """Protocol version negotiation: two nodes use the highest version that both support."""
 from struct import Struct
 
-from .errors import ProtocolError, VersionMismatch
+from .errors import ObsoletePeer, ProtocolError, VersionMismatch
 
 MAGIC = b'NEO\x8a'                              # not text, and not the start of a TLS record
 HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/security/secret.py
@@ -10,6 +10,10 @@ READ = b'NEO\x8c'   # sent first, before any handshake, on a read connection ove
 NEO_2_0, NEO_2_1, NEO_2_2, NEO_2_3 = 1, 2, 3, 4
 VERSIONS = OLDEST, PRESENT = NEO_2_2, NEO_2_3   # the lowest and the highest that this code speaks
 OLDER = range(OLDEST, PRESENT)
+DROPPED = {1: '2.0', 2: '2.1'}                  # releases, by protocol version
+# The listening side announces the dropped versions too, or such a peer would hang up without
+# reading why it is refused.  The connecting side must not: an old node would accept it.
+LISTENING = min(DROPPED), PRESENT
 
 
 _preamble = Struct('>4sHH')
@@ -43,6 +47,10 @@ def agree(data: bytes, versions: tuple[int, int] = VERSIONS) -> int:
         raise foreign(magic)
     version = min(highest, versions[1])
     if version < max(lowest, versions[0]):
+        if highest in DROPPED:
+            raise ObsoletePeer('NEO %s cannot work with NEO 2.3: upgrade through NEO 2.2, or stop'
+                               ' the cluster and its applications and upgrade them all at once'
+                               % DROPPED[highest])
         raise VersionMismatch('the peer speaks protocol versions %d to %d, this node %d to %d'
                               % (lowest, highest, *versions))
     return version

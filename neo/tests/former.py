@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ..local.process import ROOT, Child
-from ..protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2
+from ..protocol.versions import NEO_2_2
 from .forkserver import Fork
 
+NEO_2_0, NEO_2_1 = 1, 2
 COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9', NEO_2_2: 'c4e74a39'}     # by protocol version
 
 
@@ -29,19 +30,26 @@ def unpack(version: int, directory: Path, *paths: str) -> None:
 
 class Releases:
     """Starts processes of a cluster: those whose names are in `upgraded` are of this release, all
-    others of an older one.  As a context manager it removes what it has unpacked."""
+    others of an older one: `version`, unless `versions` has their name.  As a context manager it
+    removes what it has unpacked."""
 
     def __init__(self, version: int = NEO_2_1) -> None:
         self.version = version
         self.upgraded: set[str] = set()
+        self.versions: dict[str, int] = {}
         self._folder = tempfile.TemporaryDirectory(prefix='neo-former-')
-        unpack(version, Path(self._folder.name), 'neo')
-        self._former = type('Former', (Child,), {'root': Path(self._folder.name)})
+
+    def _former(self, version: int) -> type[Child]:
+        root = Path(self._folder.name, str(version))
+        if not root.exists():
+            unpack(version, root, 'neo')
+        return type('Former', (Child,), {'root': root})
 
     def __call__(self, module: str, arguments: Sequence[str], directory: str,
                  output: str) -> Child | Fork:
         name = os.path.basename(output).removesuffix('.log')
-        spawn = Fork if name in self.upgraded else self._former
+        version = self.versions.get(name, self.version)
+        spawn = Fork if name in self.upgraded else self._former(version)
         return spawn(module, arguments, directory, output)
 
     def __enter__(self) -> 'Releases':

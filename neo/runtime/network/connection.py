@@ -11,10 +11,10 @@ from itertools import islice
 from ...cluster.nodes.events import Accepted, Closed, Progress, Received, Speaks
 from ...protocol import limits
 from ...protocol.codec import ALIVE, Decoder, encode
-from ...protocol.errors import ProtocolError
+from ...protocol.errors import ObsoletePeer, ProtocolError
 from ...protocol.packets import Error
 from ...protocol.types import ErrorCode
-from ...protocol.versions import PRESENT, preamble
+from ...protocol.versions import LISTENING, PRESENT, preamble
 
 IOV_MAX = 1024                  # buffers that Linux takes in one call
 # Whoever embeds a client may have brought back the SIGPIPE that Python ignores.
@@ -201,7 +201,7 @@ class Connection(Stream):
         self._seen = 0                  # bytes of a frame that is not complete, as it was told
         if self.outgoing:
             self.decoder.trust(limits.MAX_FRAME)
-        self.send(preamble())
+        self.send(preamble() if self.outgoing else preamble(LISTENING))
 
     @property
     def version(self):
@@ -251,6 +251,10 @@ class Connection(Stream):
                 happened.append((now, Received(number, packet, request_id)))
         except ProtocolError as error:
             fault = str(error)
+            if isinstance(error, ObsoletePeer) and not self.outgoing:
+                # The answer to its Identify.  With ErrorCode.VERSION, one master that is upgraded
+                # by mistake would make the old storages exit.
+                self.send(encode(Error(ErrorCode.PROTOCOL, fault), request_id=1))
         self.held = len(happened) == self.per_turn
         if not began and self.version not in (None, PRESENT):
             happened.insert(0, (now, Speaks(number, self.version)))

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from ...cluster.monitoring import health, summary
+from ...cluster.table.stored import version_of
 from ...configuration.conf_syntax import UsageError
 from ...protocol.types import NodeKind
 from ...protocol.versions import PRESENT
@@ -102,9 +103,10 @@ class Agent:
             'serves': restarts.serves(found),
             'catches_up': any(entry['state'] == 'RUNNING' for entry in summary.filling(found)),
             'lacks_backup': lacks_backup(found),
+            'is_finalized': version_of(found.table) == PRESENT,
             'primary': [host for host in self._bundle.layout.hosts
                         if found.primary in [node.id for node in restarts.nodes_of(found, host)]],
-            'older': ['%s (%s)' % (node.name, node.id) if node.name else node.id
+            'older': [restarts.label(node)
                       for node in found.nodes if node.kind == NodeKind.CLIENT and node.id in older]}
 
     def prepare(self) -> None:

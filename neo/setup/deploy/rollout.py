@@ -18,6 +18,7 @@ from ..bundles.layout import Site
 from ..bundles.release import Release, own_release
 from ..changes import locked
 from ..install import restarts
+from ..install.compatibility import is_after_2_2
 from ..install.machine import STOP_TIMEOUT, Mode
 from . import target
 from .ssh import Connection, Unreachable
@@ -170,6 +171,9 @@ class Rollout:
             raise UsageError('the machines have their bundles, but the cluster is ' + found['text'])
         _say('The cluster %s is %s' % (self._site.layout.name, found['text']))
         _name_applications(found, release)
+        if is_after_2_2(release.version) and not found['is_finalized']:
+            _say('Once all machines and applications run NEO %s, `neoctl finalize` ends the'
+                 ' upgrade. Until then, you can downgrade' % release.version)
 
 
 def _on_each(machines: list[Connection], action: Callable[[Connection], Any]

@@ -20,6 +20,7 @@ from ..bundles.release import order
 from ..changes import Changes, check_identity, identity, is_owner, read_json, write_file
 from . import checks, programs, restarts
 from .checks import USER
+from .compatibility import check_downgrade, check_upgrade, is_after_2_2
 from .configuration import Configuration, options_of
 from .joining import Joining
 from .peers import Peers
@@ -84,6 +85,7 @@ class Machine:
         self.is_in_transition = configuration.is_flattened and self._new_programs is not None
         self._options = {name: options_of(name, scratch) for name in self._services
                          if name not in JOBS}
+        self._check_release()
         self._plan_services()
 
     # -- checks ---------------------------------------------------------------------------------
@@ -145,6 +147,19 @@ class Machine:
                 checks.check_backups(self._layout.backup_directory)
         present, refusals = self._peers.survey(others, self.changes.is_first)
         notes += refusals + self._peers.compare_clocks(present) + checks.ntp_notes()
+        self._begins_cluster = self.changes.is_first and not present
+
+    def _check_release(self) -> None:
+        """Refuse a release that the cluster rules out.  Each machine plans again at its turn."""
+        new, peers = self._new_programs, self._peers
+        if new is None or self._begins_cluster:
+            return
+        installed = None if self.changes.is_first else new.current
+        if not is_after_2_2(new.release.version):
+            state_file = self._options[MASTER].state if MASTER in self._options else None
+            self.changes.notes += check_downgrade(peers.describe(), state_file)
+        elif installed is None or not is_after_2_2(installed.version):
+            check_upgrade(peers.admins(), peers.certificates)
 
     # -- the plan -------------------------------------------------------------------------------
     def _plan_retirement(self) -> None:

@@ -22,7 +22,7 @@ TIMEOUT = 5.0                   # seconds for each node
 CLOCK_NOTICE = 5.0              # seconds between two clocks that are worth a note
 
 
-def describe(admins: Iterable[Address], certificates: Certificates
+def describe(admins: Iterable[Address], certificates: Certificates | None
              ) -> DescribeCluster.Answer | None:
     """Return the first description of a running cluster, or else any, or None without an answer."""
     best = None
@@ -86,11 +86,14 @@ class Peers:
             answers = pool.map(self.greets, [self._layout.address(host, STORAGE) for host in hosts])
             return [host for host, answered in zip(hosts, answers) if not answered]
 
-    def describe(self, admin: Address | None = None) -> DescribeCluster.Answer | None:
-        """Ask this admin node, or else all of them, beginning with that of this machine."""
+    def admins(self) -> list[Address]:
+        """Return all admin nodes, beginning with that of this machine."""
         hosts = sorted(self._layout.hosts, key=lambda host: host != self._host)
-        admins = [admin] if admin else [self._layout.address(host, ADMIN) for host in hosts]
-        return describe(admins, self.certificates)
+        return [self._layout.address(host, ADMIN) for host in hosts]
+
+    def describe(self, admin: Address | None = None) -> DescribeCluster.Answer | None:
+        """Ask this admin node, or else all of them."""
+        return describe([admin] if admin else self.admins(), self.certificates)
 
     def has_master(self, host: str) -> bool:
         """Return whether this host's master belongs to the cluster; raise UsageError if unknown."""

@@ -57,6 +57,10 @@ def serves(description: Description | None) -> bool:
                 and not description.reason and summary.may_lose(description))
 
 
+def label(node: NodeInfo) -> str:
+    return '%s (%s)' % (node.name, node.id) if node.name else node.id
+
+
 def nodes_of(description: Description, host: str, configured: Iterable[Any] = ()) -> list[NodeInfo]:
     """Return the master and the storages of a machine.  The options of its nodes say under
     which other addresses they are known."""

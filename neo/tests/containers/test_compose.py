@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from ...local.process import Process
-from ...protocol.versions import NEO_2_1
 from .. import former
 from ..pages import text
 from .engine import APPLICATION, DEPLOY, Engine, Load, output, parse, until
@@ -111,7 +110,7 @@ class ProjectOf21(Project):
 
     def __init__(self, engine: Engine) -> None:
         self.source = engine.directory / 'former'
-        former.unpack(NEO_2_1, self.source, 'neo', 'deploy')
+        former.unpack(former.NEO_2_1, self.source, 'neo', 'deploy')
         self.compose, = parse((self.source / 'deploy/container/compose.yaml').read_text())
         super().__init__(engine, self.compose)
 

@@ -12,9 +12,10 @@ from . import bank
 class Bank:
     """Clients of a cluster, each of which is `bank.main()`, or that of another `module`."""
 
-    def __init__(self, cluster, seed, module=bank):
+    def __init__(self, cluster, seed, module=bank, exists=False):
         self.cluster = cluster
-        bank.create(cluster.client())
+        if not exists:
+            bank.create(cluster.client())
         self.logs = [cluster.directory / ('transfers%d' % i) for i in range(bank.CLIENTS)]
         for log in self.logs:
             log.touch()

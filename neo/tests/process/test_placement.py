@@ -4,18 +4,15 @@ import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 
 from ...cluster.table.partition_table import PartitionTable
 from ..daemons import Cluster
-from ..former import Releases, is_there
 from ..full_disk import SmallDisk
 from .copies import check_copies, stop, wait_complete
 
 GROUPS, SIZE = 12, 70       # more than one run in each partition
-needs_history = pytest.mark.skipif(not is_there(), reason='needs the history of the repository')
 
 
 def write(cluster: Cluster, value: int) -> None:
@@ -68,35 +65,12 @@ def test_replication_pack_check_and_migration() -> None:
         check_copies(cluster)
 
 
-@needs_history
-def test_the_previous_release_is_refused_and_refuses_the_files(tmp_path: Path) -> None:
-    with Releases() as releases:
-        releases.upgraded.update(['master1', 'master2', 'storage1', 'admin', 'ctl0'])
-        with Cluster(masters=2, admin=True, spawn=releases) as cluster:
-            assert placement(cluster) == 'runs'
-            client = cluster.process('client', 'neo.scripts.neomigrate', '-c', cluster.name,
-                                     '-s', cluster.masters, '-d', tmp_path / 'Data.fs')
-            assert client.wait() != 0
-            assert 'this cluster was created with --placement runs' in client.log()
-            cluster.wait_log(cluster.master, 'refused a node older than NEO 2.2')
-            for daemon in cluster.storages[0], cluster.master:
-                assert daemon.stop() == 0
-                releases.upgraded.remove(daemon.name)
-                assert daemon.start().wait() != 0
-                assert 'written by a later version' in daemon.log()
-
-
-@needs_history
-def test_a_cluster_created_with_a_storage_of_the_previous_release_gets_modulo() -> None:
-    with Releases() as releases:
-        releases.upgraded.update(['master', 'admin', 'ctl0'])
-        with Cluster(admin=True, spawn=releases) as cluster:
-            assert placement(cluster) == 'modulo'
-            assert 'the cluster gets --placement modulo, because' in cluster.master.log()
-            cluster.master.stop()
-            cluster.master.arguments += ['--placement', 'runs']
-            cluster.master.start()
-            cluster.wait_log(cluster.master, 'this one keeps modulo')
+def test_an_existing_cluster_keeps_its_placement() -> None:
+    with Cluster(admin=True, placement='modulo') as cluster:
+        assert placement(cluster) == 'modulo'
+        cluster.master.stop()
+        cluster.master.start('--placement', 'runs')
+        cluster.wait_log(cluster.master, 'this one keeps modulo')
 
 
 def test_zones_and_disk_sizes(tmp_path: Path) -> None:

@@ -16,12 +16,10 @@ import transaction
 import ZODB
 from BTrees.Length import Length
 from persistent import Persistent
-from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
 from ZODB.POSException import ConflictError
 from ZODB.utils import u64
 
-from .. import former
 from ..daemons import DEADLINE, Cluster, wait_for
 from .test_daemons import command
 
@@ -103,34 +101,6 @@ def test_compressed_records_count_as_they_are_stored(cluster: Any) -> None:
     with closing(ZODB.DB(cluster.client(compress=True))) as db, db.transaction() as connection:
         connection.root()['page'] = Page('a' * 100_000)
     assert 100 < by_class(top(cluster, 'classes'))[PAGE]['bytes'] < 1000
-
-
-@pytest.mark.skipif(not former.is_there(), reason='needs the history of this repository')
-def test_storages_of_the_previous_release_give_the_same_figures() -> None:
-    with former.Releases() as releases:
-        releases.upgraded.update(['master', 'admin', 'storage1', 'ctl0', 'ctl1'])
-        with Cluster(storages=2, admin=True, spawn=releases) as cluster:
-            with closing(ZODB.DB(ZlibStorage(cluster.client()))) as db:
-                with db.transaction() as connection:
-                    connection.root()['pages'] = [Page('a' * size) for size in range(1500)]
-                since = hex(u64(db.lastTransaction()) + 1)
-                with db.transaction() as connection:
-                    connection.root()['files'] = [Blob(bytes(300_000)), Blob(b'small')]
-                for text in 'kept', 'undone':
-                    with db.transaction() as connection:
-                        for page in connection.root()['pages'][:20]:
-                            page.text = text
-                db.undo(db.undoLog(0, 1)[0]['id'])
-                transaction.commit()
-            mixed = top(cluster, '--since', since)
-            assert (by_class(mixed)[PAGE]['objects'], by_class(mixed)[PAGE]['revisions']) == (
-                1500, 1540)
-            assert by_class(mixed)[BLOB]['current'] // 1000 == 300
-            older = cluster.storages[1]
-            assert older.stop() == 0
-            releases.upgraded.add(older.name)
-            older.start()
-            assert top(cluster, '--since', since) == mixed
 
 
 def test_an_empty_database_and_what_is_refused(cluster: Any) -> None:

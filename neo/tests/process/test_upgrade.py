@@ -1,8 +1,10 @@
-"""A cluster of the former release is upgraded node by node, and goes back, while clients commit."""
+"""Rolling upgrades and downgrades with NEO 2.2, and upgrades of stopped clusters of any release."""
 import random
 import socket
+import sqlite3
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import closing
 from itertools import count
 from typing import Any
 
@@ -12,19 +14,26 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ...cluster.ids import tid_at
-from ...protocol.versions import NEO_2_0, NEO_2_1, NEO_2_2, PREAMBLE_SIZE, PRESENT
+from ...protocol.versions import NEO_2_2, PREAMBLE_SIZE, PRESENT
 from ..daemons import Cluster, wait_for
-from ..former import Releases
+from ..former import NEO_2_0, NEO_2_1, Releases
 from .clients import Bank
 from .copies import check_copies, stop, wait_complete
 from .test_hand_over import committing, get_on
 
-LONG_2_1 = pytest.param(NEO_2_1, marks=pytest.mark.long)
+CREATE_BANK = '''
+import sys
+from neo.client.Storage import Storage
+from neo.tests.process import bank
+
+def main():
+    bank.create(Storage(*sys.argv[1:]))
+'''
 
 
 @pytest.fixture
 def releases(request: pytest.FixtureRequest) -> Iterator[Releases]:
-    with Releases(getattr(request, 'param', NEO_2_1)) as releases:
+    with Releases(getattr(request, 'param', NEO_2_2)) as releases:
         yield releases
 
 
@@ -65,7 +74,6 @@ def go_back(cluster: Cluster, releases: Releases, daemon: Any, kill: bool = Fals
     assert speaks(daemon) == releases.version
 
 
-@pytest.mark.parametrize('releases', [LONG_2_1, NEO_2_2], indirect=True)
 @pytest.mark.parametrize('seed, mysql', [(0, None), (1, [1])])
 def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) -> None:
     """There and back, in any order, with clients of both releases: nothing is lost.  With the
@@ -97,34 +105,6 @@ def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) ->
         check_copies(cluster)
 
 
-@pytest.mark.parametrize('releases', [NEO_2_0], indirect=True)
-def test_no_way_back_while_a_newer_feature_is_used(releases: Releases) -> None:
-    releases.upgraded.update(['master1', 'master2', 'master3', 'storage1', 'storage2', 'admin',
-                              'ctl0', 'ctl1'])
-    with Cluster(storages=2, replicas=1, masters=3, admin=True, spawn=releases,
-                 placement='modulo') as cluster:
-        wait_complete(cluster)
-        cluster.drop_policies()
-        for master in cluster.master_daemons:       # older releases do not know the option
-            at = master.arguments.index('--placement')
-            del master.arguments[at:at + 2]
-        files = {cluster.storages[0]: 'database', cluster.master_daemons[0]: 'state file'}
-        assert cluster.ctl('set', 'pack-gc', 'false')[1] == 0
-        for daemon, file in files.items():
-            cluster.wait_log(daemon, 'this %s; NEO 2.0 cannot: pack-gc is' % file)
-            assert daemon.stop() == 0
-            releases.upgraded.remove(daemon.name)
-            assert daemon.start().wait() != 0
-            assert 'written by a later version' in daemon.log()
-            releases.upgraded.add(daemon.name)
-            daemon.start()
-            wait_complete(cluster)
-        assert cluster.ctl('set', 'pack-gc', 'true')[1] == 0
-        for daemon, file in files.items():
-            cluster.wait_log(daemon, 'the former release can open this %s\n' % file)
-            go_back(cluster, releases, daemon)
-
-
 def test_no_request_fails_while_nodes_of_this_release_restart() -> None:
     """Without caches, so that each commit reads as well."""
     with Cluster(storages=3, replicas=1, masters=3, admin=True) as cluster:
@@ -142,66 +122,83 @@ def test_no_request_fails_while_nodes_of_this_release_restart() -> None:
         db.close()
 
 
-@pytest.mark.parametrize('releases', [NEO_2_0, LONG_2_1, NEO_2_2], indirect=True)
-def test_what_was_stored_is_there(releases: Releases) -> None:
-    """A database of an older release, all of whose nodes are replaced at once."""
-    with Cluster(storages=2, replicas=1, admin=True, spawn=releases) as cluster:
-        wait_complete(cluster)
-        clients = Bank(cluster, 1)
+def contents(cluster: Cluster) -> tuple[list[str], bytes]:
+    """Return what the first storage and the first master have stored."""
+    with closing(sqlite3.connect(cluster.databases[0])) as database:
+        return list(database.iterdump()), (cluster.directory / 'master1.state').read_bytes()
+
+
+@pytest.mark.parametrize('releases', [NEO_2_0, NEO_2_1], indirect=True, ids=['2.0', '2.1'])
+@pytest.mark.parametrize('end', [stop, Cluster.kill])
+def test_all_at_once(releases: Releases, end: Callable[[Cluster], None]) -> None:
+    """Afterwards the files are those of NEO 2.2, which the original release refuses."""
+    with Cluster(storages=2, replicas=1, masters=2, admin=True, spawn=releases,
+                 mysql=()) as cluster:
+        (cluster.directory / 'create.py').write_text(CREATE_BANK)
+        creation = cluster.process('create', 'create', cluster.masters, cluster.name)
+        assert creation.wait() == 0, creation.log()
+        clients = Bank(cluster, 1, exists=True)
         clients.wait_transfers(50)
-        releases.upgraded.update(daemon.name for daemon in cluster.daemons)
-        stop(cluster)
-        cluster.start()
+        end(cluster)
+        cluster.kill(*clients.clients)
+
+        releases.upgraded.update(process.name for process in cluster.daemons + clients.clients)
+        cluster.start(cluster.daemons + clients.clients)
         clients.wait_everybody()
         clients.finish()
         wait_complete(cluster)
-        wait_for(lambda: cluster.ctl('print', 'cluster') == ('RUNNING', 0), 'neoctl sees it')
-        stop(cluster)
+        cluster.stop()
+
+        releases.upgraded.clear()
+        before = contents(cluster)
+        for daemon in cluster.storages[0], cluster.master:
+            assert daemon.start().wait() != 0
+            assert 'written by a later version' in daemon.log()
+        assert contents(cluster) == before
+
+        releases.version = NEO_2_2
+        cluster.start()
+        wait_complete(cluster)
+        clients.finish()
+        cluster.stop()
         check_copies(cluster)
 
 
 @pytest.mark.parametrize('replicated', [False, True])
 def test_an_undo_that_points_to_a_packed_deletion(releases: Releases, replicated: bool) -> None:
-    """Each release reads what the other one has packed or replicated, and the copies are equal."""
-    releases.upgraded.update(['master', 'admin', *map('ctl{}'.format, range(9))])
-    releases.upgraded.add('storage2' if replicated else 'storage1')
+    """The copy that NEO 2.1 has packed, or replicated after the pack, equals that of NEO 2.2."""
+    releases.versions['storage2'] = NEO_2_1
     with Cluster(storages=2, replicas=1, partitions=1, admin=True, spawn=releases) as cluster:
-        def verify(times: int) -> None:
-            assert cluster.ctl('check', ':')[1] == 0
-            cluster.wait_log(cluster.master, 'the check of 1 partition has finished', times)
-            assert cluster.master.log().count('all copies are equal') == times
-            with pytest.raises(POSKeyError):
-                storage.load(p64(1))
-
         wait_complete(cluster)
         first, second = cluster.storages
-        if replicated:
-            assert second.stop() == 0
+        assert second.stop() == 0       # this client cannot write to it
         storage, tid = cluster.client(cache_size=0), tid_at(time.time() - 60)
         list(storage.import_transactions([
             [(tid + step, ' ', b'', b'', b'', [(1, data, data_tid)], {})]
             for step, (data, data_tid) in enumerate([
                 (b'one', None), (None, None), (b'one', tid), (None, tid + 1)])]))
-        storage.pack(time.time(), None, gc=False)
-        cluster.wait_log(first, '3 revisions were removed')
-        if replicated:
+        if not replicated:
             second.start()
             wait_complete(cluster)
+        storage.pack(time.time(), None, gc=False)
+        cluster.wait_log(first, '3 revisions were removed')
+        cluster.start()
+        wait_complete(cluster)
         cluster.wait_log(second, 'revisions were removed')
-        newer, older = (second, first) if replicated else (first, second)
-        verify(1)
-        go_back(cluster, releases, newer)
-        verify(2)
-        upgrade(cluster, releases, older)
-        upgrade(cluster, releases, newer)
-        verify(3)
+        cluster.stop()
+        releases.upgraded.update(daemon.name for daemon in cluster.daemons)
+        cluster.start()
+        wait_complete(cluster)
+        assert cluster.ctl('check', ':')[1] == 0
+        cluster.wait_log(cluster.master, 'all copies are equal')
+        assert first.stop() == 0
+        with pytest.raises(POSKeyError):
+            cluster.client().load(p64(1))
 
 
-@pytest.mark.parametrize('older', ['source', 'destination halfway', None])
-def test_a_missed_pack(releases: Releases, older: str | None) -> None:
-    """The primary is of NEO 2.1.  So is the source, or a storage that is downgraded
-    while it catches up: then everything is replicated again."""
-    releases.upgraded.update(['storage2'] if older == 'source' else ['storage1', 'storage2'])
+def test_a_missed_pack(releases: Releases) -> None:
+    """A storage catches up from a source of NEO 2.2, without replicating everything again."""
+    releases.upgraded.add('storage2')
     with Cluster(storages=2, replicas=1, partitions=1, admin=True, spawn=releases) as cluster:
         def commit(*records: tuple[int, bytes | None]) -> None:
             list(storage.import_transactions([[(next(tids), ' ', b'', b'', b'', [
@@ -215,18 +212,10 @@ def test_a_missed_pack(releases: Releases, older: str | None) -> None:
         assert second.stop() == 0
         commit((1, None), (2, random.randbytes(100_000)))
         storage.pack(time.time(), None, gc=False)
-        if older == 'destination halfway':
-            second.arguments += ['--fill-rate', '0.001']        # it pauses after the records
-            second.start()
-            cluster.wait_log(second, 'serving', 2)
-            wait_for(lambda: cluster.describe().filling, 'replication has begun')
-            del second.arguments[-2:]
-            go_back(cluster, releases, second)
-        else:
-            second.start()
-            wait_complete(cluster)
-        assert ('from scratch' in second.log()) == (older == 'source')
-        assert ('1 revisions of deleted objects' in second.log()) == (older is None)
+        second.start()
+        wait_complete(cluster)
+        assert 'from scratch' not in second.log()
+        assert '1 revisions of deleted objects' in second.log()
         cluster.close_clients()
         stop(cluster)
         check_copies(cluster)

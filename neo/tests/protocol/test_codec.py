@@ -16,7 +16,7 @@ from neo.protocol.codec import ALIVE, HEADER_SIZE, Decoder, decode, encode
 from neo.protocol.errors import ProtocolError, TooLarge, VersionMismatch
 from neo.protocol.limits import CHECKS_AT_ONCE, RECORDS_AT_ONCE
 from neo.protocol.types import MAX_ID, Pack, Record, Table
-from neo.protocol.versions import NEO_2_0, OLDER, VERSIONS, agree, preamble
+from neo.protocol.versions import OLDER, OLDEST, PRESENT, VERSIONS, agree, preamble
 
 from .values import PACKETS, any_packet, packets_of
 
@@ -298,10 +298,16 @@ def test_the_highest_version_in_common_is_spoken(theirs, ours, agreed):
     assert decoder.version == agreed
 
 
-@pytest.mark.parametrize('theirs, ours', [((1, 1), (2, 3)), ((4, 4), (2, 3)), ((3, 2), (3, 3))])
+@pytest.mark.parametrize('theirs, ours', [((3, 3), (4, 5)), ((4, 4), (2, 3)), ((4, 3), (4, 4))])
 def test_no_version_in_common(theirs, ours):
     with pytest.raises(VersionMismatch, match=r'versions \d to \d, this node \d to \d'):
         everything(Decoder(versions=ours), preamble(theirs))
+
+
+@pytest.mark.parametrize('highest, release', [(1, '2.0'), (2, '2.1')])
+def test_a_dropped_release_is_named(highest, release):
+    with pytest.raises(VersionMismatch, match='NEO %s cannot .* through NEO 2.2' % release):
+        everything(Decoder(), preamble((1, highest)))
 
 
 @pytest.mark.parametrize('data', [b'G', b'GET / HTTP/1.0\r\n\r\n', bytes(8), b'NEOx1234'])
@@ -344,18 +350,17 @@ def test_what_an_older_version_lacks_has_its_default(version, packet):
 
 
 def test_a_field_in_a_table_that_the_former_version_lacks():
-    table = Table(1, 2, 0, (), (), (), 0, (0, 0, 0), ('S1',), False)
-    frame = encode(packets.TableChanged(table), 0, NEO_2_0)
-    former, _request_id = decode(frame[HEADER_SIZE:], version=NEO_2_0)
-    assert former.table == table._replace(leaving=(), collects=True)
-    assert Table.of_version(1, tuple(table[:8])) == former.table
+    table = Table(1, 2, 0, (), (), (), 0, (0, 0, 0), ('S1',), False, version=PRESENT)
+    frame = encode(packets.TableChanged(table), 0, OLDEST)
+    former, _request_id = decode(frame[HEADER_SIZE:], version=OLDEST)
+    assert former.table == table._replace(version=OLDEST)
     with pytest.raises(ProtocolError, match='TableChanged with invalid fields'):
-        decode(encode(packets.TableChanged(table))[HEADER_SIZE:], version=NEO_2_0)
+        decode(encode(packets.TableChanged(table))[HEADER_SIZE:], version=OLDEST)
 
 
 def test_what_is_said_before_a_version_is_agreed_is_the_same_in_all():
     for cls in (packets.Identify, packets.Ping, packets.Ping.Answer, packets.Error):
-        assert cls.introduced == NEO_2_0 and not cls.older_values
+        assert cls.introduced == OLDEST and not cls.older_values
 
 
 IN_BETWEEN = '''

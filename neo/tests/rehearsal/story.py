@@ -65,7 +65,7 @@ def machines(lab: Lab) -> None:
 
 
 def upgrade(lab: Lab) -> None:
-    """Install the previous release by its own manual, upgrade, and downgrade."""
+    """Install the previous release by its own manual, upgrade, downgrade, and finalize."""
     with open_site(lab) as site:
         _install_previous_release(site)
         lab.publish(lab.commit)
@@ -75,10 +75,14 @@ def upgrade(lab: Lab) -> None:
             raise Failure('tools/install has kept NEO ' + release)
         _expect_release(site, release)
         site.expect('zope', 'neoctl deploy -n', 'applications still run an older release')
+        site.back_up()          # now only the application has the previous release
+        site.on('db1', '! neoctl finalize -y')
         site.follow('upgrades', 'Upgrade with deploy', 1)
         site.expect('zope', '/opt/zope/bin/neoctl --version', release)
         site.follow('upgrades', 'Downgrade with deploy')
         _expect_release(site, PREVIOUS_RELEASE)
+        _upgrade_for_good(site)
+        _expect_release(site, release)
         site.finish()
 
 
@@ -153,6 +157,20 @@ def _install_previous_release(site: Site) -> None:
     site.migrate(manual, manual.block(*section, 2))
     site.back_up()
     _expect_release(site, PREVIOUS_RELEASE)
+
+
+def _upgrade_for_good(site: Site) -> None:
+    if '`neoctl finalize`' not in site.on('zope', 'neoctl deploy').splitlines()[-1]:
+        raise Failure('deploy does not say how the upgrade ends')
+    site.back_up()
+    site.lab.follow(site.lab.machines['db1'], 'upgrades', 'Finalize',
+                    replace={'neoctl finalize': 'neoctl finalize -y'})
+    checksums = 'sha256sum neo-cluster/*.tar'
+    before = site.zope.run(checksums)
+    if 'the cluster is finalized' not in site.on('zope', '! neoctl deploy --downgrade 2>&1'):
+        raise Failure('the downgrade has failed for another reason')
+    if site.zope.run(checksums) != before:
+        raise Failure('a refused downgrade has changed the bundles')
 
 
 def _expect_release(site: Site, release: str) -> None:

@@ -11,7 +11,7 @@ from neo.protocol import limits
 from neo.protocol.codec import ALIVE, encode
 from neo.protocol.packets import Abort, Error, Invalidate, ListRecords, Load, Ping, Store, Sync
 from neo.protocol.types import ErrorCode, StoredRecord
-from neo.protocol.versions import preamble
+from neo.protocol.versions import LISTENING, preamble
 
 from .peer import Peer, until
 from .toys import Echo, Toy, events_of, running
@@ -56,7 +56,7 @@ def test_a_turn_that_takes_long_and_gets_on():
     with running(node) as (address, loop, status), Peer(address) as peer:
         try:
             peer.send(Ping(), 1)
-            expected, came = preamble() + ALIVE, b''
+            expected, came = preamble(LISTENING) + ALIVE, b''
             while len(came) < len(expected):
                 came += peer.socket.recv(100)
             assert came == expected

@@ -16,7 +16,7 @@ from ...cluster.placement import Placement
 from ...protocol import limits
 from ...protocol.codec import Decoder, encode
 from ...protocol.packets import Identify, Ping, ReadSnapshot
-from ...protocol.versions import READ, preamble
+from ...protocol.versions import LISTENING, READ, preamble
 from ...runtime.readers import channel
 from ...runtime.readers.process import ReaderLoop
 from ...runtime.system import clock
@@ -165,7 +165,7 @@ def test_first_bytes_that_arrive_in_parts(first: bytes) -> None:
     with running(Echo()) as (address, loop, status):
         loop.hand_over = lambda sock, greeting: handed.append((sock.dup(), greeting))
         with Peer(address, greet=False) as peer:
-            assert peer.socket.recv(8) == preamble()
+            assert peer.socket.recv(8) == preamble(LISTENING)
             for size in 1, 2, 3:
                 peer.socket.sendall(first[size - 1:size])
                 until(lambda size=size: is_peeked(loop, size))    # type: ignore
@@ -175,7 +175,7 @@ def test_first_bytes_that_arrive_in_parts(first: bytes) -> None:
                 with sock:
                     peer.socket.sendall(b'x')
                     sock.settimeout(20)
-                    assert (greeting, sock.recv(9)) == (preamble(), b'x')
+                    assert (greeting, sock.recv(9)) == (preamble(LISTENING), b'x')
             elif first == preamble():
                 peer.decoder.feed(preamble())
                 assert peer.ask(Ping()) == Ping.Answer()

@@ -13,7 +13,7 @@ from neo.procedures.certificates import NODE, init, issue
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.packets import Ping
-from neo.protocol.versions import HELLO, MAGIC, preamble
+from neo.protocol.versions import HELLO, LISTENING, MAGIC, preamble
 from neo.runtime.security.tls import (ACCEPT, CONNECT, ONLY, PIECE, RECORD, Certificates, Secured,
                                       Session)
 
@@ -134,7 +134,7 @@ class Link:
 
     def shake_hands(self) -> list[Any]:
         self.connection.received(self.client.seal(preamble()))
-        assert self.read() == preamble()
+        assert self.read() == preamble(LISTENING)
         self.wire = 0
         return self.happened()[0]
 

@@ -1,5 +1,5 @@
 """What `neoctl deploy` refuses or warns of, and how it explains a lost connection."""
-from contextlib import chdir
+from contextlib import chdir, closing
 from pathlib import Path
 
 import pytest
@@ -7,11 +7,15 @@ import pytest
 from ... import __version__
 from ...cluster.ids import tid_at
 from ...configuration.conf_syntax import UsageError
+from ...master.leading.state import State
 from ...protocol.types import Backup, BackupAge
+from ...protocol.versions import NEO_2_3
+from ...runtime.daemon.statefile import StateFile
 from ...scripts import neoctl
 from ...setup.bundles.contents import CURRENT
 from ...setup.bundles.release import order
 from ...setup.deploy import agent, ssh
+from ...setup.install.compatibility import check_downgrade
 from ..cluster.test_health import described
 from .test_deploy import HOSTS, choose
 
@@ -27,6 +31,29 @@ def test_an_older_release_is_refused_whichever_machines_are_named(tmp_path: Path
         with pytest.raises(UsageError, match='db1: .* older .*--downgrade'):
             choose(releases=later)
         assert choose(True, releases=later)[0].release.version == __version__
+
+
+def test_a_finalized_cluster_is_not_downgraded() -> None:
+    assert check_downgrade(described(), None) == []
+    with pytest.raises(UsageError, match='is finalized'):
+        check_downgrade(described(table=described().table._replace(version=NEO_2_3)), None)
+
+
+def test_the_state_file_answers_for_a_cluster_that_is_down(tmp_path: Path) -> None:
+    path, table = tmp_path / 'master.state', described().table
+    note, = check_downgrade(None, str(path))
+    assert 'cannot confirm' in note
+    with closing(StateFile(str(path))) as file:
+        state = State(file, 'test', bytes(16))
+        state.put(table=table)
+        state.commit()
+        assert check_downgrade(None, str(path)) == [note]
+        state.put(table=table._replace(version=NEO_2_3))
+        state.commit()
+        with pytest.raises(UsageError, match='is finalized'):
+            check_downgrade(None, str(path))
+    path.write_text('corrupt')
+    assert check_downgrade(None, str(path)) == [note]
 
 
 @pytest.mark.parametrize('age, max_age, warns', [
