@@ -128,8 +128,10 @@ def contents(cluster: Cluster) -> tuple[list[str], bytes]:
         return list(database.iterdump()), (cluster.directory / 'master1.state').read_bytes()
 
 
-@pytest.mark.parametrize('releases', [NEO_2_0, NEO_2_1], indirect=True, ids=['2.0', '2.1'])
-@pytest.mark.parametrize('end', [stop, Cluster.kill])
+@pytest.mark.parametrize('releases, end', [
+    (NEO_2_0, stop), pytest.param(NEO_2_0, Cluster.kill, marks=pytest.mark.long),
+    (NEO_2_1, Cluster.kill), pytest.param(NEO_2_1, stop, marks=pytest.mark.long),
+], indirect=['releases'])
 def test_all_at_once(releases: Releases, end: Callable[[Cluster], None]) -> None:
     """Afterwards the files are those of NEO 2.2, which the original release refuses."""
     with Cluster(storages=2, replicas=1, masters=2, admin=True, spawn=releases,

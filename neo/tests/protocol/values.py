@@ -5,11 +5,13 @@ from neo.protocol import packets                # noqa: F401 (declares them)
 from neo.protocol.declare import BY_CODE
 from neo.protocol.limits import MAX_RUN
 from neo.protocol.types import MAX_TIME
+from neo.protocol.versions import VERSIONS
 
 PACKETS = [BY_CODE[code] for code in sorted(BY_CODE)]
 SPECIAL = {
     'Bool': st.booleans(),
     'Run': st.integers(1, MAX_RUN),
+    'Version': st.integers(*VERSIONS),
     'Time': st.floats(0, MAX_TIME),
     'Name': st.text(min_size=1, max_size=50),
     **{name: st.builds('{}{}'.format, st.sampled_from(letters), st.integers(0, 10 ** 10))
