@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from ..cluster.monitoring import certificates, health, summary, wording_2_1
+from ..cluster.monitoring import certificates, health, summary
 from ..cluster.monitoring.machines import machine_names
 from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.policies import BLOB_GRACE, CHECK_EVERY, POLICIES
@@ -191,7 +191,7 @@ class Alerts:
         if node is not None and event.problem.needs_check:
             return event.doubted is not None and self._passes.checked < event.doubted
         if kind in (FULL, NEARLY_FULL):
-            return node is not None and bool(node.disk or wording_2_1.disk_shortage(node.condition))
+            return node is not None and node.disk is not None
         if kind == 'lags' or subject == 'filling':
             return any(subject in ('filling', storage['id'])
                        for storage in summary.filling(description))
@@ -260,7 +260,7 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> dict
 
 
 def _kind(node: NodeInfo, part: str) -> str:
-    disk = node.disk or wording_2_1.disk_shortage(node.condition)
+    disk = node.disk
     if disk and part in disk.text:
         return FULL if disk.full else NEARLY_FULL
     if part.startswith(CORRUPT):

@@ -146,14 +146,14 @@ class Admin(Node):
         elif name == LOOK:
             if self.primary is not None and not self.primary.silent:
                 self.ask(self.primary, DescribeIds(), Look())
-                if self.has_page and self.primary.knows(DescribeVitals):
+                if self.has_page:
                     self.ask(self.primary, DescribeVitals(), VitalsLook())
             self.set_timer(LOOK, self.now + LOOK_INTERVAL)
         elif name == ACTIVITY:
             primary = self.primary
             if primary is None or primary.silent:
                 self.activity.record_outage(self.now)
-            elif primary.knows(DescribeActivity):
+            else:
                 self.ask(primary, DescribeActivity(), ActivityLook())
             self.set_timer(ACTIVITY, self.now + INTERVAL)
         elif name == 'leave':

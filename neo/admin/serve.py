@@ -87,7 +87,6 @@ def pass_on(admin, peer, packet, request_id):
     if admin.primary is None:
         raise Refused(ErrorCode.NOT_READY, admin.why())
     if not admin.primary.knows(packet):
-        # neoctl of NEO 2.1 looks for "older release".
         raise Refused(ErrorCode.VERSION, 'the primary master %s runs an older release, without'
                       ' this command: upgrade it' % admin.primary.id)
     admin.ask(admin.primary, packet, Order(peer, request_id))

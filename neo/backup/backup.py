@@ -15,7 +15,7 @@ from ..migrate.progress import Progress
 from ..migrate.sides import reason
 from .retention.consolidation import consolidate
 from .retention.merging import merge, remove_merged, remove_old_extents
-from .retention.old_full_backups import new_copy_pays, remove_expired
+from .retention.old_full_backups import remove_expired
 from .retention.unused_contents import sweep
 from .saving.appending import FILE_SECONDS, Copying
 from .saving.repair import repair
@@ -59,7 +59,6 @@ class Backup:
         self._replaced: Branch | None = None    # not yet compared with its successor
         self._running_chores: Generator[None, None, None] | None = None     # of `follow`
         self.copying = Copying(directory, connect(), notify, self._should_stop, share)
-        self.copying.may_keep_format = not full
 
     def close(self) -> None:
         self.copying.source.storage.close()
@@ -317,6 +316,4 @@ class Backup:
         if current is None or current.copy == self._outdated:
             return True
         is_damaged = current.problem or self._directory.branches[-1].problem
-        if is_damaged or self.copying.unfinished(state):
-            return True
-        return self._keep is not None and bool(new_copy_pays(self._directory, state, self._keep))
+        return bool(is_damaged or self.copying.unfinished(state))

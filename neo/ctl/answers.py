@@ -1,6 +1,5 @@
 """What neoctl hears from the admin node."""
 from ..cluster.addresses import readable
-from ..cluster.monitoring import wording_2_1
 from ..cluster.nodes.node import handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
                                 DescribeConflicts, DropStorage, Error, ForceStart, ForgetAdmin,
@@ -9,7 +8,6 @@ from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeClust
                                 SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
                                 SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak)
 from ..protocol.types import ErrorCode, NodeKind
-from ..protocol.versions import NEO_2_2
 
 ADMIN = NodeKind.ADMIN
 
@@ -41,7 +39,6 @@ def answered(ctl, peer, answer, context):
 def refused(ctl, peer, error, context):
     if peer.identified:
         ctl.may_repeat = error.error == ErrorCode.NOT_READY
-        ctl.fail(error.message, error.error == ErrorCode.VERSION if peer.version >= NEO_2_2
-                 else wording_2_1.is_unsupported(error.message))
+        ctl.fail(error.message, error.error == ErrorCode.VERSION)
     else:
         ctl.connect_failed(peer.address, error.message)

@@ -29,8 +29,7 @@ def _typed(parse: Callable[[str], T]) -> Callable[[str], T]:
 
 
 def add_set(what: Any, add: Add) -> None:
-    sub = add(what, 'blob-store', None, 'where new blobs go: to an S3 bucket, or into the cluster.'
-              ' A bucket refuses everything of NEO 2.1, and rules out a downgrade for good')
+    sub = add(what, 'blob-store', None, 'where new blobs go: to an S3 bucket, or into the cluster')
     sub.add_argument('store', metavar='s3://BUCKET/PREFIX|' + CLUSTER,
                      type=_typed(lambda text: None if text == CLUSTER else parse_url(text)),
                      help='an empty prefix that only this cluster will use')

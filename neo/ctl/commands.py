@@ -408,8 +408,7 @@ def _add_set(what, add):
               ' `false` if other databases refer to objects of this one')
     sub.add_argument('collects', type=boolean, metavar='true|false')
     sub = add(what, 'pack-metadata', _set_pack_metadata, 'whether packs remove the metadata (user,'
-              ' description) of transactions that have no record left. `true` refuses applications,'
-              ' backups and standbys of NEO 2.1')
+              ' description) of transactions that have no record left')
     sub.add_argument('prunes', type=boolean, metavar='true|false')
     for name, help in policies.HELP.items():
         sub = add(what, name, _set_policy, help)

@@ -82,10 +82,9 @@ class NEOSide(StorageSide):
 
     def adopt_pack(self, facts: Facts) -> list[str]:
         last = self.last_tid()
-        dropped = self._retry(ClusterFacts.adopt_pack, facts, self._adopted)
-        if not dropped:
-            self._adopted = last
-        return dropped
+        self._retry(ClusterFacts.adopt_pack, facts, self._adopted)
+        self._adopted = last
+        return []
 
     def _retry(self, method: Callable[..., T], *arguments: Any) -> T:
         while True:
@@ -100,7 +99,7 @@ class NEOSide(StorageSide):
             lambda core: core.attempt(Question(request))))
 
     def report_migration(self, finished: bool) -> None:
-        with suppress(RequestRefused):          # by an older release
+        with suppress(RequestRefused):          # by NEO 2.2
             self.ask(ReportMigration(finished))
 
     def _hold(self, kind: HoldKind, tid: int) -> None:

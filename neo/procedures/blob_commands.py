@@ -142,7 +142,7 @@ def _check_may_commit(storage: Any) -> None:
     table = storage._history.table()
     if table.read_only:
         raise Nothing(read_only_text(table))
-    # Without a bucket nothing moves, and the primary may be too old for the question.
+    # Without a bucket nothing moves.
     if table.policies.blobs.buckets and storage._access.run(
             lambda core: core.attempt(Question(DescribeSite()))).report.obstacle == IMPORTING:
         raise Nothing(IMPORTING + ', and could not continue after a move: finish it first')

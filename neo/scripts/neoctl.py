@@ -25,7 +25,7 @@ from ..procedures.waiting import wait
 from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.packets import DescribeCluster, ForceStart, PlanFollowing, PlanForcedStart
 from ..protocol.types import ClusterState, Policies
-from ..runtime.ask import TIMEOUT, NoAnswer, Unsupported
+from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
 from ..setup.grammar import COMMANDS as SETUP_COMMANDS
 from ..setup.grammar import add_setup_commands
@@ -166,12 +166,7 @@ def truncates(options, tid, answers, tls):
 def forces(options, answers):
     """Is the start to be forced?  It is said before what is lost; raises Nothing if that is not
     meant."""
-    try:
-        losses = answers(PlanForcedStart())
-    except Unsupported as error:
-        if options.dry_run:
-            raise
-        losses = PlanForcedStart.Answer('cannot determine what will be lost: %s' % error)
+    losses = answers(PlanForcedStart())
     if options.dry_run:
         show(options, message(PlanForcedStart()), losses)
         return False
@@ -186,12 +181,7 @@ def follows(options, answers):
     and raise Nothing if the operator declines."""
     if not options.dry_run and (options.yes or not is_terminal()):
         return True
-    try:
-        plan = answers(PlanFollowing())
-    except Unsupported as error:
-        if options.dry_run:
-            raise
-        plan = PlanFollowing.Answer('cannot determine what will be removed: %s' % error, True)
+    plan = answers(PlanFollowing())
     if options.dry_run:
         show(options, message(PlanFollowing()), plan)
         return False

@@ -22,7 +22,7 @@ from ..protocol.errors import ProtocolError
 from ..protocol.limits import SITE_TIMEOUT
 from ..protocol.packets import CopyHistory, ListRecords, ListSerials, ListTransactions
 from ..protocol.types import (MAX_ID, MAX_TID, ClusterState, ErrorCode, HoldKind, LastRevision,
-                              NodeKind, Pack, StoredMetadata, StoredRecord)
+                              Pack, StoredMetadata, StoredRecord)
 
 
 class Core(Client):
@@ -100,10 +100,8 @@ class Request(Operation):
     def resume(self, client: Client) -> None:
         if client.phase != ClusterState.RUNNING:
             client.operations.stall(self)
-        elif client.primary.knows(CopyHistory) and client.primary.knows(self.packet):
-            client.ask(client.primary, self.packet, self)
         else:
-            self.fail(client, _too_old(client, client.primary))
+            client.ask(client.primary, self.packet, self)
 
     def answered(self, client: Client, peer: Peer, answer: Any) -> None:
         # A table is sent before the answers that follow it.
@@ -134,22 +132,10 @@ class BriefRequest(Request):
         return SITE_TIMEOUT
 
 
-def _too_old(client: Fetcher, peer: Peer) -> RequestRefused:
-    return RequestRefused('%s of cluster %s runs an older release: upgrade it'
-                          % (peer, client.cluster))
-
-
 class Deflated(Chunk):
     """A compressed chunk, which may take as long as the link needs."""
 
     __slots__ = ()
-
-    def resume(self, client: Fetcher) -> None:
-        for peer in client.peers.values():
-            if peer.kind == NodeKind.STORAGE and not peer.knows(CopyHistory):
-                self.fail(client, _too_old(client, peer))
-                return
-        super().resume(client)
 
     def counts(self, client: Fetcher) -> bool:
         return bool(self.lacks(client))
@@ -174,18 +160,6 @@ class DeflatedRecords(Deflated, RecordsChunk):
     __slots__ = ()
 
 
-class Serials(SerialsChunk):
-
-    __slots__ = ()
-
-    def resume(self, client: Fetcher) -> None:
-        for peer in client.peers.values():
-            if peer.kind == NodeKind.STORAGE and not peer.knows(ListSerials):
-                self.fail(client, _too_old(client, peer))
-                return
-        super().resume(client)
-
-
 class FetchSerials(NamedTuple):
     """The objects that `merged` is to read."""
     before: int
@@ -200,7 +174,7 @@ class FetchSerials(NamedTuple):
         return itemgetter(0)
 
     def chunk(self, partitions: tuple[int, ...], position: Any) -> Chunk:
-        return Serials(ListSerials(position, self.before, partitions), self.storage)
+        return SerialsChunk(ListSerials(position, self.before, partitions), self.storage)
 
 
 class Fetch(NamedTuple):

@@ -160,7 +160,7 @@ class Follower:
             self._skipped = connections, now
 
     def _adopt_policies(self, here: State, there: State) -> None:
-        """Keep the policies in step.  Replication continues if an older node prevents that,
+        """Keep the policies in step.  Replication continues if the primary refuses them,
         unless this cluster would then hold blobs without knowing their bucket."""
         if not {bucket.id for bucket in there.table.policies.blobs.buckets} <= {
                 bucket.id for bucket in here.table.policies.blobs.buckets}:
@@ -361,7 +361,6 @@ class Follower:
         key = there.pruned, there.history, here.history, here.connection
         if here.last >= there.pruned or self._reconciled == key:
             return True
-        self._here.ask(IsPacking())     # an older primary refuses this, and would ignore `pruned`
         if self._there.ask(IsPacking())[0].packing:     # a copy may still have deleted objects
             self._missing, self._more = self._missing or 1, True
             self._host.sleep(ROUND)

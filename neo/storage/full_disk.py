@@ -94,7 +94,7 @@ class Space:
         """Ask the primary to continue without this storage, if these have other copies."""
         node = self._node
         readable = node.readable.intersection(partitions)
-        if node.master is None or not node.master.knows(DiskFull) or any(
+        if node.master is None or any(
                 len(node.table.readable[partition]) == 1 for partition in readable):
             return False
         self.be_full()
@@ -119,7 +119,6 @@ class Space:
         return space is None or space.free >= limits.SPACE_BACK
 
     def _describe(self) -> str:
-        # Admin nodes of NEO 2.1 parse the first words: see cluster/monitoring/wording_2_1.py.
         if self._refuses:
             return 'disk full: writes to partitions that have no other copy are refused'
         if self.full:

@@ -53,9 +53,7 @@ def admit(node, peer, packet, request_id):
         if number(packet.id) <= node.last_announced:
             raise Refused(ErrorCode.NOT_READY, '%s is gone' % packet.id)
         return False
-    if client.identity is None:
-        client.identity = packet.identity       # a master of the former release does not tell it
-    elif client.identity != packet.identity:
+    if client.identity != packet.identity:
         raise Refused(ErrorCode.NOT_READY, '%s is the id of another client' % packet.id)
     if client.peer is not None:
         # It has lost its former connection, and this node has not heard of that yet.

@@ -51,7 +51,6 @@ class ClusterRestore(Restore):
         self._rules = Rules(True, for_standby, compress)
         self._segment = segment
         self._verified = Checkpoint()
-        self._is_noted = False          # by the primary, which needs NEO 2.2 on all nodes for that
 
     def run(self, quick: bool = False) -> None:
         """Import and verify what the destination lacks.  If it has the earlier transactions in
@@ -59,14 +58,13 @@ class ClusterRestore(Restore):
         destination = self.destination
         self._state, facts = destination.read_state(), destination.facts()
         in_bucket = (facts.policies.blobs if facts.policies else NO_BUCKETS).current is not None
-        self._rules = self._rules._replace(keeps_chunks=self._rules.for_standby or (
-            not in_bucket and facts.next_oid > 0))      # NEO 2.1 neither reports nor skips oids
+        self._rules = self._rules._replace(keeps_chunks=self._rules.for_standby or not in_bucket)
         self._key = int.from_bytes(checksum(repr((
             self.source.identity, self._state.history, self._rules)).encode())[:7])
         key, *numbers = destination.note_checkpoint() or (None,)
         if key == self._key and len(numbers) == len(Checkpoint._fields) and (
                 numbers[0] <= self._state.last and facts.packed <= self.source.facts().packed):
-            self._verified, self._is_noted = Checkpoint(*numbers), True
+            self._verified = Checkpoint(*numbers)
             self.skipped = self._verified.transactions
         try:
             while not self._attempt():
@@ -97,8 +95,6 @@ class ClusterRestore(Restore):
             self._last_tid()
         except TransientError as error:
             destination.unavailable(error)
-            if not self._is_noted:      # storages of NEO 2.1 cannot say which objects exist
-                self._verified, self.skipped = Checkpoint(), 0
             return False
         self.copied = self._verified.transactions - self.skipped - self.compared
         self.last = self._verified.tid
@@ -208,7 +204,7 @@ class ClusterRestore(Restore):
             raise Mismatch('in the transactions after %#018x, up to %#018x'
                            % (start.tid, reached.tid))
         if self._verified == start:     # else an earlier segment has failed
-            self._is_noted = bool(self.destination.note_checkpoint((self._key, *reached)))
+            self.destination.note_checkpoint((self._key, *reached))
             self._verified = reached
 
 

@@ -2,7 +2,6 @@
 import os
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from functools import cached_property, partial
 from itertools import accumulate, chain, groupby, islice, pairwise
 from typing import Any
@@ -11,7 +10,6 @@ from ZODB.utils import u64
 
 from ...client.blobs.imports import ForeignBlob
 from ...client.copying.facts import ClusterFacts
-from ...client.exception import RequestRefused
 from ...client.packing.deletions import is_of_pack
 from ...cluster.table.facts import Facts, beyond
 from ...cluster.table.policies import for_restore
@@ -173,9 +171,7 @@ class ClusterSide(NEOSide):
 
     def note_checkpoint(self, numbers: tuple[int, ...] = ()) -> tuple[int, ...]:
         """Return the checkpoint that the primary keeps, after replacing it by any `numbers`."""
-        with suppress(RequestRefused):          # by an older release
-            return tuple(self.ask(NoteRestore(numbers)).numbers)
-        return ()
+        return tuple(self.ask(NoteRestore(numbers)).numbers)
 
     def prepare_import(self) -> None:
         """Hold packs back, and drop the oids that were taken before the settings were adopted."""

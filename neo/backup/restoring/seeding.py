@@ -34,7 +34,7 @@ class Seeding(ClusterRestore):
         self._is_pinned = False
 
     def restore(self) -> None:
-        name, facts = self.destination.name, self.destination.facts()
+        name = self.destination.name
         upstream = self.destination.upstream()
         secured = self.destination.storage._listed[0].protection
         if secured is not None and not may_send_commands(secured.role):
@@ -48,8 +48,6 @@ class Seeding(ClusterRestore):
             raise BackupError(
                 '%s is a standby of cluster %s already. To seed it again, run `neoctl set cluster'
                 ' STOPPING_BACKUP` and `neoctl truncate 0x0` there' % (name, upstream.cluster))
-        if not facts.next_oid:
-            raise BackupError('seeding needs NEO 2.2: upgrade %s first' % name)
         if self.destination.ask(DescribeSite()).report.watches not in (
                 None, self.upstream.cluster_id):
             raise BackupError(

@@ -27,11 +27,9 @@ Group = list[Summary]           # consecutive files of one branch
 
 def consolidate(directory: Directory, state: State, keep: float,
                 notify: Callable[[str], None]) -> Iterator[None]:
-    """Rewrite expired files of the current backup, if that is due, unless NEO 2.1 can still read
-    it.  Raises Damaged."""
+    """Rewrite expired files of the current backup, if that is due.  Raises Damaged."""
     current = rolling_branch(directory)
-    if current is None or current.files[-1].format == 1 or any(
-            name.rewrite for name, _ in doubled(directory)):
+    if current is None or any(name.rewrite for name, _ in doubled(directory)):
         return
     if ends := list(dead_ends(directory, current, state, keep)):
         for files, hole in ends:
@@ -160,7 +158,7 @@ def _write(directory: Directory, newest: int, summary: Summary, files: Group,
     """Add the file that replaces `files`.  Return False if the branch `newest` has got a successor
     meanwhile, which may need what the file omits."""
     first = transactions = blobs = 0
-    with directory.new_file(max(file.format for file in files)) as writer:
+    with directory.new_file() as writer:
         for entry in entries:
             if entry is not None:
                 writer.add(entry)

@@ -10,23 +10,6 @@ from ..verifying.losses import check_no_loss
 from .horizon import age
 from .merging import remove_replaced
 
-GROWTH = .1                     # of a full backup: below that, the next one waits twice as long
-
-
-def new_copy_pays(directory: Directory, state: State, keep: float) -> bool:
-    """Return whether a backup that NEO 2.1 must be able to read, and that therefore cannot be
-    consolidated, holds expired data that a new full backup would omit."""
-    current = directory.current
-    if current is None or current.problem or current.files[-1].format > 1:
-        return False
-    files = [file for file, _ in current.chain]
-    full = next((at + 1 for at, file in enumerate(files) if file.complete), len(files))
-    old = age(state, files[0].began, files[full - 1].name.last)
-    if old < keep or state.packed <= files[0].packed and current.number == current.copy:
-        return False
-    names = [file.name for file in files]
-    return old >= 2 * keep or directory.size(names[full:]) >= GROWTH * directory.size(names[:full])
-
 
 def replaced_for(directory: Directory, copy: int, state: State) -> float | None:
     """Return for how many seconds this full backup has had a complete and intact successor."""

@@ -16,7 +16,7 @@ from .consolidation import before, dead_ends, plan
 from .horizon import (age, consolidated, facts_of, find_horizon, is_due, longest_wait, newly_packed,
                       rolling_branch)
 from .merging import doubled
-from .old_full_backups import expired_copies, new_copy_pays, replaced_for
+from .old_full_backups import expired_copies, replaced_for
 from .survey import Survey
 from .unused_contents import Named, is_in_doubt
 
@@ -41,11 +41,6 @@ class Preview:
             directory.forget(name)
         if current.problem:
             yield 'branch %d is damaged: a new full backup would start' % current.number
-        elif self._state.can_downgrade and all(
-                file.format == 1 for file in directory.intact.values()):
-            yield ('NEO 2.1 can read this backup, so only a new full backup replaces it: %s' % (
-                'one would start now' if new_copy_pays(directory, self._state, self._keep)
-                else 'none is due'))
         elif (rolling := rolling_branch(directory)) is None:
             yield 'nothing expires in full backup %d while there is another one' % current.copy
         else:

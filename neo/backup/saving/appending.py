@@ -22,7 +22,7 @@ from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import REMOVED, STORED, STORED_BLOB, Entry, Oids
 from ..store.errors import BackupError
-from ..store.files import FORMAT, Name, Summary, Writer
+from ..store.files import Name, Summary, Writer
 from ..store.tasks import in_thread
 from .pinning import Pinning
 from .reuse import Reuse
@@ -61,7 +61,6 @@ class Copying:
         self.pinning = Pinning(directory, notify)
         self._failures: dict[Reference, int] = {}       # see Downloads
         self.may_lack_blobs = False
-        self.may_keep_format = True     # see `_format`
         self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
         self._beside: Tip | None = None         # of the file that another thread is writing
         self._file_beside: Generator[None, None, Summary | None] | None = None
@@ -101,7 +100,7 @@ class Copying:
                 if not (has_begun and tip.after):
                     pace.begin(state.last)
                     has_begun = True
-                with self._directory.new_file(self._format(state)) as writer:
+                with self._directory.new_file() as writer:
                     summary = yield from self._write_beside(writer, tip, state, handover)
                     current = self._directory.current
                     # A restore takes the newest complete branch, so that must not lag behind.
@@ -236,7 +235,7 @@ class Copying:
         if not (self._has_begun and tip.after):     # a run or a new full backup starts
             self._pace.begin(state.last)
             self._has_begun = True
-        with self._directory.new_file(self._format(state)) as writer:
+        with self._directory.new_file() as writer:
             return self._add(writer, self._writing(writer, tip, state, seconds, self._pace)())
 
     def _may_start(self, tip: Tip, state: State) -> bool:
@@ -290,15 +289,6 @@ class Copying:
         self._announced.clear()
         self.written += self._directory.size([summary.name]) + writer.contents.written
         return summary.complete
-
-    def _format(self, state: State) -> int:
-        """Return the format of the next file.  NEO 2.1 refuses a directory that has any file of
-        format 2, so one that it began stays in format 1 while the cluster can be downgraded."""
-        files = self._directory.intact.values()
-        if self.may_keep_format and state.can_downgrade and files and all(
-                file.format == 1 for file in reversed(files)):
-            return 1
-        return FORMAT
 
     def _has_settings(self, tip: Tip) -> bool:
         """Return whether the branch has the cluster's settings.  If not, it gets a file without

@@ -48,7 +48,6 @@ class State(NamedTuple):
     collected: int              # objects are missing that were deleted as garbage up to there
     pruned: int = 0             # emptied transactions up to there may be absent
     prunes: bool = False        # the setting `pack-metadata`
-    can_downgrade: bool = False
     buckets: tuple[Bucket, ...] = ()
 
     @property
@@ -262,4 +261,4 @@ def _state(core: Client, now: float, last: int) -> State:
     table = core.table
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
                  table.packed, table.last_pack.collected, table.pruned, table.policies.prunes,
-                 False, tuple(table.policies.blobs.buckets))
+                 tuple(table.policies.blobs.buckets))

@@ -13,7 +13,7 @@ from .branches import Branch, branches_of
 from .contents import UNFINISHED, Contents
 from .entries import STARTS, Entry, logical, stored
 from .errors import BackupError, Damaged
-from .files import (DISCARDED, FORMAT, Extent, IndexedBlob, Name, Summary, Writer, read_entries,
+from .files import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer, read_entries,
                     read_frames, read_index, read_summary)
 
 LOCK = 'lock'                   # a file; it contains a random token
@@ -252,8 +252,8 @@ class Directory:
                 yield entry
 
     # -- changes ------------------------------------------------------------------------------
-    def new_file(self, format: int = FORMAT) -> closing[Writer]:
-        return closing(Writer(self.contents, format))
+    def new_file(self) -> closing[Writer]:
+        return closing(Writer(self.contents))
 
     def add(self, writer: Writer, summary: Summary) -> None:
         writer.finish(summary)

@@ -20,7 +20,7 @@ from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
 from ...protocol.types import Encoding, Policies
 from .contents import UNFINISHED, Additions, Contents, NewContent
-from .entries import CHUNK, LOST, REMOVED, STARTS, STORED_BLOB, Entry, logical
+from .entries import CHUNK, LOST, REMOVED, STARTS, STORED_BLOB, Entry
 from .errors import BackupError, Damaged
 from .seals import TAG, Seal, seal_of
 from .syncing import start_writeback
@@ -133,13 +133,15 @@ class Writer:
 
     `size` counts the bytes written so far, without contents."""
 
-    def __init__(self, contents: Contents, format: int = FORMAT) -> None:
+    format = FORMAT
+
+    def __init__(self, contents: Contents) -> None:
         salt, key = os.urandom(32), contents.key
-        self.format, self._contents = format, contents
-        self._directory, self._seal = contents.directory, seal_of(salt, key, format)
+        self._contents = contents
+        self._directory, self._seal = contents.directory, seal_of(salt, key, self.format)
         self._path = os.path.join(self._directory, UNFINISHED + salt[:8].hex())
         self._file = open(self._path, 'xb')
-        header = HEADER.pack(MAGIC, format, key is not None, salt, self._seal.key_check)
+        header = HEADER.pack(MAGIC, self.format, key is not None, salt, self._seal.key_check)
         self._file.write(header + checksum(header))
         self.size = START
         self._pack = msgpack.Packer().pack
@@ -162,11 +164,6 @@ class Writer:
         """Add an entry of either kind (entries.py).  Raises Damaged if it names a content file that
         the directory lacks."""
         kind = entry[0]
-        if self.format == 1:
-            for one in logical([entry], self._contents.read_blob):
-                self._waiting += self._pack(one)
-                self._cut()
-            return
         if self._blob is not None:
             if kind == CHUNK:
                 if self._delayed and self._delayed[0][2].done():
@@ -257,11 +254,9 @@ class Writer:
             self._write_index()
 
     def add_frame(self, frame: bytes) -> None:
-        """Add a frame of another file, whose format is not later than this one's.  Add all of its
-        frames, in their order."""
+        """Add a frame of another file, of any format.  Add all of its frames, in their order."""
         self._flush()
         if frame[:1] == INDEX:
-            assert self.format > 1
             for blob in _index_of(frame):
                 if blob.included:
                     self.contents.hold(blob.digest)

@@ -2,7 +2,6 @@
 from contextlib import suppress
 from typing import Any
 
-from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...cluster.table.policies import settings_text
 from ...protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, MarkPlaceholders
@@ -11,8 +10,6 @@ from ..core.client import Client
 from ..core.primary_requests import Adopt, KeepGarbage, Question, ReadFacts
 from ..exception import RequestRefused
 from ..packing.deletions import METADATA, is_of_pack
-
-TOO_OLD = 'its primary master runs an older release. Upgrade it, and run the same command again'
 
 
 class ClusterFacts:
@@ -36,7 +33,7 @@ class ClusterFacts:
                      if metadata.status == METADATA[0] and not is_of_pack(metadata)), 0)
 
     def mark_restore(self, restoring: bool) -> None:
-        """Record that a restore begins or has finished, if the cluster's release can do that."""
+        """Record that a restore begins or has finished."""
         self._run(Adopt, Facts(), restoring)
 
     def adopt_settings(self, facts: Facts) -> list[str]:
@@ -44,8 +41,8 @@ class ClusterFacts:
         dropped = []
         if facts.placeholders:          # no copy may lack this one, so a refusal is an error
             self._run(Question, MarkPlaceholders())
-        if facts.next_oid and not self._run(Adopt, Facts(next_oid=facts.next_oid)):
-            dropped.append('the record of allocated oids: ' + TOO_OLD)
+        if facts.next_oid:
+            self._run(Adopt, Facts(next_oid=facts.next_oid))
         if not facts.collects:
             try:
                 self._run(KeepGarbage, True)
@@ -65,8 +62,8 @@ class ClusterFacts:
             return ['the policies of the backup (%s): %s' % (settings_text(policies), error)]
         return []
 
-    def adopt_pack(self, facts: Facts, after: int = 0) -> list[str]:
-        """Adopt the pack of the source of a complete copy.  Return what the cluster cannot adopt.
+    def adopt_pack(self, facts: Facts, after: int = 0) -> None:
+        """Adopt the pack of the source of a complete copy.
         An earlier call has covered the transactions up to `after`.
         """
         facts = facts.up_to(self._access.run(Client.sync))
@@ -76,13 +73,11 @@ class ClusterFacts:
             # Storages record lazily that the last batch was acknowledged.  Until then, a forced
             # start with an older copy would lose that batch.
             self._run(Adopt, Facts())
-            return []
-        if not self._run(Adopt, Facts(packed, facts.collected)):
-            return ['the pack up to %s: %s' % (tid_text(packed), TOO_OLD)]
+            return
+        self._run(Adopt, Facts(packed, facts.collected))
         self._access.run(Client.order_pack, 0)          # this only waits for the storages
         if facts.pruned:
-            # A cluster that keeps metadata stays open to older clients.  The copy has all the
+            # A cluster that keeps metadata refuses this.  The copy has all the
             # deletions that matter, and its status `p` marks the incomplete states.
             with suppress(RequestRefused):
                 self._run(Question, AdoptFacts(0, 0, 0, None, facts.pruned))
-        return []

@@ -30,15 +30,10 @@ class Exchange(Read):
                        if id not in self._served and client.links.is_running(id)])
 
     def resume(self, client: Fetcher) -> None:
-        if client.phase == self.phase:
-            for id in self.candidates(client):
-                peer = client.links.reach(id)
-                if peer is not None and not peer.knows(self.packet):
-                    self._served.add(id)
-            if not self.candidates(client):
-                self.succeed(client)
-                return
-        super().resume(client)
+        if client.phase == self.phase and not self.candidates(client):
+            self.succeed(client)
+        else:
+            super().resume(client)
 
     def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
         found = answer.candidates if type(answer) is FetchCandidates.Answer else None

@@ -79,8 +79,7 @@ class Holds:
     def repeat(self, client: Member) -> None:
         """Report the standing holds to a new primary."""
         for packet in self.standing.values():
-            if client.primary.knows(packet):
-                client.ask(client.primary, packet, Unawaited())
+            client.ask(client.primary, packet, Unawaited())
 
 
 class Unawaited(Operation):
@@ -97,8 +96,7 @@ class Unawaited(Operation):
 
 
 class HoldRequest(PrimaryRequest):
-    """When it has succeeded, the client's table shows every pack that ignores the hold.  An older
-    primary orders no packs by itself."""
+    """When it has succeeded, the client's table shows every pack that ignores the hold."""
 
     __slots__ = 'holds', 'packet'
 
@@ -115,10 +113,7 @@ class HoldRequest(PrimaryRequest):
         super().resume(client)
 
     def send(self, client: Requester) -> None:
-        if client.primary.knows(self.packet):
-            client.ask(client.primary, self.packet, self)
-        else:
-            self.succeed(client)
+        client.ask(client.primary, self.packet, self)
 
 
 @handles(OldestSnapshot, sender=NodeKind.MASTER)

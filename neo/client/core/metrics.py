@@ -93,7 +93,7 @@ class BackupReport(PrimaryRequest):
         self.tid, self.at = tid, at
 
     def send(self, client: Requester) -> None:
-        self.ask_if_known(client, ReportBackup(self.tid, max(0, int(client.now - self.at))))
+        client.ask(client.primary, ReportBackup(self.tid, max(0, int(client.now - self.at))), self)
 
 
 class ConflictReports:

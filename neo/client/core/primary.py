@@ -1,6 +1,5 @@
 """The connection of a client to the primary master, and what that says of the cluster."""
 from ...cluster.ids import LETTERS
-from ...cluster.monitoring import wording_2_1
 from ...cluster.nodes.context import Context
 from ...cluster.nodes.discovery import FINAL
 from ...cluster.nodes.misdirection import ANOTHER_NODE
@@ -11,7 +10,6 @@ from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, HoldFinish, MastersKnown, NodesChanged,
                                  TableChanged)
 from ...protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
-from ...protocol.versions import NEO_2_2
 from ..exception import ClusterRefused
 from .commit import finish, retry
 
@@ -96,8 +94,7 @@ def state_changed(client, peer, packet, request_id):
     """Why it has to wait to be accepted."""
     state = ClusterState(packet.state)
     client.reason = state.name + (packet.reason and ': ' + packet.reason)
-    client.awaits_start = (packet.awaits_start if peer.version >= NEO_2_2
-                           else wording_2_1.awaits_start(packet.reason))
+    client.awaits_start = packet.awaits_start
 
 
 @handles(MastersKnown, sender=NodeKind.MASTER)

@@ -48,13 +48,6 @@ class PrimaryRequest(Operation):
     def send(self, client: Requester) -> None:
         raise NotImplementedError
 
-    def ask_if_known(self, client: Requester, packet: Any) -> None:
-        if client.primary.knows(packet):
-            client.ask(client.primary, packet, self)
-        else:
-            self.fail(client, RequestRefused(
-                '%s runs an older release: upgrade it' % client.primary))
-
     def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client)
 
@@ -116,7 +109,7 @@ class PackRequest(PrimaryRequest):
 
 class KeepGarbage(PrimaryRequest):
     """Disable garbage collection for all later packs, by any client.  Only an `urgent` request
-    times out.  It is refused during an upgrade, and repeated; `logged` is the last refusal."""
+    times out.  A refused request is repeated; `logged` is the last refusal."""
 
     __slots__ = 'urgent', 'logged'
 
@@ -131,7 +124,7 @@ class KeepGarbage(PrimaryRequest):
 
     def send(self, client: Requester) -> None:
         if client.table.collects:
-            self.ask_if_known(client, SetPackGc(False))
+            client.ask(client.primary, SetPackGc(False), self)
         else:
             self.succeed(client)
 
@@ -276,22 +269,23 @@ class Question(PrimaryRequest):
         self.packet = packet
 
     def send(self, client: Requester) -> None:
-        self.ask_if_known(client, self.packet)
+        if client.primary.knows(self.packet):
+            client.ask(client.primary, self.packet, self)
+        else:
+            self.fail(client, RequestRefused(
+                '%s runs an older release: upgrade it' % client.primary))
 
     def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client, answer)
 
 
 class ReadFacts(PrimaryRequest):
-    """Result: the Facts of the cluster.  A primary of NEO 2.1 does not report `next_oid`."""
+    """Result: the Facts of the cluster."""
 
     __slots__ = ()
 
     def send(self, client: Requester) -> None:
-        if client.primary.knows(NextOid):
-            client.ask(client.primary, NextOid(), self)
-        else:
-            self.succeed(client, Facts.of_table(client.table))
+        client.ask(client.primary, NextOid(), self)
 
     def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
         self.succeed(client, Facts.of_table(client.table, answer.next_oid))
@@ -299,7 +293,7 @@ class ReadFacts(PrimaryRequest):
 
 class Adopt(PrimaryRequest):
     """Have the cluster adopt the pack and the oids of these Facts, or note whether it is
-    `restoring`.  Result: False if its primary is older than NEO 2.2, and cannot do that."""
+    `restoring`."""
 
     __slots__ = 'facts', 'restoring'
 
@@ -308,12 +302,6 @@ class Adopt(PrimaryRequest):
         self.facts, self.restoring = facts, restoring
 
     def send(self, client: Requester) -> None:
-        if client.primary.knows(AdoptFacts):
-            client.send(client.primary, MayBeAhead())   # another cluster has given out these oids
-            client.ask(client.primary, AdoptFacts(
-                self.facts.packed, self.facts.collected, self.facts.next_oid, self.restoring), self)
-        else:
-            self.succeed(client, False)
-
-    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
-        self.succeed(client, True)
+        client.send(client.primary, MayBeAhead())       # another cluster has given out these oids
+        client.ask(client.primary, AdoptFacts(
+            self.facts.packed, self.facts.collected, self.facts.next_oid, self.restoring), self)

@@ -19,7 +19,6 @@ from ZODB.utils import p64
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..core.client import Client
-from ..core.reads.reference_index import OlderStorage
 from ..exception import NEOStorageError, NoObject, NoRevision
 from ..reading.iteration import chunks
 from ..reading.reads import stored
@@ -117,26 +116,24 @@ class Collector:
             self._marks.close()
             self._marks, self.interrupted = Marks(self._directory), False
             count = self._mark_blocks(index.scan(tid, trusted=False))
-        if index.position == CHUNKS:
-            self._say('%d objects were scanned, and %d records read' % (count, index.loaded))
-        return index.position, count
+        self._say('%d objects were scanned, and %d records read' % (count, index.loaded))
+        return CHUNKS, count
 
     def _mark_blocks(self, blocks):
         count = 0
-        with suppress(OlderStorage):
-            for base, block, older in blocks:
-                deletions = block.deletions()
-                live = block.changed({slot: None for slot, _, _ in deletions})
-                self._marks.find_block(base, live)
-                self._collected([
-                    StoredRecord(base + slot, tid, Encoding.COLLECTED, NO_DATA, None, None)
-                    for slot, tid, kind in deletions if kind == COLLECTED])
-                self._marks.write(older)
-                for oid, *_ in older:
-                    self._say('the latest revision of object %#x is missing on all copies; the'
-                              ' objects that it refers to are kept. Run `neoctl check`' % oid)
-                count += len(live)
-                self._progress('%d objects were scanned', count)
+        for base, block, older in blocks:
+            deletions = block.deletions()
+            live = block.changed({slot: None for slot, _, _ in deletions})
+            self._marks.find_block(base, live)
+            self._collected([
+                StoredRecord(base + slot, tid, Encoding.COLLECTED, NO_DATA, None, None)
+                for slot, tid, kind in deletions if kind == COLLECTED])
+            self._marks.write(older)
+            for oid, *_ in older:
+                self._say('the latest revision of object %#x is missing on all copies; the'
+                          ' objects that it refers to are kept. Run `neoctl check`' % oid)
+            count += len(live)
+            self._progress('%d objects were scanned', count)
         return count
 
     def _objects(self, before):

@@ -59,15 +59,14 @@ class Index:
         self._updates, self._background = updates, background
         self._before = 0
         self._storing: Asked | None = None
-        self.position = 0               # the objects below this oid have been yielded
         self.loaded = 0                 # records
 
     def scan(self, tid: int, trusted: bool = True) -> Iterator[Found]:
         """Yield all objects except blob chunks.  Raise Misleading if the index is `trusted` and
-        proves wrong, and OlderStorage if the rest has to be read without it."""
-        self._before, self.position, numbers = tid + 1, 0, []
-        while self.position < CHUNKS:
-            number = self.position // INDEX_SPAN
+        proves wrong."""
+        self._before, position, numbers = tid + 1, 0, []
+        while position < CHUNKS:
+            number = position // INDEX_SPAN
             loading = self._ask_block(number, LoadIndex(number, self._variant))
             serials, following = self._list(number * INDEX_SPAN)
             stored, = loading.answer() or (b'',)
@@ -77,7 +76,7 @@ class Index:
                 numbers.append(number)
                 if found.block is not indexed:
                     self._store(number, found.block)
-            self.position = min(following, CHUNKS)
+            position = min(following, CHUNKS)
             yield found
         self._await_store()
         if self._updates:

@@ -252,7 +252,7 @@ def site(description: DescribeCluster.Answer) -> Data | None:
     table, status = description.table, description.site or SiteStatus('', None, None)
     if table is None:
         return None
-    table = table._replace(site=Site(*table.site))      # an older primary sends none
+    table = table._replace(site=Site(*table.site))      # the default is a plain tuple
     role, epoch, other = role_of(table).value, table.site.epoch, status.other
     attempts = [attempt for attempt in (status.attempt, other and other.attempt)
                 if attempt and not attempt.failed]

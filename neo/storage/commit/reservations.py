@@ -48,8 +48,7 @@ class Reservations:
         """Remember the locks of all that has voted, before the storage forgets its transactions."""
         self._unclaimed = {}
         for txn in self._transactions.by_ttid.values():
-            if txn.state is RESERVED or (txn.state in (VOTED, LOCKING, LOCKED)
-                                         and txn.client.reserves and not txn.imposed):
+            if txn.state is RESERVED or txn.state in (VOTED, LOCKING, LOCKED) and not txn.imposed:
                 self._dormant[txn.ttid] = Reservation(txn)
 
     def committed(self, ttids: Iterable[int]) -> None:
@@ -77,15 +76,12 @@ class Reservations:
     def admitted(self, client: Client, peer: Peer) -> None:
         """Ask a client which of its reservations it still needs.  A transaction may have had the
         vote of this storage but not of all others, or its abort may have been lost."""
-        client.reserves = peer.knows(HasVoted)
-        if client.reserves:
-            for txn in self._unclaimed.pop(client.identity, ()):
-                txn.client, txn.heard = client, self._node.now
-                client.transactions[txn.ttid] = txn
-            ttids = tuple([txn.ttid for txn in client.transactions.values()
-                           if txn.state is RESERVED])
-            if ttids:
-                self._node.ask(peer, HasVoted(ttids), Claim(ttids, partial(self._release, client)))
+        for txn in self._unclaimed.pop(client.identity, ()):
+            txn.client, txn.heard = client, self._node.now
+            client.transactions[txn.ttid] = txn
+        ttids = tuple([txn.ttid for txn in client.transactions.values() if txn.state is RESERVED])
+        if ttids:
+            self._node.ask(peer, HasVoted(ttids), Claim(ttids, partial(self._release, client)))
 
     def expire(self) -> None:
         """Release the locks of clients that have not reconnected."""

@@ -77,8 +77,7 @@ class Silence:
             txn.blocks_since = None             # it is finishing, or rightly waits itself
         elif txn.blocks_since is None:
             txn.blocks_since = now
-            if self._primary_decides(txn):
-                self._question(txn)
+            self._question(txn)
         else:
             silent = now - txn.blocks_since
             if self._primary_decides(txn):
@@ -87,15 +86,11 @@ class Silence:
                 self._question(txn)
             elif silent >= LOCK_PATIENCE:
                 self.report(client)
-            elif silent >= LOCK_PATIENCE / 2:
-                self._question(txn)
 
     def _primary_decides(self, txn: Transaction) -> bool:
-        """Return whether the primary applies the timeout.  That of NEO 2.0 does not; and the vote
-        of a client that cannot be reached from here ends only with that client."""
-        master = self._node.master
-        return txn.client.peer is not None and master is not None and (
-            master.knows(TransactionBlocks))
+        """Return whether the primary applies the timeout.  The vote of a client that cannot be
+        reached from here ends only with that client."""
+        return txn.client.peer is not None and self._node.master is not None
 
     def report_blocking(self, txn: Transaction) -> None:
         """Report a blocking transaction that is idle, unresponsive, or has waited for long."""

@@ -8,11 +8,9 @@ from operator import itemgetter
 
 from ...cluster.ids import highest_oid, term_of
 from ...cluster.nodes.node import Refused, refused
-from ...cluster.table.partition_table import read_only_text
 from ...protocol.checksum import checksum
 from ...protocol.packets import Vote
 from ...protocol.types import CHUNKS, MAX_TID, ErrorCode
-from ...protocol.versions import NEO_2_2
 from .transaction import OPEN, RESERVED
 
 OID = itemgetter(0)      # of a record or a check
@@ -124,9 +122,6 @@ def vote(node, peer, txn, packet):
     the bytes of the metadata."""
     if txn is not None and txn.state is not OPEN:
         raise refused('transaction %#x is already being voted', packet.ttid)
-    if peer.version < NEO_2_2 and node.table and node.table.site.fenced:
-        # It cannot see the fence, and would fail only after other databases have committed.
-        raise Refused(ErrorCode.READ_ONLY, read_only_text(node.table))
     records = packet.records
     held = {record.oid for record in records}
     imposed = set()

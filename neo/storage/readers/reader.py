@@ -72,8 +72,8 @@ class Reader(Node):
 
     def identify(self, peer: Peer, packet: Identify, request_id: int) -> None:
         grant = self._grant
-        if packet.kind != NodeKind.CLIENT or not peer.knows(ReadSnapshot):
-            raise Refused(ErrorCode.REFUSED, 'a reader accepts only clients of NEO 2.2 or later')
+        if packet.kind != NodeKind.CLIENT:
+            raise Refused(ErrorCode.REFUSED, 'a reader accepts only clients')
         if grant is None:
             raise Refused(ErrorCode.NOT_READY, 'this storage is not serving')
         if packet.cluster != grant.cluster or packet.cluster_id != grant.cluster_id:

@@ -14,7 +14,7 @@ from ...cluster.formatting import rows_text, size_text
 from ...cluster.nodes.node import Peer
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
-from ...protocol.packets import Fill, Filled, FindMissing
+from ...protocol.packets import Fill, Filled
 from ...protocol.types import ClusterState
 from ..base import StorageBase
 from ..commit.transactions import Transactions
@@ -191,8 +191,6 @@ class Filling:
         idle = partitions.difference(*[job.rows for job in self.jobs])
         sources = {partition: source for partition in sorted(idle)
                    if (source := self._sources.pick(partition, around)) is not None}
-        self._start_over(node, [partition for partition, source in sources.items()
-                                if partition in cells.behind and not source.knows(FindMissing)])
         positions = cells.positions()
         for partition, source in sources.items():
             part = None                 # a purge
@@ -210,23 +208,6 @@ class Filling:
                     cells.raise_to(group, part[0] - 1)
                     self.jobs.append(
                         Transfer(node, self, tuple(group), source, part[0], part[1], around))
-
-    def _start_over(self, node: StorageBase, partitions: list[int]) -> None:
-        """Replicate these from scratch, because their source cannot help with a purge."""
-        if not partitions:
-            return
-        node.log('replicating %s from scratch: this storage has missed a pack, and the source runs'
-                 ' an older release', rows_text(partitions))
-        cells, by_tid = self.cells, dict[int, list[int]]()
-        cells.start_over(partitions)
-        for partition in partitions:
-            if partition in cells.copied:
-                upto = cells.copied[partition]
-            else:
-                upto = cells.orders[partition][-1][1]
-            by_tid.setdefault(upto, []).append(partition)
-        for upto, group in by_tid.items():
-            self._request(node, group, 0, upto)
 
     def _start_purge(self, node: StorageBase, partitions: tuple[int, ...], source: Peer) -> None:
         since = min(self.cells.behind[partition].since for partition in partitions)

@@ -115,10 +115,8 @@ class Transfer(Job):
         self.request = ListTransactions(start, upto + 1, partitions, around)
         if start > upto:
             self.request = RowsTold(upto + 1, partitions)
-        elif start <= self.packed.tid and source.knows(ListTombstones):
-            self.request = ListTombstones(start, partitions, self.packed)
         elif start <= self.packed.tid:
-            filling.tombstones.unknown(self.packed.tid)
+            self.request = ListTombstones(start, partitions, self.packed)
 
     def share_done(self) -> float:
         """Estimate the progress, from 0 to 1, by the time in which the records were committed."""

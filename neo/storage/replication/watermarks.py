@@ -227,12 +227,6 @@ class Cells:
                           if partition in self.behind}
         self._save()
 
-    def start_over(self, partitions: Iterable[int]) -> None:
-        """Have these partitions, which are behind, replicated from scratch."""
-        for partition in partitions:
-            del self.behind[partition]
-        self._save()
-
     def _save(self) -> None:
         groups: dict[int, list[int]] = {}
         for partition, tid in self.complete.items():

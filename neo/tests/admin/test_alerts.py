@@ -79,13 +79,19 @@ def test_rows_that_move_lag_only_when_they_get_no_further() -> None:
         'WARNING: S2 on machine 2 lags: it has not caught up within 10 min']
 
 
-def test_a_disk_of_neo_2_1_that_fills_is_one_event_until_it_has_room() -> None:
-    def disk(how: str, free: int) -> dict[str, str]:
-        return {'S1': 'disk %s: /neo has %s free' % (how, size_text(free))}
+def short_of_space(disk: DiskShortage, other: str = '') -> list[Any]:
+    return [info._replace(condition=other + disk.text, disk=disk) if info.id == 'S1' else info
+            for info in described().nodes]
+
+
+def test_a_disk_that_fills_is_one_event_until_it_has_room() -> None:
+    def disk(how: str, free: int) -> list[Any]:
+        text = 'disk %s: /neo has %s free' % (how, size_text(free))
+        return short_of_space(DiskShortage(how == 'full', text))
     clock = Clock()
-    assert len(clock.told(600, wrong=disk('nearly full', 2 << 30))) == 1
-    assert not clock.told(600, wrong=disk('nearly full', 2 << 20))
-    assert clock.told(600, wrong=disk('full', 0)) == [
+    assert len(clock.told(600, nodes=disk('nearly full', 2 << 30))) == 1
+    assert not clock.told(600, nodes=disk('nearly full', 2 << 20))
+    assert clock.told(600, nodes=disk('full', 0)) == [
         'WARNING: S1 on machine 1: disk full']
     assert clock.told(600, down='S1') == ['WARNING: S1 on machine 1 is down']
     over, = clock.told(600)
@@ -93,12 +99,10 @@ def test_a_disk_of_neo_2_1_that_fills_is_one_event_until_it_has_room() -> None:
 
 
 def test_a_full_disk_is_recognized_whatever_the_wording() -> None:
-    def nodes(disk: DiskShortage, other: str = '') -> list[Any]:
-        return [info._replace(condition=other + disk.text, disk=disk) if info.id == 'S1' else info
-                for info in described().nodes]
     clock = Clock()
-    assert len(clock.told(600, nodes=nodes(DiskShortage(False, 'tight'), 'old key; '))) == 1
-    assert clock.told(600, nodes=nodes(DiskShortage(True, 'no room'))) == [
+    tight = short_of_space(DiskShortage(False, 'tight'), 'old key; ')
+    assert len(clock.told(600, nodes=tight)) == 1
+    assert clock.told(600, nodes=short_of_space(DiskShortage(True, 'no room'))) == [
         'WARNING: S1 on machine 1: no room', 'WARNING: resolved: S1 on machine 1: old key']
     assert clock.told(600) == [
         'OK: resolved: S1 on machine 1: tight; resolved: S1 on machine 1: no room']
@@ -221,11 +225,11 @@ def test_text_from_users_starts_no_line_and_reorders_none() -> None:
 # -- restarts -------------------------------------------------------------------------------------
 def test_a_storage_that_keeps_restarting_resolves_nothing() -> None:
     clock = Clock()
-    assert clock.told(60, wrong={'S1': 'disk full: /neo'})
+    assert clock.told(60, nodes=short_of_space(DiskShortage(True, 'disk full: /neo')))
     for _ in range(10):                 # it is never seen down, and has not reported yet
         assert not clock.told(OVER - 2 * STEP) + clock.told(STEP, interrupted=('S1',))
-    assert not clock.told(600, wrong={'S1': 'disk full: /neo'})
-    assert clock.told(600, wrong={'S1': 'disk nearly full: /neo'}) == [
+    assert not clock.told(600, nodes=short_of_space(DiskShortage(True, 'disk full: /neo')))
+    assert clock.told(600, nodes=short_of_space(DiskShortage(False, 'disk nearly full: /neo'))) == [
         'WARNING: S1 on machine 1: disk nearly full']
 
 

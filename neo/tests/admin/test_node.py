@@ -9,10 +9,9 @@ from neo.cluster.monitoring.activity import INTERVAL, NONE
 from neo.cluster.nodes import discovery, events
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, DescribeActivity, DescribeCluster,
-                                  DescribeIds, Error, Identify, NodesChanged, Ping, PlanForcedStart,
-                                  SetClusterState, TableChanged)
+                                  DescribeIds, Error, Identify, NodesChanged, Ping, SetClusterState,
+                                  TableChanged)
 from neo.protocol.types import ClusterState, ErrorCode, NodeInfo, NodeKind, NodeState
-from neo.protocol.versions import NEO_2_0
 MASTER_ADDRESS = '10.0.0.1', 10000
 M1 = NodeInfo('M1', NodeKind.MASTER, MASTER_ADDRESS, NodeState.RUNNING, '', '', '', '')
 S1 = NodeInfo('S1', NodeKind.STORAGE, ('10.0.0.2', 1), NodeState.RUNNING, 'left', '', '', '')
@@ -95,14 +94,6 @@ def test_it_says_who_it_is(world):
     identify = world.join()
     assert (identify.kind, identify.cluster, identify.name, identify.address) == (
         NodeKind.ADMIN, 'test', 'a', ('10.0.0.9', 9999))
-
-
-def test_a_command_that_the_primary_lacks_is_refused_by_code_and_in_the_words_of_2_1(world):
-    world.join()
-    world.come()
-    world.admin.primary.version = NEO_2_0
-    error = world.ask(PlanForcedStart())
-    assert error.error == ErrorCode.VERSION and 'older release' in error.message
 
 
 def test_it_describes_what_it_was_told(world):

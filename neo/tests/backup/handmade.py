@@ -4,8 +4,19 @@ from pathlib import Path
 from typing import Any
 
 from neo.backup.store.directory import Directory
-from neo.backup.store.entries import TRANSACTION, Entry
-from neo.backup.store.files import START, Name, Summary
+from neo.backup.store.entries import TRANSACTION, Entry, logical
+from neo.backup.store.files import START, Name, Summary, Writer
+
+
+class Format1Writer(Writer):
+    """Writes a file as NEO 2.1 did."""
+
+    format = 1
+
+    def add(self, entry: Entry) -> None:
+        for part in logical([entry], self._contents.read_blob):
+            self._waiting += self._pack(part)
+            self._cut()
 
 
 def summary(after: int, last: int, branch: int = 1, copy: int = 1, **fields: Any) -> Summary:

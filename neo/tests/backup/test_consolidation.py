@@ -323,6 +323,15 @@ def test_the_preview_names_the_points_that_expire(folder: Directory, case: str) 
     assert 'would remove the points before ' + tid_text(tid(2)) in said
 
 
+def test_format_1_expires_without_a_newer_file(folder: Directory) -> None:
+    night(folder, 1, {1: 1000})
+    night(folder, 2, {1: 1000}, packed=2)
+    to_format_1(folder)
+    run(folder, 12)
+    branch, = folder.branches
+    assert branch.spans() == [(tid(2), tid(2))] and [file.format for file in branch.files] == [2]
+
+
 def test_nothing_is_removed_for_a_corrupt_rewrite(folder: Directory) -> None:
     old = {night(folder, 1, {1: 1000}), night(folder, 2, {1: 1000}, packed=2)}
     run(folder, 12, removes=False)

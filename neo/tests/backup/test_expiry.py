@@ -1,16 +1,17 @@
 """Only a complete and intact full backup replaces an older one."""
 import time
+from contextlib import closing
 from itertools import chain, repeat
 
 import pytest
 
 from neo.backup.backup import ChoreFailed
-from neo.backup.retention.old_full_backups import new_copy_pays
 from neo.backup.retention.preview import Preview
 from neo.backup.store.directory import Directory
 from neo.cluster.ids import tid_at
 from neo.migrate.migration import Interrupted
 
+from .handmade import Format1Writer
 from .sites import Site, fails
 from .test_folder import DAY, copies_after_expiry, later, three_files
 
@@ -22,21 +23,10 @@ def in_format_1(site: Site) -> None:
 
 def to_format_1(folder: Directory) -> None:
     for file in list(folder.intact.values()):
-        with folder.new_file(1) as writer:
+        with closing(Format1Writer(folder.contents)) as writer:
             for entry in folder.file_entries(file.name):
                 writer.add(entry)
             folder.add(writer, file)
-
-
-def pays(site: Site, days: int, tid_days: int | None = None) -> bool:
-    """Return whether a backup that NEO 2.1 can read is renewed.  No other one is."""
-    state = later(site, days, tid_days)
-    with Directory(str(site.folder)).writing() as folder:
-        assert not any(file.format > 1 for file in folder.intact.values()) or not new_copy_pays(
-            folder, state, 90 * DAY)
-    in_format_1(site)
-    with Directory(str(site.folder)).writing() as folder:
-        return new_copy_pays(folder, state, 90 * DAY)
 
 
 def interrupted_full_backup(site: Site) -> None:
@@ -90,24 +80,3 @@ def test_nothing_is_reported_as_removed_while_somebody_reads(site: Site) -> None
             Preview(folder, later(site, 91), 90 * DAY).lines())
     assert copies_after_expiry(site, 91) == {2}
     assert site.said[0].startswith('removed 1 old files')
-
-
-def test_a_backup_that_has_not_grown_is_renewed_half_as_often(site: Site) -> None:
-    for number in range(3):
-        site.commit({0: b'%d' % number})
-    assert not pays(site, 1000)
-    interrupted_full_backup(site)
-    site.back_up()
-    assert len(site.files()) == 2
-    site.pack()
-    assert not pays(site, 91) and pays(site, 181)
-
-
-def test_a_truncation_is_a_reason_for_a_new_full_backup(site: Site) -> None:
-    _, second, _ = three_files(site)
-    site.truncate(second)
-    site.commit({0: b'new'})
-    site.back_up()
-    assert pays(site, 181) and not (pays(site, 89) or pays(site, 365, 0) or pays(site, 0, 365))
-    site.files()[0].unlink()
-    assert not pays(site, 181)          # a damaged backup is replaced for that reason

@@ -16,7 +16,6 @@ from neo.backup.store.entries import TRANSACTION
 from neo.client.core.client import Client
 from neo.client.core.reads.scans import SerialsChunk
 from neo.client.writing.undo import id_of
-from neo.local.process import Child
 from neo.migrate.cluster import NEOSide
 from neo.migrate.filestorage import NewFileSide
 from neo.migrate.following import Following
@@ -24,7 +23,6 @@ from neo.migrate.migration import Interrupted, Migration
 from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
 from neo.protocol.types import CHUNKS, MAX_TID
 
-from .. import former
 from ..daemons import Cluster
 from ..migrate.copies import silence
 from ..migrate.test_neomigrate import neomigrate
@@ -317,17 +315,3 @@ def test_a_mysql_storage_prunes_and_lists_serials(tmp_path: Path) -> None:
         *objects, chunk = map(tuple, found)
         assert objects == [(0, first, True), (1, second, False), (2, first, True)]
         assert chunk[0] >= CHUNKS and chunk[1:] == (first, True) and tids(site)[0] == first
-
-
-@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
-def test_the_previous_release_is_refused(tmp_path: Path) -> None:
-    with Cluster(admin=True, placement='modulo') as cluster, former.Releases() as start:
-        def neobackup(*arguments: object) -> tuple[int, str]:
-            log = tmp_path / 'old.log'
-            old = start('neo.scripts.neobackup', list(map(str, arguments)), str(tmp_path), str(log))
-            assert isinstance(old, Child)
-            old._process.wait(60)
-            return old.reap(), log.read_text()
-        cluster.wait_running()
-        status, said = neobackup('old', *address(cluster))
-        assert status and 'run `neoctl set pack-metadata false`' in said

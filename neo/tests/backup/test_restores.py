@@ -25,9 +25,9 @@ from neo.protocol.limits import BLOB_CHUNK, MiB
 from neo.protocol.packets import Truncate
 from neo.protocol.types import CHUNKS, MAX_TID, Encoding
 
-from .. import former
 from ..buckets import use_bucket
 from ..daemons import Cluster
+from .handmade import Format1Writer
 from .sites import Site, address, contents, fails, succeeds
 
 
@@ -79,7 +79,7 @@ def begin_in_format_1(site: Site) -> None:
     site.back_up()
     with Directory(str(site.folder)).writing() as folder:
         (file, last), = folder.branches[0].chain
-        with folder.new_file(1) as writer:
+        with closing(Format1Writer(folder.contents)) as writer:
             for entry in folder.entries([(file, last)], last):
                 writer.add(entry)
             folder.add(writer, file)
@@ -235,29 +235,6 @@ def test_a_restore_survives_a_restart_of_the_cluster(site: Site, other: Cluster)
         return False
     assert restore(site, other, restart).total == 6
     assert stored(other) == stored(site.cluster)
-
-
-@pytest.mark.long
-@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
-def test_a_restore_into_the_previous_release_survives_a_restart(site: Site) -> None:
-    site.cluster.drop_policies()
-    site.commit({0: b'root 3', 1: b'deleted', 9: b'highest'})
-    for _ in range(11):
-        site.commit({}, {3: os.urandom(MiB)})
-    site.back_up()
-    site.commit({1: None, 9: None})
-    site.pack()
-    site.back_up()
-    calls = count()
-
-    def restart() -> bool:
-        if next(calls) == 10:
-            old.kill()
-            old.start()
-        return False
-    with former.Releases() as spawn, Cluster(spawn=spawn, mysql=()) as old:
-        assert restore(site, old, restart).total == 14
-        assert_same(site, old)
 
 
 def test_blobs_go_where_the_destination_wants_them(site: Site, other: Cluster) -> None:

@@ -1,11 +1,9 @@
 """A client with `pack-gc false` tells the cluster."""
-import pytest
 
 from ...client.core.primary_requests import KEEP, KeepGarbage
 from ...client.exception import ClusterUnavailable, RequestRefused
 from ...protocol.packets import SetPackGc
 from ...protocol.types import ErrorCode
-from ...protocol.versions import NEO_2_0, PRESENT
 from .conversation import Conversation
 
 
@@ -27,24 +25,16 @@ def test_there_may_be_nothing_to_tell() -> None:
     assert c.do('attempt', KeepGarbage(True)).done and not c.master.heard
 
 
-@pytest.mark.parametrize('old', [True, False])
-def test_nodes_of_an_older_release(old: bool) -> None:
+def test_a_refusal_is_logged_once_and_the_request_is_repeated() -> None:
     c = Conversation()
     c.up()
-    if old:
-        assert c.client.primary is not None
-        c.client.primary.version = NEO_2_0
     told = c.do('attempt', KeepGarbage(True))
-    if not old:
-        c.master.refuses(SetPackGc, ErrorCode.REFUSED, 'S1 is of an older release')
+    c.master.refuses(SetPackGc, ErrorCode.REFUSED, 'some reason')
     assert type(told.error) is RequestRefused
-    for _ in range(2):                          # again and again: they are being upgraded
+    for _ in range(2):
         c.fire(KEEP)
-        if not old:
-            c.master.refuses(SetPackGc, ErrorCode.REFUSED, 'S1 is of an older release')
-    assert len([line for line in c.logged if 'older release' in str(line)]) == 1
-    assert c.client.primary is not None
-    c.client.primary.version = PRESENT
+        c.master.refuses(SetPackGc, ErrorCode.REFUSED, 'some reason')
+    assert len([line for line in c.logged if 'some reason' in str(line)]) == 1
     child = Conversation(former=c.client)
     child.up(id='C2')
     child.master.hears(SetPackGc)

@@ -9,7 +9,6 @@ from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import Conflict, Error, Invalidate, Load, LoadSome, Vote
 from ...protocol.types import MAX_ID, ErrorCode, Loaded, ObjectSerial
-from ...protocol.versions import NEO_2_0
 from .conversation import METADATA, NOT_READY, Conversation, record
 
 
@@ -299,13 +298,6 @@ def test_prefetches_wait_for_the_cluster() -> None:
     c = Conversation()
     fetch(c, [1])
     assert len(c.client.operations.unfinished) == 1
-
-
-def test_a_storage_of_an_older_release_is_asked_for_one_object_at_a_time() -> None:
-    c, (storage,) = conversation()
-    c.client.peers[storage.connection].version = NEO_2_0
-    fetch(c, [1])
-    storage.hears(Load, oid=1)
 
 
 def test_an_answer_is_used_only_until_its_request_is_given_up() -> None:

@@ -8,7 +8,6 @@ from ...cluster.table.collecting import WORKER
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged, Identify, OrderPack, Sync
 from ...protocol.types import ClusterState, ErrorCode
-from ...protocol.versions import NEO_2_1, NEO_2_2
 from .conversation import MASTER, METADATA, Conversation, record
 
 
@@ -40,20 +39,13 @@ def test_no_master_is_said_at_once_and_every_few_seconds_and_in_the_exception():
 
 @pytest.mark.parametrize('reason, advice', [
     ('waiting for S2 (b, 10.0.0.2:1)', ''),
-    ('a new cluster, with 1 storage: waiting for `neoctl start`',
-     '. New cluster? Run `neoctl start`')])
-@pytest.mark.parametrize('version', [NEO_2_1, NEO_2_2])
-def test_a_cluster_that_does_not_run_says_why(reason, advice, version):
+    ('any wording', '. New cluster? Run `neoctl start`')])
+def test_a_cluster_that_does_not_run_says_why(reason, advice):
     c = Conversation(wait_timeout=5.0)
     ready = c.do('when_ready')
     master = c.accepts(MASTER)
     _, answer = master.hears(Identify)
-    peer, = c.client.peers.values()
-    peer.version = version
-    if version == NEO_2_2:
-        reason = 'any wording'
-    master.says(ClusterStateChanged(ClusterState.RECOVERING, reason,
-                                    bool(advice) and version == NEO_2_2))
+    master.says(ClusterStateChanged(ClusterState.RECOVERING, reason, bool(advice)))
     c.wait(6)
     described = 'the cluster is not running (RECOVERING: %s)' % reason
     assert waiting(c)[0] == described + '; giving up in 4 s' + advice

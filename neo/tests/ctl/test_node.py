@@ -8,7 +8,6 @@ from neo.cluster.nodes.node import IN_DOUBT
 from neo.ctl.node import Ctl
 from neo.protocol.packets import DescribeCluster, Error, Identify, Ping, SetClusterState
 from neo.protocol.types import ClusterState, ErrorCode
-from neo.protocol.versions import NEO_2_1, NEO_2_2
 
 ADDRESS = '127.0.0.1', 9999
 
@@ -43,14 +42,11 @@ def test_an_order():
     assert left.status == 0 and node.result.message == 'it runs' and node.failure is None
 
 
-@pytest.mark.parametrize('version, code, text, unsupported', [
-    (NEO_2_2, ErrorCode.VERSION, 'any wording', True),
-    (NEO_2_2, ErrorCode.REFUSED, 'M1 runs an older release, without this command', False),
-    (NEO_2_1, ErrorCode.REFUSED, 'M1 runs an older release, without this command', True),
-    (NEO_2_1, ErrorCode.REFUSED, 'there is nothing to force', False)])
-def test_an_unsupported_command_is_recognized(version, code, text, unsupported):
+@pytest.mark.parametrize('code, text, unsupported', [
+    (ErrorCode.VERSION, 'any wording', True),
+    (ErrorCode.REFUSED, 'M1 runs an older release, without this command', False)])
+def test_an_unsupported_command_is_recognized(code, text, unsupported):
     node, step, request_id = greeted(SetClusterState(ClusterState.RUNNING))
-    node.peers[1].version = version
     step(events.Received(1, Error(code, text), request_id))
     assert (node.failure, node.unsupported) == (text, unsupported)
 

@@ -22,10 +22,14 @@ NODES = (
 ROWS = ((('S1', U), ('S2', B)), (('S1', U), ('S2', F)), (('S2', C),))
 
 
+def table_of(fields):
+    return Table.of(Table(*fields))
+
+
 def description(**changes):
     found = DescribeCluster.Answer(
         ClusterState.RUNNING, '', 'test', b'\1' * 16, 'M1', NODES, 3,
-        Table.of_version(1, (2, 14, 1, ROWS, (), (), 0, (0, 0))), tid_at(1e9), 0x1f, (), ())
+        table_of((2, 14, 1, ROWS, (), (), 0, (0, 0))), tid_at(1e9), 0x1f, (), ())
     for name, value in changes.items():
         setattr(found, name, value)
     return found
@@ -103,7 +107,7 @@ def test_part_of_the_table():
 
 
 def test_ids_of_different_length_are_aligned():
-    table = Table.of_version(1, (1, 1, 0, ((('S2', U), ('S10', U)),), (), (), 0, (0, 0)))
+    table = table_of((1, 1, 0, ((('S2', U), ('S10', U)),), (), (), 0, (0, 0)))
     assert show.pt_lines(description(table=table, nodes=()))[1:] == ['S2  U U', 'S10 U U']
 
 
@@ -122,7 +126,7 @@ def test_storages_without_rows_are_shown():
 
 
 def test_what_is_or_would_be_moved():
-    answer = Tweak.Answer('what it does', Table.of_version(1, (2, 15, 1, ROWS, (), (), 0, (0, 0))))
+    answer = Tweak.Answer('what it does', table_of((2, 15, 1, ROWS, (), (), 0, (0, 0))))
     assert show.tweak_lines(answer) == ['S1 UU.', 'S2 OFC', 'what it does']
     assert show.tweak(answer)['storages'][1] == {'id': 'S2', 'cells': 'OFC'}
 
@@ -163,7 +167,7 @@ def test_summary():
 
 
 def test_a_master_that_does_not_vote_where_others_do():
-    table = Table.of_version(1, (2, 14, 1, ROWS, ('M1',), (), 0, (0, 0)))
+    table = table_of((2, 14, 1, ROWS, ('M1',), (), 0, (0, 0)))
     other = NODES[2]._replace(id='M2')
     down = other._replace(id='M3', state=NodeState.DOWN)
     found = description(nodes=(NODES[2], other, down), table=table)
@@ -193,12 +197,12 @@ def test_rows_of_which_nobody_makes_the_copies_that_are_missing():
             in show.summary_lines(found))
     assert show.summary(found)['lacking'] == [1, 2]
     rows = (('S1', U), ('S2', F), ('S3', B)), (('S1', U), ('S2', U))
-    enough = description(table=Table.of_version(1, (2, 14, 1, rows, (), (), 0, (0, 0))))
+    enough = description(table=table_of((2, 14, 1, rows, (), (), 0, (0, 0))))
     assert not any('lacking' in line for line in show.summary_lines(enough))
 
 
 def test_how_many_may_be_lost():
-    table = Table.of_version(1, (
+    table = table_of((
         1, 1, 1, ((('S1', U), ('S2', U)), (('S1', U), ('S2', F), ('S3', B))), (), (), 0, (0, 0)))
     found = description(table=table, nodes=STORAGES)
     assert 'may_lose   any 1 storage, no machine' in show.summary_lines(found)
@@ -217,7 +221,7 @@ def test_how_many_may_be_lost():
 
 
 def test_copies_that_stay_for_what_is_broken_elsewhere():
-    table = Table.of_version(1, (
+    table = table_of((
         1, 1, 0, ((('S1', U), ('S2', F)), (('S1', U),)), (), (), 0, (0, 0)))
     broken = STORAGES[0]._replace(broken=(0, 1))
     found = description(table=table, nodes=(broken, STORAGES[1]))
@@ -235,7 +239,7 @@ def test_copies_that_stay_for_what_is_broken_elsewhere():
     ((('S3', 0, 3600),), 3600, 'filling    S3: 1 partition out of date, 0.0 MiB replicated, about'
      ' 1 h 0 min left')])
 def test_what_is_filled(filling, seconds, said):
-    table = Table.of_version(1, (
+    table = table_of((
         1, 1, 1, ((('S1', U), ('S2', U)), (('S1', U), ('S2', F), ('S3', B))), (), (), 0, (0, 0)))
     found = description(table=table, nodes=STORAGES, filling=tuple(map(Filling._make, filling)))
     assert said in show.summary_lines(found)
@@ -276,7 +280,7 @@ def test_data_are_json(name):
     (1e9, (1000, 1000), 'done', ['done', 'S1  | 100 % | 1 revision removed',
                                  'S10 | 100 % | 7 revisions removed'])])
 def test_how_far_a_pack_has_come(last, done, state, lines):
-    table = Table.of_version(1, (2, 14, 1, ROWS, (), (), tid_at(1e9), (last and tid_at(last), 5)))
+    table = table_of((2, 14, 1, ROWS, (), (), tid_at(1e9), (last and tid_at(last), 5)))
     found = description(table=table, packing=tuple(map(
         Packing, ('S10', 'S1'), reversed(done), (7, 1))))
     begin = 'up to 0x%016x (2001-09-09 01:46:40.000000 UTC): ' % tid_at(1e9)
@@ -291,7 +295,7 @@ def test_without_a_pack():
 
 
 def test_packs_that_keep_garbage():
-    found = description(table=Table.of_version(1, (2, 14, 1, ROWS, (), (), 0, (0, 0)))._replace(
+    found = description(table=table_of((2, 14, 1, ROWS, (), (), 0, (0, 0)))._replace(
         collects=False))
     assert show.pack_lines(found)[1] == (
         'packs keep unreferenced objects (pack-gc false)')

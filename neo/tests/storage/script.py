@@ -190,7 +190,7 @@ class Script(driven.Driven):
         return master
 
     # -- clients ----------------------------------------------------------------------------
-    def announce(self, *ids, removed=(), identity=None):
+    def announce(self, *ids, removed=(), identity=b'i' * 16):
         self.announcer.say(NodesChanged(
             [NodeInfo(id, NodeKind.CLIENT, None, NodeState.RUNNING, '', '', '', '',
                       identity=identity) for id in ids], removed))

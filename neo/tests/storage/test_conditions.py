@@ -2,7 +2,6 @@
 import pytest
 
 from neo.cluster.balancing.disks import low_space
-from neo.cluster.monitoring.wording_2_1 import disk_shortage
 from neo.cluster.nodes import events
 from neo.cluster.nodes.node import Refused
 from neo.protocol import limits
@@ -96,13 +95,13 @@ def test_what_was_promised_is_there_at_the_lock(small):
     assert small.nothing_left()
 
 
-def test_a_disk_shortage_is_sent_as_a_field_and_in_the_words_of_2_1():
+def test_a_disk_shortage_is_sent_as_a_field():
     script = Script(MemoryEngine(capacity=limits.FREE_SPACE_RESERVE + 100))
     master = script.serve()
     script.wait(limits.SPACE_INTERVAL)
     for full in False, True:
         packet = [it for it, _ in master.heard if type(it) is ConditionChanged][-1]
-        assert packet.disk == disk_shortage(packet.condition) == (full, packet.condition)
+        assert packet.disk == (full, packet.condition)
         script.node.space.be_full()
         script.wait(limits.SPACE_INTERVAL)
 

@@ -3,8 +3,7 @@ from typing import Any
 
 import pytest
 
-from ...protocol.limits import AROUND
-from ...protocol.packets import Conflict, Load, LoadSome, TableChanged, Vote
+from ...protocol.packets import Conflict, LoadSome, TableChanged, Vote
 from ...protocol.types import Cell, CellState, ErrorCode
 from .script import PARTITIONS, TTID, record, table
 from .test_checking import broken
@@ -29,13 +28,6 @@ def test_all_are_of_one_snapshot(script: Any) -> None:
     assert some(script, 2, 3, before=200) == [(2, 100), (3, 100)]
     old, = script.a.ask(LoadSome((3,), 200, 0)).records
     assert (old.next_tid, old.data) == (200, b'3')
-
-
-def test_read_ahead_of_neo_2_1_is_ignored(script: Any) -> None:
-    script.commit(script.a, script.m, TTID, 100, record(1, data=referring(2)), record(2))
-    answer = script.a.ask(Load(1, END, AROUND))
-    assert (answer.oid, answer.around, answer.elsewhere) == (1, (), ())
-    assert [it.oid for it in script.a.ask(LoadSome((1,), END, AROUND)).records] == [1]
 
 
 def test_what_would_have_to_wait_is_left_out(script: Any) -> None:

@@ -1,12 +1,10 @@
 """Which of several masters a storage follows, and what it says of that to the others."""
 import pytest
 
-from neo.cluster.nodes import events
 from neo.protocol.limits import CANDIDATE_TIME
 from neo.protocol.packets import (Canvass, ClusterStateChanged, ConfirmTerm, Error, FindLast,
-                                  Identify, MastersKnown, RequestTerm, TableInForce, WriteTable)
+                                  MastersKnown, RequestTerm, WriteTable)
 from neo.protocol.types import ClusterState, ErrorCode
-from neo.protocol.versions import NEO_2_0
 
 from .script import CANDIDATE, CLUSTER_ID, HISTORY, MASTER_ADDRESS, PARTITIONS, Script, table
 
@@ -73,25 +71,6 @@ def test_a_stranger_in_the_place_of_one_of_them(script, led):
     if led:
         assert any('this one is called other' in line for line in script.logged)
         script.join()
-
-
-def test_a_master_that_would_forget_what_the_table_says(script):
-    """It is of the former release."""
-    script.step(events.Speaks(script.second.connection, NEO_2_0))
-    members = [('S1', script.node.identity, '', None, True, '', 0)]
-    for ptid, collects in (1, True), (2, False):
-        assert script.second.open
-        script.first.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, table(
-            ptid=ptid)._replace(collects=collects), members))
-        script.first.say(TableInForce((1, ptid)))
-    assert not script.second.open and script.first.open
-    script.connecting.clear()
-    script.wait(1)
-    assert script.connecting == [OTHER]
-    again = script.master(OTHER)
-    script.step(events.Speaks(again.connection, NEO_2_0))
-    again.say(Identify.Answer('M2', 'S1', CLUSTER_ID, HISTORY, 1, 1, 0, 0), 1)
-    assert not again.open and any('upgrade it' in line for line in script.logged)
 
 
 # -- masters that it was not given --------------------------------------------------------------

@@ -100,12 +100,11 @@ def test_only_clients_that_the_storage_has_admitted(script: WithReader, changed:
     assert party.ask(ReadSnapshot(END, 1, (), None)) is None and not party.open
 
 
-def test_roles_and_versions(script: WithReader) -> None:
+def test_roles(script: WithReader) -> None:
     def answer(kind: Any, value: Any) -> type:
         return type(script.connect(lambda number: kind(number, value)).ask(hello()))
     assert answer(events.Certified, roles.READER) is Identify.Answer
     assert answer(events.Certified, roles.STORAGE) is answer(events.Certified, '') is Error
-    assert answer(events.Speaks, 2) is Error
 
 
 @pytest.mark.parametrize('end', ['leaves', 'is removed', 'reconnects'])

@@ -1,15 +1,11 @@
 """What clients may read, and what has to wait."""
-import zlib
 
-import msgpack
 import pytest
 
 from neo.protocol import limits
-from neo.protocol.codec import inflated
-from neo.protocol.packets import (CopyHistory, ListObjects, ListRecords, ListTransactions, Load,
-                                  Measure, ObjectHistory, TableChanged)
+from neo.protocol.packets import (ListObjects, ListRecords, ListTransactions, Load, Measure,
+                                  ObjectHistory, TableChanged)
 from neo.protocol.types import NO_PACK, CellState, ErrorCode, Record
-from neo.protocol.versions import NEO_2_1
 
 from .script import PARTITIONS, TTID, metadata, record, table
 from .test_checking import broken
@@ -197,13 +193,3 @@ def test_history_of_nothing(script):
     script.commit(script.a, script.m, TTID, 100, record(1))
     assert script.a.ask(ObjectHistory(2, END, 9)).error == ErrorCode.NO_OBJECT
     assert script.a.ask(ObjectHistory(1, 100, 9)).revisions == ()
-
-
-@pytest.mark.parametrize('is_metadata, fields', [(True, 4), (False, 3)])
-def test_a_standby_of_2_1_gets_the_answers_of_its_protocol(script, is_metadata, fields):
-    script.commit(script.a, script.m, TTID, 100, record(1))
-    script.node.peers[script.a.connection].version = NEO_2_1
-    parts = script.a.ask(CopyHistory(is_metadata, 0, None, END, ROWS)).parts
-    _code, _request_id, *values = msgpack.unpackb(zlib.decompress(b''.join(parts)))
-    assert len(values) == fields and len(values[0]) == 1
-    assert len(inflated(parts, NEO_2_1).values()[0]) == 1

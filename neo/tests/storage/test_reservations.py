@@ -17,7 +17,8 @@ OTHER = b'o' * 16
 def next_term(script: Any, term: int = 2, settle: tuple[Any, ...] = ()) -> Any:
     """Returns another client, which is there first."""
     script.recover(script.m, term, settle)
-    script.announce('C1', 'C2')
+    script.announce('C1', identity=OTHER)
+    script.announce('C2')
     other = script.knock('C1', term, identity=OTHER)
     other.heard.clear()
     return other

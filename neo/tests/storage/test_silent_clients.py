@@ -1,11 +1,7 @@
 """Who blocks others and says nothing is reported; who waits as well is not silent."""
 
-import pytest
-
-from neo.cluster.nodes import events
 from neo.protocol import limits
 from neo.protocol.packets import ClientIsSilent, DoesWait, GiveWay, TransactionBlocks, Vote
-from neo.protocol.versions import NEO_2_0, PRESENT
 from neo.storage.commit.silent_clients import CHECKS, SILENCE
 
 from .script import TTID, record
@@ -14,17 +10,16 @@ OLD, YOUNG = TTID, TTID + 1
 STEP = limits.LOCK_PATIENCE / CHECKS
 
 
-@pytest.fixture
-def script(script):
-    """Its master is of the former release, and leaves it to storages to decide."""
-    script.step(events.Speaks(script.m.connection, NEO_2_0))
-    return script
-
-
 def reported(script):
     found = [packet.client for packet, _ in script.m.heard if type(packet) is ClientIsSilent]
     script.m.heard[:] = [it for it in script.m.heard if type(it[0]) is TransactionBlocks]
     return found
+
+
+def overdue(script):
+    """Return the clients that the primary knows to have blocked others for LOCK_PATIENCE."""
+    return {packet.client for packet, _ in script.m.heard
+            if type(packet) is TransactionBlocks and packet.seconds >= limits.LOCK_PATIENCE}
 
 
 def wait(script, seconds, **waits):
@@ -32,6 +27,7 @@ def wait(script, seconds, **waits):
     happened, in its order."""
     told = []
     for _ in range(int(seconds / STEP)):
+        known = overdue(script)
         script.wait(STEP)
         for name, answer in waits.items():
             party = getattr(script, name)
@@ -40,15 +36,15 @@ def wait(script, seconds, **waits):
                     party.heard.remove((packet, request))
                     told.append('%s is asked about %d' % (name, packet.ttid - TTID))
                     party.say(DoesWait.Answer(answer), request)
-        told += reported(script)
+        told += reported(script) + ['%s is overdue' % id for id in overdue(script) - known]
     return told
 
 
-def test_a_silent_client_is_reported_once(script):
+def test_a_silent_client_is_reported_and_asked_once(script):
     script.a.voted(OLD, record(1))
     script.b.vote(YOUNG, record(1))
     assert wait(script, limits.LOCK_PATIENCE) == []
-    assert wait(script, limits.LOCK_PATIENCE) == ['C1']
+    assert wait(script, limits.LOCK_PATIENCE) == ['C1 is overdue']
     assert script.a.take(DoesWait).ttid == OLD and script.a.quiet()
     assert wait(script, limits.LOCK_PATIENCE * 3) == []
     script.announce(removed=['C1'])
@@ -62,14 +58,14 @@ def test_who_waits_elsewhere_is_not_silent(script):
     told = wait(script, limits.LOCK_PATIENCE * 10, a=True)
     assert set(told) == {'a is asked about 0'} and len(told) > 5
     # Now it is frozen.
-    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C1']
+    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C1 is overdue']
 
 
 def test_whose_application_has_no_end_is_reported(script):
     script.a.voted(OLD, record(1))
     script.b.vote(YOUNG, record(1))
     told = wait(script, limits.LOCK_PATIENCE * 2, a=False)
-    assert told == ['a is asked about 0'] * 2 + ['C1']
+    assert told[:CHECKS + 2] == ['a is asked about 0'] * (CHECKS + 1) + ['C1 is overdue']
 
 
 def test_who_was_not_heard_as_this_storage_stood_still_is_not_silent(script):
@@ -78,7 +74,7 @@ def test_who_was_not_heard_as_this_storage_stood_still_is_not_silent(script):
     script.wait(STEP)
     script.now += limits.LOCK_PATIENCE          # one long turn
     assert wait(script, STEP) == []
-    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C1']
+    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C1 is overdue']
 
 
 def test_who_says_something_about_it_is_not_silent(script):
@@ -87,14 +83,14 @@ def test_who_says_something_about_it_is_not_silent(script):
     for oid in range(2, 30):
         assert wait(script, limits.LOCK_PATIENCE * .5) == []
         script.a.store(OLD, record(oid))
-    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C1']
+    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C1 is overdue']
 
 
 def test_who_is_cut_off_is_reported(script):
     script.a.voted(OLD, record(1))
     script.b.vote(YOUNG, record(1))
     script.a.leave()                            # what it voted is kept
-    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C1']
+    assert wait(script, limits.LOCK_PATIENCE * 4) == ['C1']
 
 
 def test_a_question_that_was_lost_is_asked_again(script):
@@ -113,6 +109,7 @@ def test_who_blocks_nobody_may_be_silent(script):
     assert wait(script, limits.LOCK_PATIENCE * 3) == []
     script.b.vote(YOUNG, record(1))
     assert wait(script, limits.LOCK_PATIENCE / 2) == []
+    assert script.a.take(DoesWait).ttid == OLD
     script.m.lock(OLD, 100)                     # in finish: it is for the master to end it
     assert wait(script, limits.LOCK_PATIENCE * 3) == []
     assert script.a.quiet()
@@ -147,7 +144,7 @@ def test_who_should_give_way_and_does_not(script):
     script.a.store(OLD, record(2))
     script.b.store(YOUNG, record(1))            # waits as well, and blocks an older one
     assert script.b.take(GiveWay).ttid == YOUNG
-    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C2']
+    assert wait(script, limits.LOCK_PATIENCE * 2) == ['C2 is overdue']
 
 
 def test_the_end_of_a_transaction_that_was_asked_about(script):
@@ -211,7 +208,6 @@ def blocked_for(script):
 
 
 def test_the_primary_is_told_what_blocks_others(script):
-    script.step(events.Speaks(script.m.connection, PRESENT))
     script.a.voted(OLD, record(1))
     script.b.vote(YOUNG, record(1))
     assert wait(script, 2 * STEP, a=False) == ['a is asked about 0'] * 2
@@ -225,7 +221,6 @@ def test_the_primary_is_told_what_blocks_others(script):
 
 def test_the_primary_is_told_late_of_who_waits_elsewhere(script):
     """It is not idle: this is for the operator."""
-    script.step(events.Speaks(script.m.connection, PRESENT))
     script.a.voted(OLD, record(1))
     script.b.vote(YOUNG, record(1))
     assert set(wait(script, limits.LOCK_PATIENCE, a=True)) == {'a is asked about 0'}

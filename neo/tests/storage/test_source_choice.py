@@ -208,7 +208,6 @@ def test_what_is_broken_on_all_of_them_is_left_out(script):
         source.engine.broken.add((12, 0))
     assert filled(script)
     assert script.engine.get('broken') == ((12, 0),)
-    assert script.node.state.obstacles.keys() == {'records are corrupt'}
     assert {packet.around for source in (script.s2, script.s3) for packet in source.asked
             if type(packet) is ListRecords} == {False, True}
     with pytest.raises(BrokenData):

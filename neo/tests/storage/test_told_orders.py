@@ -41,11 +41,9 @@ def test_it_leaves_and_stays_after_all():
     script.recover(master, cells=cells(1, 1, 'UUUU'))
     leaving = cells(1, 2, 'UUUU')._replace(leaving=('S1',))
     assert said(script, lambda: script.write_table(master, leaving)) == [
-        "the former release can open this database; NEO 2.0 cannot:"
-        " a storage is drained or being dropped",
         'S1 is moving its partitions to other storages']
     assert said(script, lambda: script.write_table(master, cells(1, 3, 'UUUU'))) == [
-        'the former release can open this database', 'S1 keeps its partitions']
+        'S1 keeps its partitions']
 
 
 def test_a_start_is_forced():

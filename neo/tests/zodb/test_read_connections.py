@@ -18,7 +18,6 @@ from ZODB.utils import p64, z64
 from ...protocol import limits
 from ...protocol.packets import LeaveTrail, ReadSnapshot
 from ...scripts import neoctl
-from .. import former
 from ..alarms import before_line
 from ..daemons import Cluster, wait_for
 from ..forks import fork
@@ -103,18 +102,6 @@ def test_the_readers_of_another_storage_are_not_used(asker: Asker, caplog: Any) 
         assert not asker.reads()
         wait_for(lambda: 'another node answers' in caplog.text, 'the client logs the reason')
         assert not asker.readers.serves(asker.peer())
-
-
-@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
-def test_a_storage_of_2_1_has_no_readers() -> None:
-    with former.Releases() as releases:
-        releases.upgraded.add('master')
-        with Cluster(spawn=releases) as cluster:
-            fill(cluster.client())
-            asker = Asker(cluster.client())
-            assert not asker.readers.serves(asker.peer()) and not asker.reads()
-            assert asker.readers.ask_all([(asker.peer(), asker.request())]) == [None]
-            assert asker.storage.load(z64)[0] == data_of(0) and not asker.connections()
 
 
 # -- costs ----------------------------------------------------------------------------------------

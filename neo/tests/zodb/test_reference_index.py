@@ -21,8 +21,9 @@ from ...client.exception import NEOStorageError
 from ...client.packing.collector import Collector
 from ...protocol.limits import INDEX_SPAN
 from .. import former
-from ..daemons import Cluster, wait_for
+from ..daemons import Cluster
 from ..process.copies import stop, wait_complete
+from . import old_programs
 
 FAR = 5 * INDEX_SPAN
 
@@ -307,31 +308,15 @@ def test_other_packs_remove_revisions_before_they_are_read(site: Site, times: in
 
 
 @pytest.mark.skipif(not former.is_there(), reason='needs the git history')
-def test_neo_2_1_uses_the_database_in_between(caplog: Any) -> None:
-    with former.Releases() as releases, Cluster(
-            storages=2, replicas=1, admin=True, spawn=releases, mysql=(2,)) as cluster:
+def test_a_database_of_neo_2_1_gets_an_index(caplog: Any) -> None:
+    with former.Releases(former.NEO_2_1) as releases, Cluster(
+            storages=2, replicas=1, spawn=releases, mysql=(2,)) as cluster:
+        graph = star(30) | {29: [INDEX_SPAN], INDEX_SPAN: [], 40: []}
+        old_programs.commit(releases, cluster, {oid: pickled(graph[oid], 10_000) for oid in graph})
+        old_programs.upgrade(releases, cluster)
         site = Site(cluster, caplog)
-        site.write(star(30) | {29: [INDEX_SPAN], INDEX_SPAN: [], 40: []})
         site.pack_exactly()
-        assert site.read is None
-
-        def restart_storages(upgraded: set[str]) -> None:
-            releases.upgraded = upgraded
-            for storage in cluster.storages:
-                assert storage.stop() == 0
-                storage.start()
-            wait_for(lambda: cluster.why_not_running() is None, 'the cluster')
-            wait_complete(cluster)
-        names = {storage.name for storage in cluster.storages}
-        restart_storages(names)
+        assert site.read == 32
+        site.write({3: [50], 50: []})
         site.pack_exactly()
-        assert site.read == 32          # including the deletion of object 40
-        restart_storages({cluster.storages[0].name})
-        site.write({0: [*range(1, 28), 29], 1: [], 2: []}, padding=10_000)
-        site.pack_exactly()
-        restart_storages(set())
-        site.write({3: [50, 51], 50: [], 51: [], 29: []})
-        site.write({oid: [] for oid in (4, 5)}, padding=10_000)
-        restart_storages(names)
-        site.pack_exactly()
-        assert site.read == 10          # including the deletion of object 28
+        assert site.read == 3           # including the deletion of object 40

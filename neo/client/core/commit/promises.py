@@ -44,10 +44,7 @@ class Promise:
         self.claimed: dict[tuple[str, int], None] = {}      # (storage, ttid) of actual reservations
 
     def add(self, transaction: Voter) -> None:
-        # An older storage would not let the successor go first, and all must agree on the order.
-        if transaction.ttid not in self.ttids and all(
-                part.peer is None or part.peer.knows(HasVoted)
-                for part in transaction.parts.values()):
+        if transaction.ttid not in self.ttids:
             self.ttids += transaction.ttid,
 
 
@@ -75,7 +72,7 @@ class Promises:
         for storage, part in transaction.parts.items():
             # The storage counts these locks and those of the successor toward its limit.
             fits = 2 * (len(part.oids) + 2 * len(transaction.checks)) <= client.amounts.max_locked
-            if fits and transaction.ttid in promise.ttids:
+            if fits:
                 promise.claimed[storage, transaction.ttid] = None
             else:
                 client.links.abort(client, storage, transaction.ttid)

@@ -2,39 +2,15 @@
 from typing import Any
 
 from ....cluster.nodes.node import Peer
-from ....cluster.records import digests
 from ....protocol.codec import inflated
 from ....protocol.errors import ProtocolError
-from ....protocol.packets import (CopyHistory, DigestHistory, FindExisting, ListRecords,
-                                  ListTransactions)
+from ....protocol.packets import CopyHistory, DigestHistory, FindExisting, ListRecords
 from ....protocol.types import RecordPosition
 from .failover import Fetcher
 from .scans import Chunk, RecordsChunk, RowsRead
 
 
-class Inflating(Chunk):
-    """A page that may come as the answer to CopyHistory."""
-
-    __slots__ = ()
-
-    def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
-        if type(answer) is CopyHistory.Answer:
-            try:
-                answer = inflated(answer.parts, peer.version)
-                if type(answer) is not (
-                        ListTransactions if self.packet.metadata else ListRecords).Answer:
-                    raise ProtocolError('unexpected answer %s' % type(answer).__qualname__)
-            except ProtocolError:
-                self.elsewhere(client, peer)
-                raise
-            answer = self.converted(answer)
-        super().answered(client, peer, answer)
-
-    def converted(self, page: Any) -> Any:
-        return page
-
-
-class RecordsWithChunks(Inflating, RecordsChunk):
+class RecordsWithChunks(RecordsChunk):
     """Unlike other scans, this one includes the data of blob chunks."""
 
     __slots__ = ()
@@ -43,27 +19,25 @@ class RecordsWithChunks(Inflating, RecordsChunk):
                  stop: int, storage: str | None = None) -> None:
         super().__init__(CopyHistory(False, *position, stop, partitions), storage)
 
+    def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
+        try:
+            page = inflated(answer.parts, peer.version)
+            if type(page) is not ListRecords.Answer:
+                raise ProtocolError('unexpected answer %s' % type(page).__qualname__)
+        except ProtocolError:
+            self.elsewhere(client, peer)
+            raise
+        super().answered(client, peer, page)
 
-class DigestChunk(Inflating):
-    """Result: `(digest, next RecordPosition or None)`, or Regroup.  A storage of NEO 2.1 sends the
-    page itself."""
+
+class DigestChunk(Chunk):
+    """Result: `(digest, next RecordPosition or None)`, or Regroup."""
 
     __slots__ = ()
 
     def __init__(self, metadata: bool, partitions: tuple[int, ...],
                  position: tuple[int, int | None], stop: int) -> None:
         super().__init__(DigestHistory(metadata, *position, stop, partitions))
-
-    def sent(self, client: Fetcher) -> None:
-        assert self.peer is not None
-        kind = DigestHistory if self.peer.knows(DigestHistory) else CopyHistory
-        self.packet = kind(*self.packet.values())
-
-    def converted(self, page: Any) -> DigestHistory.Answer:
-        if self.packet.metadata:
-            return DigestHistory.Answer(digests.of_metadata(page.transactions).to_bytes(16),
-                                        RecordPosition(page.next, None) if page.next else None)
-        return DigestHistory.Answer(digests.of_records(page.records).to_bytes(16), page.next)
 
     def makes_sense(self, answer: Any) -> bool:
         position = RecordPosition(self.packet.start, self.packet.after_oid)

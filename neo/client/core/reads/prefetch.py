@@ -55,7 +55,7 @@ class Prefetches:
         else:
             by_peer[None] = missing
         for peer, some in by_peer.items():
-            if peer is not None and peer.knows(LoadSome):
+            if peer is not None:
                 for start in range(0, len(some), limits.LOADS_AT_ONCE):
                     Fetch(some[start:start + limits.LOADS_AT_ONCE], before).send(client, peer)
             else:

@@ -6,15 +6,10 @@ from ....cluster.records import columns
 from ....protocol.limits import INDEX_LOADED, INDEX_SPAN
 from ....protocol.packets import ListCurrent, ListObjects, LoadObjects
 from ....protocol.types import CHUNKS
-from ...exception import NEOStorageError
 from .failover import Fetcher
 from .scans import ObjectsChunk, RowsRead
 
 LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot exceed
-
-
-class OlderStorage(NEOStorageError):
-    """A storage of NEO 2.1 or older has no reference index."""
 
 
 class BlobsChunk(ObjectsChunk):
@@ -31,25 +26,7 @@ class BlobsChunk(ObjectsChunk):
                               answer.next if answer.next and answer.next < CHUNKS else None))
 
 
-class IndexRead(RowsRead):
-    """Fails with OlderStorage if one of the storages that may be asked is too old."""
-
-    __slots__ = ()
-
-    def ids(self) -> tuple[int, ...]:
-        return ()
-
-    def resume(self, client: Fetcher) -> None:
-        if client.phase == self.phase and not self.fail_if_moved(client):
-            for storage in self.candidates(client):
-                peer = client.links.any_of((storage,), self.partitions[0])
-                if peer is not None and not peer.knows(self.packet):
-                    self.fail(client, OlderStorage('%s is older than NEO 2.2' % storage))
-                    return
-        super().resume(client)
-
-
-class SerialsChunk(IndexRead):
+class SerialsChunk(RowsRead):
     """Result: `((offsets of the oids in their block, tids), next oid or None)`, or Regroup."""
 
     __slots__ = '_serials',
@@ -71,7 +48,7 @@ class SerialsChunk(IndexRead):
         self.succeed(client, (self._serials, answer.next))
 
 
-class ObjectsLoad(IndexRead):
+class ObjectsLoad(RowsRead):
     """Loads the first of these sorted oids.  Result: `(StoredRecords, the first oid that is left or
     None)`, or Regroup."""
 
@@ -94,7 +71,7 @@ class ObjectsLoad(IndexRead):
         self.succeed(client, (answer.records, left[0] if left else None))
 
 
-class BlockRequest(IndexRead):
+class BlockRequest(RowsRead):
     """Sends a request about blocks to `storage`, or to another one with this partition if that one
     is down.  Result: the values of the answer.  The request is dropped, with the result None, if
     the cluster has gone back in time since `past`."""

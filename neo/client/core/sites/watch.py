@@ -86,13 +86,11 @@ class Watch(Context):
     def answered(self, client: Watcher, peer: Peer, answer: Any) -> None:
         if type(answer) is DescribeRole.Answer:
             self._described(client, peer, SiteState(*answer.values()))
-        elif peer.knows(DescribeRole):
+        else:
             client.accept(peer, NodeKind.MASTER, 'the master of %s at %s' % (
                 self.name, readable(peer.address)))
             self._final.discard(peer.address)
             client.ask(peer, DescribeRole(), self)
-        else:
-            self._close(client, peer, 'it is older than NEO 2.2: upgrade it', final=True)
 
     def _described(self, client: Watcher, peer: Peer, state: SiteState) -> None:
         known = self.state
