@@ -1,5 +1,4 @@
 """What is expected while nothing goes wrong: no error, and a known rate of commits."""
-from ..client.core.reads.reference_index import OlderStorage
 from ..client.exception import (BrokenData, RequestRefused, StoreAgain, TidRefused,
                                 TransactionFailed)
 
@@ -57,8 +56,6 @@ class Calm:
         client that followed fail with it."""
         if type(error) in (BrokenData, TransactionFailed) and began < self.killed_until:
             return True                     # it may miss the vote or data of who has come back
-        if type(error) is OlderStorage:
-            return True                     # the collector reads the records instead
         if type(error) is StoreAgain and attempt is not None and attempt.imposed:
             return True                     # whoever imports does it again
         if attempt is not None and attempt.kind == 'undo' and 'has no data at' in str(error):
