@@ -7,7 +7,7 @@ MAGIC = b'NEO\x8a'                              # not text, and not the start of
 HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/security/secret.py
 READ = b'NEO\x8c'   # sent first, before any handshake, on a read connection over TCP
 # The protocol version of each release.  Packets and fields say `since` which one they exist.
-NEO_2_0, NEO_2_1, NEO_2_2, NEO_2_3 = 1, 2, 3, 4
+NEO_2_2, NEO_2_3 = 3, 4
 VERSIONS = OLDEST, PRESENT = NEO_2_2, NEO_2_3   # the lowest and the highest that this code speaks
 OLDER = range(OLDEST, PRESENT)
 DROPPED = {1: '2.0', 2: '2.1'}                  # releases, by protocol version
