@@ -385,7 +385,6 @@ class HoldLimits(NamedTuple):
     backup: float = 10 * 86400      # a weekly backup never causes the warning
     standby: float = 4 * 86400      # nor does a long weekend
     storage: float = 86400          # an absent one whose copies have not been replaced
-    older_client: float = 3600      # it cannot report its snapshots
     reconnect: float = 2 * WAIT_TIMEOUT
 
 
