@@ -32,7 +32,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: registry.example.com/neo:2.2
+              image: registry.example.com/neo:2.3
               command: [neobackup, /var/backups/main, --keep, 90d]
               envFrom:
                 - configMapRef: {name: neo}
@@ -74,7 +74,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: check
-              image: registry.example.com/neo:2.2
+              image: registry.example.com/neo:2.3
               command: [neobackup, --check, /var/backups/main, -c, main]
               envFrom:
                 - configMapRef: {name: neo}

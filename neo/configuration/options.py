@@ -112,8 +112,8 @@ OPTIONS = [
            [MASTER], default=100),
     Option('placement', None, choice(RUNS, MODULO),
            'how a new cluster assigns objects to partitions; it cannot be changed later. `runs`'
-           ' keeps neighboring objects together, and needs NEO 2.2 on all nodes and clients',
-           'runs|modulo', [MASTER], default='runs; modulo if a node is older than NEO 2.2'),
+           ' keeps neighboring objects together',
+           'runs|modulo', [MASTER], default='runs'),
     Option('cluster-version', None, choice(PREVIOUS, CURRENT),
            'the release whose formats a new cluster writes. With %s, it serves that release too,'
            ' until `neoctl finalize`' % PREVIOUS, '%s|%s' % (PREVIOUS, CURRENT), [MASTER],

@@ -3,7 +3,7 @@ from typing import Any
 
 from ..cluster.nodes.misdirection import ANOTHER_NODE, names_a_storage
 from ..cluster.nodes.node import Peer, Refused, make_room
-from ..cluster.nodes.roles import WATCHER
+from ..cluster.nodes.roles import FOLLOWER, WATCHER
 from ..cluster.table.cluster_version import PREVIOUS, TOO_OLD, is_too_old
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
@@ -29,7 +29,7 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         master.redirection.send_masters(peer)
         site_watchers.accept(master, peer, request_id)
         return
-    _check_release(master, peer)
+    _check_release(master, peer, packet)
     # Of whatever history a storage is: it may be the only way for others to hear of it.
     if packet.kind != MASTER and not master.cluster.is_another(packet, None):
         master.redirection.send_masters(peer)
@@ -62,7 +62,9 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
         master.send(peer, master.status.packet())
 
 
-def _check_release(master: Any, peer: Peer) -> None:
+def _check_release(master: Any, peer: Peer, packet: Identify) -> None:
+    if packet.kind == CLIENT and packet.name.startswith(FOLLOWER):
+        return      # its site must learn of a takeover; it cannot copy, because Sync is refused
     if is_too_old(peer, _last_table(master)):
         master.warn_of(peer, 'refused NEO %s, because the cluster is finalized' % PREVIOUS)
         raise Refused(ErrorCode.VERSION, TOO_OLD)
@@ -129,7 +131,7 @@ def _part_with_silent(master: Any, packet: Identify) -> None:
 def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:
     if master.cluster.is_another(packet):
         raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is another cluster of the same name')
-    _check_release(master, peer)        # it may have come before the table was known
+    _check_release(master, peer, packet)    # it may have come before the table was known
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'

@@ -6,6 +6,7 @@ from typing import Any, Protocol
 from ZODB.POSException import ReadOnlyError
 
 from ..client.exception import NEOStorageError
+from ..cluster.nodes.roles import FOLLOWER
 from ..ctl.node import Ctl
 from ..protocol.limits import UPSTREAM_TIMEOUT
 from ..protocol.packets import Lock
@@ -156,7 +157,7 @@ class SimulatedHost:
     @staticmethod
     def _core_of(sim: Any) -> Callable[..., Core]:
         return lambda machine, rnd: Core(rnd, CLUSTER, sim.masters, 0, UPSTREAM_TIMEOUT,
-                                         sim.amounts, machine.name)
+                                         sim.amounts, FOLLOWER + machine.name)
 
     def start(self) -> None:
         if self._thread is None:

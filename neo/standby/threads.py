@@ -12,6 +12,7 @@ from ..client.session.access import Session
 from ..client.Storage import Storage
 from ..cluster.addresses import readable
 from ..cluster.nodes.discovery import Seek
+from ..cluster.nodes.roles import FOLLOWER
 from ..protocol.limits import UPSTREAM_TIMEOUT
 from ..runtime.security.protection import protection
 from ..runtime.system import clock
@@ -48,7 +49,7 @@ class ThreadHost:
 
     def _session(self, cluster: Cluster) -> Session:
         core = Core(random.Random(), cluster.name, cluster.masters, 0, UPSTREAM_TIMEOUT,
-                    name=('follower in %s of %s' % (self._name, self._here.name))[:255],
+                    name=(FOLLOWER + '%s of %s' % (self._name, self._here.name))[:255],
                     slow_after=0)
         core.seek.know(self._seeks.get(cluster is self._here, core.seek).masters)
         self._seeks[cluster is self._here] = core.seek

@@ -23,6 +23,7 @@ MAY_BE = {
 }
 # No certificate has these: a master gives them to the connections on which clients watch its site.
 WATCHER, PASSIVE_WATCHER = WATCHERS = 'site watcher', 'read-only site watcher'
+FOLLOWER = 'follower in '               # begins the name of an admin node's replicating client
 PASSIVE = READER, MONITOR, *WATCHERS    # these roles store nothing, and so send no large messages
 
 

@@ -78,6 +78,10 @@ def check_downgrade(description: Description | None, state_file: str | None) -> 
     if max(version_of(table), _stored_version(state_file)) > NEO_2_2:
         raise UsageError('the cluster is finalized, and cannot be downgraded to NEO 2.2: run'
                          ' `neoctl deploy` without --downgrade')
+    other = description.site.other if description and description.site else None
+    if other is not None and other.version > NEO_2_2:
+        return ['cluster %s is finalized: after the downgrade, a switchover is refused, and only'
+                ' upgraded applications can follow a takeover' % other.cluster]
     if serves(description):
         return []
     return ['the cluster is not serving, and cannot confirm that it is not finalized. If it is,'

@@ -278,7 +278,18 @@ class Machine:
 
     def _stop(self) -> None:
         self._has_stopped = True
+        if MASTER in self.restarted and not self._may_pause:
+            # A new primary may have gone on without a storage elsewhere, which then catches up.
+            self._manager.stop([MASTER])
+            restarts.wait(self._why_storages_stay, STOP_TIMEOUT, print, 'apart from the master, ')
         self._manager.stop(self.restarted)
+
+    def _why_storages_stay(self) -> str | None:
+        found = self._peers.describe()
+        if found is None or not restarts.serves(found):
+            return restarts.missing(found, [])
+        others = [name for name in self.restarted if name != MASTER]
+        return restarts.obstacle(found, self._members(others, found), may_pause=False)
 
     def _switch(self, new: Programs) -> None:
         self._manager.stop(self._stopped)
@@ -339,6 +350,7 @@ class Machine:
         self.prepare()
         if why := self.obstacle(pause):
             return why
+        self._may_pause = pause is not None
         restore_files = self.changes.snapshot()
         try:
             self.changes.apply(dry_run=False)

@@ -75,8 +75,7 @@ def upgrade(lab: Lab) -> None:
             raise Failure('tools/install has kept NEO ' + release)
         _expect_release(site, release)
         site.expect('zope', 'neoctl deploy -n', 'applications still run an older release')
-        site.back_up()          # now only the application has the previous release
-        site.on('db1', '! neoctl finalize -y')
+        site.expect('db1', '! neoctl finalize -y 2>&1', 'NEO 2.2 still runs on')
         site.follow('upgrades', 'Upgrade with deploy', 1)
         site.expect('zope', '/opt/zope/bin/neoctl --version', release)
         site.follow('upgrades', 'Downgrade with deploy')
@@ -163,6 +162,7 @@ def _upgrade_for_good(site: Site) -> None:
     if '`neoctl finalize`' not in site.on('zope', 'neoctl deploy').splitlines()[-1]:
         raise Failure('deploy does not say how the upgrade ends')
     site.back_up()
+    site.expect('db1', 'neoctl finalize -n', 'cannot be downgraded')
     site.lab.follow(site.lab.machines['db1'], 'upgrades', 'Finalize',
                     replace={'neoctl finalize': 'neoctl finalize -y'})
     checksums = 'sha256sum neo-cluster/*.tar'

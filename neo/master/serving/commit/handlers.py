@@ -4,6 +4,7 @@ from functools import partial
 from ....cluster.ids import highest_oid, term_of
 from ....cluster.nodes.node import Peer, Refused, handles
 from ....cluster.nodes.roles import may_send_commands
+from ....cluster.table.cluster_version import TOO_OLD
 from ....cluster.table.sites import is_paused
 from ....protocol.limits import MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
 from ....protocol.packets import (ClientIsSilent, Finish, Lock, MayBeAhead, Sync, TakeOids,
@@ -42,6 +43,8 @@ def take_oids(master: MasterWithServing, peer: Peer, packet: TakeOids, request_i
 @handles(Sync, sender=CLIENT, phase=SERVING)
 def sync(master: MasterWithServing, peer: Peer, packet: Sync, request_id: int) -> None:
     serving = master.serving
+    if peer.version < master.tables.in_force.version:       # a follower: see admission.py
+        raise Refused(ErrorCode.VERSION, TOO_OLD)
 
     def confirmed() -> None:
         if peer.connection in master.peers:

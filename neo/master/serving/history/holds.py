@@ -97,10 +97,8 @@ class Holds:
         back and need the formats of the previous release."""
         table, limits = self._tables.in_force, self._limits
         since = self.now() - (POLICIES[KEEP_HISTORY].of(table.policies) or 0)
-        upstream = standby_key(table.upstream.cluster_id) if table.follows else None
-        standbys = self._standbys.not_upgraded(since - limits.standby)
         return (self._directories.not_upgraded(since - limits.backup),
-                [key for key in standbys if key != upstream])
+                self._standbys.not_upgraded(since - limits.standby))
 
     def _last_backup(self) -> Backup | None:
         last = self._backups.last

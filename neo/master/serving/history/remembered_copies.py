@@ -1,8 +1,8 @@
 """How far standbys and backup directories have copied, which outlasts connections and terms."""
 from typing import NamedTuple
 
+from ....cluster.table.cluster_version import CURRENT, PREVIOUS, RELEASES
 from ....protocol.limits import MAX_STANDBYS
-from ....protocol.versions import PRESENT
 from ...notes import Notes
 
 NOTE_EVERY = 60.0               # seconds; an older note holds more
@@ -16,7 +16,7 @@ class Progress(NamedTuple):
 
 class RememberedCopies:
     """The note `name` has the key, tid and time of each copy.  Its hold lasts `limit` seconds.
-    A second note has the keys of the copies that can take the formats of this release."""
+    Its texts name the release of each.  NEO 2.2 drops them, so they do not outlast a downgrade."""
 
     def __init__(self, notes: Notes, name: str, limit: float, now: float) -> None:
         self._notes, self._name, self._limit = notes, name, limit
@@ -24,13 +24,12 @@ class RememberedCopies:
         self.by_key = {key: Progress(tid, min(time, now)) for key, tid, time in zip(
             numbers[::3], numbers[1::3], numbers[2::3])}
         self._noted = dict(self.by_key)
-        self._upgraded = '%s of version %d' % (name, PRESENT)
+        self._releases = {key: release for (release,), (key, _, _) in notes.records(name, 1, 3)}
 
     def not_upgraded(self, since: float) -> list[int]:
         """Return the keys of the copies that need older formats, and were active `since` then."""
-        upgraded = self._notes.get(self._upgraded)
         return sorted([key for key, copy in self.by_key.items()
-                       if key not in upgraded and copy.time > since])
+                       if self._releases.get(key) != CURRENT and copy.time > since])
 
     def put(self, key: int, progress: Progress, version: int) -> bool:
         """Record a copy's progress.  Return False if too many others still hold."""
@@ -41,14 +40,12 @@ class RememberedCopies:
                 return False
             del copies[oldest]
         copies[key], noted = progress, self._noted.get(key)
+        if self._releases.get(key) != RELEASES[version]:
+            self._releases[key], noted = RELEASES[version], None
         # Only the time changes in an idle cluster.
         if noted is None or progress.tid < noted.tid or progress.time - noted.time >= (
                 NOTE_EVERY if progress.tid != noted.tid else self._limit / 100):
             self._note()
-        upgraded = set(self._notes.get(self._upgraded)).intersection(copies) - {key}
-        if version == PRESENT:
-            upgraded.add(key)
-        self._notes.put(self._upgraded, *sorted(upgraded))
         return True
 
     def remove(self, key: int) -> None:
@@ -57,5 +54,7 @@ class RememberedCopies:
 
     def _note(self) -> None:
         self._noted = dict(self.by_key)
-        self._notes.put(self._name, *[number for key, copy in self.by_key.items()
-                                      for number in (key, copy.tid, int(copy.time))])
+        self._releases = {key: self._releases.get(key, PREVIOUS) for key in self.by_key}
+        self._notes.put_records(self._name, [
+            ((self._releases[key],), (key, copy.tid, int(copy.time)))
+            for key, copy in self.by_key.items()])

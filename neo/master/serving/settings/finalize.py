@@ -1,8 +1,9 @@
 """When an upgrade may be finalized (docs/design/upgrades.md)."""
-from ....cluster.ids import node_order
+from ....cluster.ids import node_order, standby_key
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import WATCHERS
 from ....cluster.table.cluster_version import CURRENT, ENABLES, PREVIOUS, is_finalized
+from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.limits import RECONNECT_DELAY_MAX
 from ....protocol.packets import Finalize
 from ....protocol.types import ErrorCode, NodeKind
@@ -36,6 +37,7 @@ def finalize(master: MasterWithServing, peer: Peer, packet: Finalize, request_id
 def _check(master: MasterWithServing) -> None:
     """Raise Refused while anything may still need the previous release's formats."""
     directories, standbys = master.serving.holds.not_upgraded()
+    standbys = [key for key in standbys if key not in _need_not_go_first(master)]
     obstacles = []
     if older := _older_peers(master):
         obstacles.append('NEO %s still runs on %s: upgrade or stop that' % (PREVIOUS, _some(older)))
@@ -58,6 +60,18 @@ def _check(master: MasterWithServing) -> None:
     if master.now - master.status.since < RECONNECTING:
         raise Refused(ErrorCode.NOT_READY, 'the cluster has just started, and applications may'
                       ' still be reconnecting: repeat the command')
+
+
+def _need_not_go_first(master: MasterWithServing) -> list[int]:
+    """Return the keys of the sites that this one follows or will follow, or that are finalized.
+    They may have a hold here, which they no longer renew."""
+    table, other = master.tables.in_force, master.serving.sites.other
+    role, ids = role_of(table), []
+    if role in (SiteRole.STANDBY, SiteRole.TRIAL):
+        ids.append(table.upstream.cluster_id)
+    if other is not None and (is_finalized(other) or role is SiteRole.FENCED):
+        ids.append(other.cluster_id)
+    return [standby_key(id) for id in ids]
 
 
 def _older_peers(master: MasterWithServing) -> list[str]:

@@ -62,6 +62,8 @@ def test_a_finalized_standby_fences_its_upstream(sites: TwoSites, version: int) 
     sites.b.order(TAKEOVER)
     sites.run_for(20)
     assert (role(sites.a), role(sites.b)) == (SiteRole.FENCED, SiteRole.ACTIVE)
+    advice = 'refuses NEO 2.2' if version == NEO_2_2 else '`neoctl finalize` here'
+    assert advice in str(sites.a.ask(START)[1])
 
 
 @pytest.mark.parametrize('promotion', [STOP, TAKEOVER], ids=['drill', 'takeover'])
