@@ -41,7 +41,7 @@ class LocalCluster:
     def __init__(self, directory, storages=2, replicas=0, partitions=12, name='test',
                  host='127.0.0.1', port=None, admin_port=None, autostart=True, admin=True,
                  databases=None, spawn=Child, masters=1, states=True, machines=None, tls=None,
-                 placement=None):
+                 placement=None, cluster_version=None):
         self.directory = Path(directory).resolve()
         self.directory.mkdir(parents=True, exist_ok=True)
         self.name, self.replicas, self.tls = name, replicas, tls or {}
@@ -55,6 +55,7 @@ class LocalCluster:
             self.database(number) for number in range(1, storages + 1)]
         options = ['--replicas', replicas, '--partitions', partitions,
                    *(['--placement', placement] if placement else []),
+                   *(['--cluster-version', cluster_version] if cluster_version else []),
                    *(['--autostart', storages] if autostart else [])]
         self.master_daemons = [
             self._master(number, port, options, states and masters > 1)

@@ -215,6 +215,8 @@ class Process:
             return
         if not self.world.lawless:
             watch(self, packet, end.other.process.lies)
+        for oracle in self.world.packet_oracles:
+            oracle(self, end.other.process, packet, effect.request_id)
         if self.world.on_send is not None:
             self.world.on_send(self, packet)
         version = end.decoder.version

@@ -22,12 +22,14 @@ from ..client.exception import NoObject
 from ..cluster.balancing.balance import settled
 from ..protocol.limits import (CONNECT_TIMEOUT, PING_INTERVAL, RECONNECT_DELAY_MAX, RETIREMENT,
                                SHUTDOWN_GRACE, STOP_GRACE)
+from ..protocol.versions import OLDEST
 from ..storage.replication.cleanup import WAIT
 from . import oracles
 from .application import load
 from .old_disk import LONG_ENOUGH
 from .packs import put_back
 from .scenario import SELDOM, SLICE, Scenario
+from .upgrades import in_new_format
 
 # Virtual seconds.  Nothing may last until silent clients are dropped (LOCK_PATIENCE): that is not
 # what may end anything.
@@ -163,8 +165,12 @@ class Run(Scenario):
             damage.begin()
         if self.rebuilds is not None:
             self.rebuilds.begin()
+        if self.upgrade is not None:
+            self.upgrade.begin()
         self._pass(self.seconds, EVENTS)
         self.disturbed = False
+        if self.upgrade is not None:
+            self.upgrade.complete()
         if self.rebuilds is not None:
             self.rebuilds.end()
         if self.faults is not None:
@@ -234,6 +240,8 @@ class Run(Scenario):
             with self._quiet():
                 self._pass(NOTICE)
             self.calm.begin()
+        if self.upgrade is not None:
+            self.upgrade.end()
         self._pass(CALM, CALM_EVENTS)
         self._check()
 
@@ -355,6 +363,9 @@ class Run(Scenario):
         if self.collecting is not None:
             self._check(self.collecting.complaints(self.past))
         self._check(self.sim.stray_complaints())
+        if self.upgrade is None and self.sim.cluster_version == OLDEST:
+            self._check(['%s has the new format without `finalize`' % name
+                         for name in in_new_format(self.sim)])
 
     def _restart(self):
         """Kill all at once; a new client reads every object, and it is what was judged."""

@@ -5,7 +5,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from ..protocol.versions import OLDEST
+from ..protocol.versions import PRESENT
 from .ambush import Ambush
 from .calm import Calm
 from .checks import Checks, check_continuously
@@ -25,6 +25,7 @@ from .retention import choose_retention
 from .rebuilds import Rebuilds
 from .saved_caches import SavedCaches
 from .simulation import Simulation
+from .upgrades import OLDER, Upgrade
 from .workers import Workers
 from .workloads import Keepsakes, LongUploads, Pages
 
@@ -42,6 +43,8 @@ MOVING = .5                     # of those in which disks are damaged, if nothin
 OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, and afterwards
 AIMED = .25                     # of all seeds
 UPGRADED = .2                   # of all seeds
+FINALIZING = .7                 # of those; the others may stay mixed to the end
+FINALIZED = .5                  # of the seeds that are not upgraded
 
 
 class Scenario:
@@ -80,7 +83,8 @@ class Scenario:
         sim.world.restart_after_exit = 1.0
         sim.verifies_addresses = not options.get('nodes')       # planted bugs lie elsewhere
         sim.use_readers(*choose_readers(Random('readers %s' % seed), sim.storage_names))
-        self._choose_versions(Random('versions %s' % seed))
+        versions = Random('versions %s' % seed)
+        is_mixed = self._choose_versions(versions)
         sim.world.slice_rows = rnd.choice([1, 10, SLICE])
         sim.world.network.mean_delay = rnd.choice([.0002, .001, .005])
         faults = faults and (aimed or rnd.random() < .9)
@@ -142,6 +146,9 @@ class Scenario:
         if is_chosen(seed, changes_masters, (aimed or self.operator) and not overrides):
             self.operator = self.operator or Operator(sim, self.calm, Random('operator %s' % seed))
             self.operator.masters = MasterChanges(sim, Random('changes %s' % seed))
+        may_finalize = is_mixed and self.faults and not options.get('nodes')
+        self.upgrade = Upgrade(sim, versions) if (
+            may_finalize and versions.random() < FINALIZING) else None
         sim.on_application = self.workers.give
 
     def _choose_collecting(self, rnd: Random, aimed: bool) -> Collecting | None:
@@ -212,15 +219,18 @@ class Scenario:
         checks.pause = self.operator.pause = OFTEN
         return Losses(self.sim, rnd, checks)
 
-    def _choose_versions(self, rnd: Random) -> None:
+    def _choose_versions(self, rnd: Random) -> bool:
         """In some runs a cluster is upgraded, node by node as they are started again.  In others
-        everybody knows one master only."""
+        everybody knows one master only.  Return whether the releases are mixed."""
         if rnd.random() < UPGRADED:
             for machine in self.sim.world.machines.values():
                 if rnd.random() < .7:
-                    machine.versions = OLDEST, OLDEST
-        else:
-            self.sim.introduced = rnd.random() < .7
+                    machine.versions = OLDER
+            return True
+        self.sim.introduced = rnd.random() < .7
+        if rnd.random() < FINALIZED:
+            self.sim.cluster_version = PRESENT
+        return False
 
     def _file(self, rnd: Random, name: str) -> SqliteDisk:
         assert self._folder is not None

@@ -9,6 +9,7 @@ from ..cluster.table.stored import stored
 from ..master.node import Master
 from ..protocol.limits import AMOUNTS, CHANGES, LOCK_PATIENCE
 from ..protocol.types import NO_POLICIES, ClusterState
+from ..protocol.versions import OLDEST
 from ..storage.node import Storage
 from ..storage.readers.reader import Reader
 from . import oracles, pruning
@@ -85,6 +86,7 @@ class Simulation:
         self.partitions, self.replicas = partitions, replicas
         self.run_length = run
         self.policies = NO_POLICIES     # with which the cluster is created
+        self.cluster_version = OLDEST   # likewise
         self.autostart = autostart or storages
         self.storage_names = ['S%d%s' % (i + 1, site) for i in range(storages)]
         self.world = World(seed, show, beside and beside.world)
@@ -163,7 +165,9 @@ class Simulation:
             rnd, CLUSTER, machine.address, self.partitions, self.replicas, self.autostart,
             machine.name, self.amounts, self.lists.get(machine.name, self.masters),
             machine.store, LOCK_PATIENCE, LOCK_PATIENCE,        # runs are short
-            run=self.run_length, policies=self.policies, **self._resets(machine))
+            run=self.run_length, policies=self.policies,
+            cluster_version=min(self.cluster_version, max(machine.versions)),
+            **self._resets(machine))
         master.verifies_addresses = self.verifies_addresses
         return master
 

@@ -72,6 +72,7 @@ class World:
         self.on_send = None         # function(process, packet), just before that is on its way
         self.on_table = None        # function(master), which has just put one in force
         self.table_oracles = []     # functions(table, next table): yield what was wrongly given up
+        self.packet_oracles = []    # functions(sending process, receiver, packet, request id)
         self.restart_after_exit = None      # seconds, or None: exited nodes stay away
 
     @property
@@ -104,7 +105,7 @@ class World:
         """Names of the machines on which a node is meant to run."""
         return [name for name, machine in self.machines.items() if machine.permanent]
 
-    def start(self, name):
+    def start(self, name, may_upgrade=True):
         """Start the node of a machine, if it does not run."""
         machine = self.machines[name]
         if machine.process is not None or machine.detained:
@@ -112,7 +113,8 @@ class World:
         if not machine.powered:
             machine.powered = True
             self.network.power(name)
-        if machine.incarnations and machine.versions != VERSIONS and self.rnd.random() < .5:
+        restarts_older = machine.incarnations and machine.versions != VERSIONS
+        if may_upgrade and restarts_older and self.rnd.random() < .5:
             machine.versions = VERSIONS     # it was upgraded meanwhile
         machine.incarnations += 1
         process = machine.process = machine.make_process(self, machine, machine.incarnations)

@@ -50,7 +50,7 @@ class Cluster(LocalCluster):
 
     def __init__(self, storages=1, replicas=0, partitions=12, name='test', admin=False,
                  start=True, databases=None, directory=None, masters=1, network=None, mysql=None,
-                 spawn=Fork, tls=None, placement=None):
+                 spawn=Fork, tls=None, placement=None, cluster_version=None):
         self._own_directory = None if directory else tempfile.mkdtemp(
             prefix='neo-', dir=in_memory())
         # Does each storage hold everything?
@@ -65,7 +65,7 @@ class Cluster(LocalCluster):
         self._served = {number: server().database() for number in mysql}
         super().__init__(directory or self._own_directory, storages, replicas, partitions, name,
                          admin=admin, databases=databases, masters=masters, tls=tls,
-                         placement=placement,
+                         placement=placement, cluster_version=cluster_version,
                          **self._where(network, spawn))
         _open.add(self)
         try:
@@ -127,7 +127,7 @@ class Cluster(LocalCluster):
         return process.start()
 
     def drop_policies(self):
-        """Turn off the policies of a new cluster, which keep older releases out."""
+        """Turn off the policies of a new cluster."""
         for request in (SetPolicy('rebuild-after', None), SetPolicy('check-every', None),
                         SetPackMetadata(False)):
             self.ask(request)

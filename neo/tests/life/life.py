@@ -5,6 +5,7 @@ After each step, the oracle checks that:
 - a cluster that serves has exactly the state that the model expects;
 - a standby, a backup or a request offers only a state that once existed;
 - no reachable reference dangles, or leads to another object;
+- the cluster version changes only by `neoctl finalize`;
 - no request has taken effect twice, and no daemon or reader has crashed.
 
 To add an operation, write a function with `@operation` in one of the modules of `operations`.  The
@@ -23,6 +24,7 @@ from transaction.interfaces import TransientError
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64
 
+from ...cluster.table.cluster_version import PREVIOUS, is_finalized
 from ...local.process import Process, poll
 from ...protocol.types import Bucket
 from .clocks import Clock
@@ -81,12 +83,14 @@ class Life:
         self.roaming: tuple[Any, set[tuple[str, int]]] | None = None
         self._numbers: Counter[str] = Counter()
         self._step = self._depth = 0
+        version = PREVIOUS if seed % 2 else None
         with ExitStack() as stack:
             self.live, self.other, self.catalog = [
                 stack.enter_context(closing(Site(name, directory, self.clock, **shape)))
                 for name, shape in [
                     *[(name, dict(storages=2, replicas=1, masters=rnd.choice([1, 3]),
-                                  partitions=rnd.choice([1, 3, 5]))) for name in ('paris', 'lyon')],
+                                  partitions=rnd.choice([1, 3, 5]), cluster_version=version))
+                      for name in ('paris', 'lyon')],
                     ('catalog', dict(partitions=1))]]
             self._stack = stack.pop_all()
 
@@ -110,7 +114,10 @@ class Life:
     def run(self, steps: int = STEPS) -> None:
         self._begin()
         suggested: list[str] = []
+        finalizes_at = Random('finalize %d' % self.seed).randint(1, max(1, steps))
         for self._step in range(1, steps + 1):
+            if self._step == finalizes_at:
+                self.one_of(['finalize'])
             # A race in one step does not shift the random numbers of later ones.
             self.rnd = Random('%d %d' % (self.seed, self._step))
             name = self.rnd.random() < .6 and self.one_of(suggested) or self.one_of(
@@ -225,6 +232,9 @@ class Life:
             found = self.offered_by(site)
             if not site.upstream and found is not site.head:
                 raise Violation('wrong state', '%s serves %s, not %s' % (site, found, site.head))
+            table = site.cluster.describe().table
+            if table is not None and is_finalized(table) != site.is_finalized:
+                raise Violation('wrong version', '%s has version %d' % (site, table.version))
         if self.live.head.mounted and not re.search(
                 r'^pack-gc +false', self.live.must('print', 'summary'), re.M):
             raise Violation('setting lost', '%s has forgotten `pack-gc false`' % self.live)

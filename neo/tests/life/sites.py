@@ -30,6 +30,7 @@ class Site:
         self.cluster = Cluster(name=name, directory=directory / name, admin=True, start=False,
                                spawn=self.clock.spawn, mysql=(), **shape)
         self.head = self.packed = self.imported = EMPTY
+        self.is_finalized = not shape.get('cluster_version')
         self.oids: set[int] = set()
         self.generation = 0             # how often the cluster was replaced by a new one
         self.upstream: Site | None = None
@@ -70,6 +71,13 @@ class Site:
         self.head, self.oids = EMPTY, set()
         self.generation += 1
         self.start()
+
+    def mark_finalized(self) -> None:
+        """Remove `--cluster-version`, so that a replacement is finalized too."""
+        self.is_finalized = True
+        for daemon in self.cluster.master_daemons:
+            place = daemon.arguments.index('--cluster-version')
+            del daemon.arguments[place:place + 2]
 
     def close(self) -> None:
         self.cluster.kill()

@@ -1,5 +1,6 @@
 """Rolling upgrades and downgrades with NEO 2.2, and upgrades of stopped clusters of any release."""
 import random
+import re
 import socket
 import sqlite3
 import time
@@ -14,6 +15,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ...cluster.ids import tid_at
+from ...cluster.table.cluster_version import TOO_OLD
 from ...protocol.versions import NEO_2_2, PREAMBLE_SIZE, PRESENT
 from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, Releases
@@ -21,6 +23,7 @@ from .clients import Bank
 from .copies import check_copies, stop, wait_complete
 from .test_hand_over import committing, get_on
 
+COMMANDS = ['ctl%d' % number for number in range(100)]      # as Cluster.ctl names them
 CREATE_BANK = '''
 import sys
 from neo.client.Storage import Storage
@@ -28,6 +31,15 @@ from neo.tests.process import bank
 
 def main():
     bank.create(Storage(*sys.argv[1:]))
+'''
+APPLICATION = '''
+import signal, sys, ZODB
+from neo.client.Storage import Storage
+
+def main():
+    db = ZODB.DB(Storage(*sys.argv[1:]))
+    print('is served', flush=True)
+    signal.pause()
 '''
 
 
@@ -128,6 +140,75 @@ def contents(cluster: Cluster) -> tuple[list[str], bytes]:
         return list(database.iterdump()), (cluster.directory / 'master1.state').read_bytes()
 
 
+def check_files_are_refused(cluster: Cluster, releases: Releases) -> None:
+    releases.upgraded.clear()
+    before = contents(cluster)
+    for daemon in cluster.storages[0], cluster.master:
+        assert daemon.start().wait() != 0
+        assert 'written by a later version' in daemon.log()
+    assert contents(cluster) == before
+
+
+def start_application(cluster: Cluster, name: str) -> Any:
+    (cluster.directory / 'application.py').write_text(APPLICATION)
+    return cluster.process(name, 'application', cluster.masters, cluster.name)
+
+
+def check_version(cluster: Cluster, is_finalized: bool) -> Any:
+    """Check the summary, and what becomes of an application of NEO 2.2, which is returned."""
+    line = '^version +' + ('2.3$' if is_finalized else '2.2, not finalized: run `neoctl finalize`')
+    wait_for(lambda: re.search(line, cluster.ctl('print', 'summary')[0], re.M), line)
+    application = start_application(cluster, 'refused' if is_finalized else 'served')
+    cluster.wait_log(application, TOO_OLD if is_finalized else 'is served')
+    assert not is_finalized or application.wait() != 0
+    return application
+
+
+def test_finalize(releases: Releases) -> None:
+    releases.upgraded.update(COMMANDS)
+    with Cluster(storages=2, replicas=1, masters=2, admin=True, spawn=releases,
+                 mysql=()) as cluster:
+        def back_up() -> None:
+            backup = cluster.process('backup', 'neo.scripts.neobackup', 'nightly',
+                                     '-m', cluster.masters, '-c', cluster.name)
+            assert backup.wait() == 0, backup.log()
+
+        def refusal() -> str:
+            said, status = cluster.ctl('finalize')
+            assert status == 1, said
+            return str(said)
+
+        wait_complete(cluster)
+        ZODB.DB(cluster.client()).close()
+        back_up()
+        back_up()                       # a directory is registered by its second run
+        for daemon in cluster.daemons:
+            upgrade(cluster, releases, daemon)
+        application = check_version(cluster, is_finalized=False)
+        said = refusal()
+        assert 'NEO 2.2 still runs on C' in said and 'make one with NEO 2.3' in said
+
+        application.kill()
+        back_up()
+        assert 'make one with NEO 2.3' in refusal()
+        releases.upgraded.add('backup')
+        back_up()
+        said, status = cluster.ctl('finalize')
+        assert status == 0, said
+
+        check_version(cluster, is_finalized=True)
+        cluster.stop()
+        check_files_are_refused(cluster, releases)
+
+
+@pytest.mark.parametrize('version', [None, '2.2'])
+def test_a_new_cluster_is_finalized_by_default(releases: Releases, version: str | None) -> None:
+    releases.upgraded.update(['master', 'storage1', 'admin', *COMMANDS])
+    with Cluster(admin=True, spawn=releases, cluster_version=version) as cluster:
+        wait_complete(cluster)
+        check_version(cluster, is_finalized=version is None)
+
+
 @pytest.mark.parametrize('releases, end', [
     (NEO_2_0, stop), pytest.param(NEO_2_0, Cluster.kill, marks=pytest.mark.long),
     (NEO_2_1, Cluster.kill), pytest.param(NEO_2_1, stop, marks=pytest.mark.long),
@@ -151,12 +232,7 @@ def test_all_at_once(releases: Releases, end: Callable[[Cluster], None]) -> None
         wait_complete(cluster)
         cluster.stop()
 
-        releases.upgraded.clear()
-        before = contents(cluster)
-        for daemon in cluster.storages[0], cluster.master:
-            assert daemon.start().wait() != 0
-            assert 'written by a later version' in daemon.log()
-        assert contents(cluster) == before
+        check_files_are_refused(cluster, releases)
 
         releases.version = NEO_2_2
         cluster.start()

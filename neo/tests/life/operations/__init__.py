@@ -1,6 +1,6 @@
 """What can happen to a site.  Importing a module registers its operations."""
 from . import (backups, buckets, collecting, commits, history, machines, masters, policies, readers,
-               roaming, standby)
+               roaming, standby, upgrades)
 
 __all__ = ['backups', 'buckets', 'collecting', 'commits', 'history', 'machines', 'masters',
-           'policies', 'readers', 'roaming', 'standby']
+           'policies', 'readers', 'roaming', 'standby', 'upgrades']

@@ -1,0 +1,192 @@
+"""`neoctl finalize` with several masters, and with two sites."""
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from neo.cluster.table.cluster_version import is_finalized
+from neo.cluster.table.sites import SiteRole
+from neo.master.serving.settings.finalize import RECONNECTING
+from neo.protocol.packets import Finalize, ReleaseHold, WriteTable
+from neo.protocol.versions import VERSIONS
+from neo.simulation.simulation import Simulation
+from neo.simulation.switchovers import SWITCHOVER, TAKEOVER, role
+from neo.simulation.two_sites import START, TwoSites
+from neo.simulation.upgrades import OLDER, Barrier, in_new_format, install
+
+from .clusters import Neoctl
+from .test_following import described, following, write
+from .test_switchover import problem
+
+FINALIZE = Finalize(False)
+
+
+@pytest.fixture
+def sim() -> Iterator[Any]:
+    """Only the storages vote.  M1 is the primary."""
+    sim: Any = Simulation(storages=3, replicas=2, masters=2).start()
+    sim.neoctl = Neoctl(sim)
+    Barrier(sim)
+    sim.run_for(RECONNECTING)
+    assert sim.primary().name == 'M1'
+    yield sim
+    assert not sim.world.violations
+
+
+def test_a_master_that_is_down_or_older_prevents_it(sim: Any) -> None:
+    sim.kill('M2')
+    sim.run_for(1)
+    assert 'start or drop M2' in sim.neoctl.refused(FINALIZE)
+    install(sim, 'M2', OLDER)
+    sim.run_for(3)
+    assert 'NEO 2.2 still runs on M2' in sim.neoctl.refused(FINALIZE)
+    assert not in_new_format(sim)
+    install(sim, 'M2', VERSIONS)
+    sim.run_for(3)
+    assert sim.neoctl.ask(FINALIZE).changes
+    assert in_new_format(sim) == sim.storage_names
+
+
+def check_that_only_m1_can_lead(sim: Any) -> None:
+    sim.kill('M1')
+    assert not sim.run_for(20, sim.running)
+    sim.restart('M1')
+    commit = sim.commit('C1', o0=1)
+    sim.wait(commit)
+    assert commit.tid and sim.primary().name == 'M1'
+    assert is_finalized(sim.primary().tables.in_force)
+
+
+def test_an_older_master_never_leads_afterwards(sim: Any) -> None:
+    sim.neoctl.ask(FINALIZE)
+    install(sim, 'M2', OLDER)
+    sim.run_for(3)
+    check_that_only_m1_can_lead(sim)
+
+
+def send_table(sim: Any, receivers: list[str]) -> None:
+    """Let an older M2 join the storages while the table is on its way.  It is never committed."""
+    def delay(process: Any, packet: Any) -> None:
+        if type(packet) is WriteTable:
+            for name in sim.storage_names:
+                sim.world.network.cut('M1', name)
+            sim.world.on_send = None
+    sim.world.on_send, sim.neoctl.request = delay, FINALIZE
+    sim.restart('O1')
+    assert sim.run_for(1, lambda: sim.primary().tables.pending)
+    sim.freeze('M1')
+    install(sim, 'M2', OLDER)
+    assert sim.run_for(1, lambda: len(sim.world.node('M2').members.storages) == 3)
+    for name in receivers:
+        sim.world.network.mend('M1', name)
+    assert sim.run_for(1, lambda: in_new_format(sim) == receivers)
+    for end in sim.world.machines['M1'].process.ends.values():
+        end.other.flight.clear()
+    sim.kill('M1')
+    sim.world.network.mend_all()
+
+
+@pytest.mark.parametrize('receivers', [['S1', 'S2'], ['S1', 'S2', 'S3']])
+def test_nor_once_a_majority_has_written_the_table(sim: Any, receivers: list[str]) -> None:
+    send_table(sim, receivers)
+    check_that_only_m1_can_lead(sim)
+
+
+def test_a_table_on_a_minority_is_superseded(sim: Any) -> None:
+    send_table(sim, ['S1'])
+    assert sim.run_for(60, sim.running) and sim.primary().name == 'M2'
+    install(sim, 'M2', VERSIONS)
+    assert sim.run_for(60, lambda: sim.running() and not sim.primary().tables.in_force.out_of_date)
+    assert not in_new_format(sim)
+
+
+# -- two sites ------------------------------------------------------------------------------------
+@pytest.fixture
+def sites() -> Iterator[TwoSites]:
+    with closing(TwoSites(1, storages=1, replicas=0, masters=1, stateful=())) as sites:
+        write(sites.a)
+        yield sites
+        assert not sites.judge()
+
+
+def follow(sites: TwoSites) -> None:
+    sites.b.order(START)
+    sites.run_for(2)
+
+
+def change_primary(sites: TwoSites) -> None:
+    """The new one cannot ask the standby."""
+    sites.cut_line()
+    sites.a.sim.kill('M1a')
+    sites.a.sim.restart()
+    assert sites.run_for(20, sites.a.sim.running)
+    sites.run_for(RECONNECTING)
+
+
+def test_the_upstream_waits_for_its_standby(sites: TwoSites) -> None:
+    follow(sites)
+    refusal = str(sites.a.ask(FINALIZE)[1])
+    assert 'run `neoctl finalize` there first' in refusal
+    change_primary(sites)
+    assert sites.a.ask(FINALIZE)[1] == refusal
+    sites.heal()
+    sites.b.order(FINALIZE)
+    write(sites.a, 4)
+    change_primary(sites)
+    assert sites.a.ask(FINALIZE)[0].changes
+
+
+def test_a_switchover_needs_equal_versions(sites: TwoSites) -> None:
+    follow(sites)
+    sites.b.order(FINALIZE)
+    sites.run_for(2)
+    for site in sites.a, sites.b:
+        assert 'run `neoctl finalize` in cluster' in str(site.ask(SWITCHOVER)[1])
+    sites.a.order(FINALIZE)
+    sites.a.order(SWITCHOVER)
+    sites.run_for(4)
+    assert (role(sites.a), role(sites.b)) == (SiteRole.STANDBY, SiteRole.ACTIVE)
+    sites.swap()
+
+
+@pytest.mark.parametrize('is_reported', [True, False])
+def test_after_a_takeover_the_old_site_follows_once_it_is_finalized(sites: TwoSites,
+                                                                    is_reported: bool) -> None:
+    follow(sites)
+    if not is_reported:
+        sites.cut_line()
+    sites.b.order(FINALIZE)
+    sites.run_for(2)
+    sites.cut_line()
+    sites.b.order(TAKEOVER)
+    sites.swap()
+    sites.run_for(10)
+    sites.heal()
+    sites.run_for(5)
+    assert sites.b.tids and role(sites.a) == SiteRole.FENCED
+    assert 'run `neoctl finalize` here' in problem(sites.a)
+    sites.a.order(FINALIZE)
+    assert sites.run_for(20, lambda: role(sites.a) == SiteRole.STANDBY)
+
+
+def test_a_new_standby_is_finalized_before_it_copies(sites: TwoSites) -> None:
+    sites.a.order(FINALIZE)
+    assert 'run `neoctl finalize` here' in str(sites.b.ask(START)[1])
+    sites.b.order(FINALIZE)
+    follow(sites)
+
+
+def test_a_released_standby_stops_copying_until_it_is_finalized(sites: TwoSites) -> None:
+    follow(sites)
+    sites.cut_line()
+    key = str(sites.a.ask(FINALIZE)[1]).split('`neoctl release ')[1][:8]
+    sites.a.order(ReleaseHold(key))
+    sites.a.order(FINALIZE)
+    last = sites.a.tids[-1]
+    write(sites.a, 1)
+    sites.heal()
+    sites.run_for(5)
+    assert described(sites.b).last_tid == last < sites.a.tids[-1]
+    assert 'run `neoctl finalize` here' in str(following(sites.b))
+    sites.b.order(FINALIZE)
