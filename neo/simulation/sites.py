@@ -39,7 +39,7 @@ class Site(Inventory):
             serving = process.node.serving
             found = serving and serving.transactions.by_ttid.get(packet.ttid)
             table = process.node.tables.in_force
-            if found and found.client.data.name.startswith('F') != table.follows:
+            if found and found.client.data.name.startswith(FOLLOWER + 'F') != table.follows:
                 self.world.violation('site %s commits for the wrong client' % self.name)
             if found and not table.follows:
                 self.on_commit(self, table)
