@@ -85,6 +85,8 @@ class Scenario:
         sim.use_readers(*choose_readers(Random('readers %s' % seed), sim.storage_names))
         versions = Random('versions %s' % seed)
         is_mixed = self._choose_versions(versions)
+        if not (is_mixed or options.get('nodes')) and versions.random() < FINALIZED:
+            sim.cluster_version = PRESENT
         sim.world.slice_rows = rnd.choice([1, 10, SLICE])
         sim.world.network.mean_delay = rnd.choice([.0002, .001, .005])
         faults = faults and (aimed or rnd.random() < .9)
@@ -228,8 +230,6 @@ class Scenario:
                     machine.versions = OLDER
             return True
         self.sim.introduced = rnd.random() < .7
-        if rnd.random() < FINALIZED:
-            self.sim.cluster_version = PRESENT
         return False
 
     def _file(self, rnd: Random, name: str) -> SqliteDisk:

@@ -83,7 +83,7 @@ class Life:
         self.roaming: tuple[Any, set[tuple[str, int]]] | None = None
         self._numbers: Counter[str] = Counter()
         self._step = self._depth = 0
-        version = PREVIOUS if seed % 2 else None
+        version: Any = PREVIOUS if seed % 2 else None
         with ExitStack() as stack:
             self.live, self.other, self.catalog = [
                 stack.enter_context(closing(Site(name, directory, self.clock, **shape)))
