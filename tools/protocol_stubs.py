@@ -102,8 +102,8 @@ def function(name: str, value: Any, result: str = 'Any') -> str:
     """Return the stub of an unannotated function, whose arguments are all Any."""
     signature = inspect.signature(value)
     known = signature.replace(parameters=[
-        it if it.name == 'self' else it.replace(annotation=Any)
-        for it in signature.parameters.values()])
+        parameter if parameter.name == 'self' else parameter.replace(annotation=Any)
+        for parameter in signature.parameters.values()])
     text = 'def %s%s -> %s: ...' % (name, known, result)
     return textwrap.fill(text.replace(': Any', ':\0Any'), 96, subsequent_indent='    ').replace(
         '\0', ' ')

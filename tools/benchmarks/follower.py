@@ -63,8 +63,8 @@ def measure(upstream: Any, follower: Any, seconds: float) -> dict[str, float]:
         return time.monotonic() - began
 
     def look() -> None:
-        theirs, ours = [TimeStamp(last(it).to_bytes(8, 'big')).timeTime()
-                        for it in (upstream, follower)]
+        theirs, ours = [TimeStamp(last(site).to_bytes(8, 'big')).timeTime()
+                        for site in (upstream, follower)]
         if ours >= began:
             lags.append(max(0.0, theirs - ours))
     first, lags, began = catch_up(), list[float](), time.time()

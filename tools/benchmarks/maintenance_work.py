@@ -57,7 +57,7 @@ def count_visits(worker: Any, commits: str) -> None:
 
 
 def visits_left(worker: Any) -> int:
-    return sum(it.description == b'visit' for it in worker.storage.iterator())
+    return sum(record.description == b'visit' for record in worker.storage.iterator())
 
 
 def rewrite_blobs(worker: Any) -> None:

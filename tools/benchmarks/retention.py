@@ -78,7 +78,7 @@ def nights(peer: NEO, megabytes: int, blob_share: float) -> Iterator[int]:
             if not day % HISTORY:
                 db.pack(began + (day - HISTORY) * DAY)
             back_up(peer, path)
-            files = [it for it in path.rglob('*') if it.is_file()]
+            files = [entry for entry in path.rglob('*') if entry.is_file()]
             for file in path.iterdir():
                 os.utime(file, (0, time.time() - DAY))
             yield sum(file.stat().st_size for file in files)

@@ -57,7 +57,8 @@ def measure(sites: list[LocalCluster], switches: int, seconds: float) -> dict[st
     for setting in POLICIES:
         neoctl(sites[0], 'set ' + setting)
     neoctl(sites[1], 'set cluster STARTING_BACKUP')
-    poll(lambda: (it := sites[1].describe()).lag and it.lag.transactions == 0 and it.last_tid, 60)
+    poll(lambda: (state := sites[1].describe()).lag and state.lag.transactions == 0
+         and state.last_tid, 60)
     context = get_context('fork')
     stop, pauses, commands = context.Event(), [], []
     longest, counts = context.Array('d', WRITERS), context.Array('q', WRITERS)

@@ -56,8 +56,8 @@ class PeerMasters:
         self.listed = addresses_in(agreed) if self.stored else self.configured
         self._all = {address: before.get(address) or PeerMaster(address)
                      for address in self.listed if address != self.own}
-        return ([it for it in self if it.address not in before],
-                [it for it in before.values() if it.address not in self._all])
+        return ([master for master in self if master.address not in before],
+                [master for master in before.values() if master.address not in self._all])
 
     @property
     def number(self) -> int:
@@ -72,7 +72,8 @@ class PeerMasters:
         """Return why this master takes no part in the cluster, or ''."""
         if self.own not in self.listed:
             what = 'is not among the masters of the cluster (%s)' % words(self.listed)
-        elif not self.stored and (others := [it.address for it in self if not it.lists_this]):
+        elif not self.stored and (others := [master.address for master in self
+                                             if not master.lists_this]):
             what = 'is not listed by the master at %s' % readable(others[0])
         else:
             return ''

@@ -109,14 +109,14 @@ def check(master: MasterWithServing, peer: Peer, packet: Check, request_id: int)
     checking = master.serving.checking
     if checking.progress:
         raise refused('another check is in progress: %s', checking.progress)
-    rows: dict[int, str | None] = {}
+    references: dict[int, str | None] = {}
     for asked in packet.rows:
-        rows.update(dict.fromkeys(*checked(master.tables.in_force, asked)))
-    ordered(master, peer, 'the check of %s begins', rows_text(sorted(rows)))
-    checking.order([Task(row, reference, packet.min_tid, packet.max_tid)
-                    for row, reference in sorted(rows.items())])
+        references.update(dict.fromkeys(*checked(master.tables.in_force, asked)))
+    ordered(master, peer, 'the check of %s begins', rows_text(sorted(references)))
+    checking.order([Task(partition, reference, packet.min_tid, packet.max_tid)
+                    for partition, reference in sorted(references.items())])
     tables, disputes = master.tables, checking.disputes()
-    answer = Check.Answer(check_text(tables.in_force, sorted(rows)))
+    answer = Check.Answer(check_text(tables.in_force, sorted(references)))
     newest = tables.newest              # it may say so, and not be committed yet
     if disputes == newest.disputes == tables.in_force.disputes:
         master.answer(peer, request_id, answer)
@@ -124,10 +124,10 @@ def check(master: MasterWithServing, peer: Peer, packet: Check, request_id: int)
         master.serving.commands.write(peer, request_id, newest.with_disputes(disputes), answer)
 
 
-def check_text(table: PartitionTable, rows: list[int]) -> str:
-    alone = [row for row in rows if len(table.readable[row]) == 1]
+def check_text(table: PartitionTable, partitions: list[int]) -> str:
+    alone = [partition for partition in partitions if len(table.readable[partition]) == 1]
     text = '%s: %s. To see what cannot be repaired: neoctl print summary' % (
-        rows_text(rows), 'checking the records' if alone == rows
+        rows_text(partitions), 'checking the records' if alone == partitions
         else 'comparing the copies, and repairing those that differ')
     if alone:
         text += ('. Only one copy of %s can be read: it is scanned for corrupt records, not'
@@ -138,17 +138,18 @@ def check_text(table: PartitionTable, rows: list[int]) -> str:
 def checked(table: PartitionTable, asked: CheckedRow) -> tuple[Collection[int], str | None]:
     """Return the partitions and the reference that the operator named; a reference applies only
     where its copy is readable."""
-    row, reference = asked
-    if row is not None and row >= table.partitions:
+    partition, reference = asked
+    if partition is not None and partition >= table.partitions:
         raise refused('there is no partition %d: the cluster has partitions 0 to'
-                      ' %d', row, table.partitions - 1)
-    rows = list(range(table.partitions)) if row is None else [row]
+                      ' %d', partition, table.partitions - 1)
+    partitions = list(range(table.partitions)) if partition is None else [partition]
     if reference is not None:
-        rows = [row for row in rows if reference in table.readable[row]]
-        if not rows:
+        partitions = [partition for partition in partitions
+                      if reference in table.readable[partition]]
+        if not partitions:
             raise refused('%s has no readable copy of %s', reference,
-                          'any partition' if row is None else 'partition %d' % row)
-    return rows, reference
+                          'any partition' if partition is None else 'partition %d' % partition)
+    return partitions, reference
 
 
 # -- which storages, and what they have ---------------------------------------------------------
@@ -230,8 +231,8 @@ def drop(master: MasterWithServing, peer: Peer, packet: DropStorage, request_id:
     master.storages.check(id)
     last_copies, before = master.serving.last_copies, master.tables.newest
     last_copies.check(id, 'dropped')
-    feeds = [row for row, cells in enumerate(before.rows) if cells.get(id) == CellState.FEEDING
-             and CellState.OUT_OF_DATE in cells.values()]
+    feeds = [partition for partition, cells in enumerate(before.rows)
+             if cells.get(id) == CellState.FEEDING and CellState.OUT_OF_DATE in cells.values()]
     if feeds and id in master.members.storages and id not in before.leaving:
         raise refused('%s cannot be dropped until other storages have replicated %s from it (neoctl'
                       ' print summary). To skip the wait: neoctl kill %s, then drop it',

@@ -87,8 +87,8 @@ class Forcing:
 
 def _last(state: Grant) -> int:
     """Return the highest tid that a storage knows of."""
-    locked = [it.tid for it in state.unfinished if it.tid is not None]
-    return max([state.last_tid, *locked, *[it.tid for it in state.told]])
+    locked = [transaction.tid for transaction in state.unfinished if transaction.tid is not None]
+    return max([state.last_tid, *locked, *[mark.tid for mark in state.told]])
 
 
 class Plan:
@@ -102,49 +102,52 @@ class Plan:
             raise _refused(reason)
         if len(states) + len(members.fellows.reached()) >= MAX_NODES:
             raise _refused('there are too many nodes')
-        older = {row: _older_copies(table, row, states) for row, readable in enumerate(
-            table.readable) if states.keys().isdisjoint(readable)}
-        latest = {row: max([*copies.values(), *wrong.values()], default=0)
-                  for row, (copies, wrong) in older.items()}
-        gone = [row for row, tid in latest.items() if not tid]
+        older = {partition: _older_copies(table, partition, states)
+                 for partition, readable in enumerate(table.readable)
+                 if states.keys().isdisjoint(readable)}
+        latest = {partition: max([*copies.values(), *wrong.values()], default=0)
+                  for partition, (copies, wrong) in older.items()}
+        gone = [partition for partition, tid in latest.items() if not tid]
         if gone:
             raise _gone(members, table, states, gone)
         # A partition that is read from an older copy, or lacks what clients have seen, truncates
         # all others too: otherwise some transactions would be incomplete.
         self.stale = sorted(older)
         missing = in_doubt.compare(table, states, expected)[1]
-        self.forgotten = max([it.tid for it in missing if not it.knows], default=0)
-        gone = [it.row for it in missing if not any(tid for _, tid in it.holders)]
+        self.forgotten = max([loss.tid for loss in missing if not loss.knows], default=0)
+        gone = [loss.row for loss in missing if not any(tid for _, tid in loss.holders)]
         if gone:
             raise _gone(members, table, states, gone)
         self.tid = min([*latest.values(), *[
-            max(tid for _, tid in it.holders) for it in missing]], default=None)
+            max(tid for _, tid in loss.holders) for loss in missing]], default=None)
         if self.tid is not None and self.tid < packed_so_far(table.last_pack):
             raise _refused('the connected copies would truncate it to %s, but partitions were'
                            ' packed up to %s: the revisions that were current in between are'
                            ' gone' % (tid_text(self.tid), tid_text(packed_so_far(table.last_pack))))
         self.away = [id for id in table.storages() if id not in states]
-        self.rows = [self._row(cells, older.get(row, ()), states)
-                     for row, cells in enumerate(table.rows)]
-        self.doubted = [row for row, (copies, _) in older.items() if not self._enough(copies)]
-        self.disputes = [it for row in self.doubted if (it := self._dispute(row, *older[row]))]
+        self.rows = [self._row(cells, older.get(partition, ()), states)
+                     for partition, cells in enumerate(table.rows)]
+        self.doubted = [partition for partition, (copies, _) in older.items()
+                        if not self._enough(copies)]
+        self.disputes = [dispute for partition in self.doubted
+                         if (dispute := self._dispute(partition, *older[partition]))]
         self.broken = _broken(self.rows, table.placement, states,
                               MAX_TID if self.tid is None else self.tid)
 
     def _row(self, cells: Row, older: Iterable[Copies], states: States) -> Row:
-        row = {id: CellState.OUT_OF_DATE if id not in states and state in READABLE else state
+        updated = {id: CellState.OUT_OF_DATE if id not in states and state in READABLE else state
                for id, state in cells.items()}
         # One that was found wrong is read only if no other one has as much.
         read = next(filter(None, map(self._enough, older)), ())
-        return row | dict.fromkeys(read, CellState.UP_TO_DATE)
+        return updated | dict.fromkeys(read, CellState.UP_TO_DATE)
 
-    def _dispute(self, row: int, copies: Copies, wrong: Copies) -> Dispute | None:
+    def _dispute(self, partition: int, copies: Copies, wrong: Copies) -> Dispute | None:
         """Return the dispute for a partition that is read from `wrong` copies.  A copy that ends
         earlier may have what they lack, and several may be wrong in different ways."""
         id, tid = max(copies.items(), key=itemgetter(1))
         if tid:
-            return Dispute(row, id, 0, tid)
-        return Dispute(row, None, 0, MAX_TID) if len(self._enough(wrong)) > 1 else None
+            return Dispute(partition, id, 0, tid)
+        return Dispute(partition, None, 0, MAX_TID) if len(self._enough(wrong)) > 1 else None
 
     def _enough(self, copies: Copies) -> list[str]:
         """Return the storages whose copies have everything that is kept."""
@@ -174,11 +177,12 @@ class Plan:
                 ', …' * (len(named) > SHOWN)))
         if len(named) < len(self.broken):
             texts.append('more records of %s may be corrupt in every connected copy' % (
-                rows_text([row for tid, row in self.broken if not tid and row is not None])))
+                rows_text([partition for tid, partition in self.broken
+                           if not tid and partition is not None])))
         return '; '.join(texts) or 'nothing is known to be lost'
 
 
-def _broken(rows: list[Row], placement: Placement, states: States,
+def _broken(partitions: list[Row], placement: Placement, states: States,
             last: int) -> list[tuple[int, int | None]]:
     """Return the (tid, oid) up to tid `last` that are corrupt in all readable cells, and (0,
     partition) where no storage could list all its corrupt records."""
@@ -189,9 +193,9 @@ def _broken(rows: list[Row], placement: Placement, states: States,
                 found.setdefault((tid, oid), set()).add(id)
     lost = []
     for (tid, oid), ids in found.items():
-        row = placement.of_place(tid, oid)
-        readable = {id for id, state in rows[row].items() if state in READABLE}
-        if ids | found.get((0, row), set()) >= readable:
+        partition = placement.of_place(tid, oid)
+        readable = {id for id, state in partitions[partition].items() if state in READABLE}
+        if ids | found.get((0, partition), set()) >= readable:
             lost.append((tid, oid))
     return sorted(lost, key=lambda place: RecordPosition(*place).place)
 
@@ -201,16 +205,16 @@ def broken_text(tid: int, oid: int | None) -> str:
         oid, tid_text(tid))
 
 
-def _older_copies(table: PartitionTable, row: int, states: States) -> tuple[Copies, Copies]:
+def _older_copies(table: PartitionTable, partition: int, states: States) -> tuple[Copies, Copies]:
     """Return how far the unreadable cells are complete, and how far those that were found wrong
     reach: these may lack records in the part that has not been replicated again."""
     copies, wrong = Copies(), Copies()
-    for id, state in table.rows[row].items():
+    for id, state in table.rows[partition].items():
         if id in states and state in (CellState.OUT_OF_DATE, CellState.CORRUPTED):
             in_force, has = states[id].in_force, states[id].copies
-            reads = in_force is not None and _reads(in_force, row, id)
-            complete = dict(has.filled).get(row, has.complete if reads else 0)
-            doubted = dict(has.doubted).get(row, 0)
+            reads = in_force is not None and _reads(in_force, partition, id)
+            complete = dict(has.filled).get(partition, has.complete if reads else 0)
+            doubted = dict(has.doubted).get(partition, 0)
             if state == CellState.CORRUPTED:            # its storage may not know that yet
                 complete, doubted = 0, max(complete, doubted)
             copies[id] = as_of_now(table.cuts, states[id].history, complete)
@@ -218,19 +222,20 @@ def _older_copies(table: PartitionTable, row: int, states: States) -> tuple[Copi
     return copies, wrong
 
 
-def _reads(table: Table, row: int, id: str) -> bool:
+def _reads(table: Table, partition: int, id: str) -> bool:
     """Return whether the cell is readable in this packed table."""
-    return row < len(table.rows) and any(
+    return partition < len(table.rows) and any(
         cell.storage == id and cell.state in (CellState.UP_TO_DATE, CellState.FEEDING)
-        for cell in table.rows[row])
+        for cell in table.rows[partition])
 
 
-def _gone(members: Members, table: PartitionTable, states: States, rows: list[int]) -> Refused:
-    away = {id: [row for row in rows if id in table.rows[row]] for id in table.storages()
-            if id not in states}
-    missing = rows_text(rows)
+def _gone(members: Members, table: PartitionTable, states: States,
+          partitions: list[int]) -> Refused:
+    away = {id: [partition for partition in partitions if id in table.rows[partition]]
+            for id in table.storages() if id not in states}
+    missing = rows_text(partitions)
     remedy = ', or '.join(['%s: it has %s' % (
-        members.describe(id), 'them' if held == rows and len(rows) > 1
+        members.describe(id), 'them' if held == partitions and len(partitions) > 1
         else rows_text(held)) for id, held in away.items() if held])
     return _refused('no connected storage has %s. %s' % (
         missing, 'Start ' + remedy if remedy else

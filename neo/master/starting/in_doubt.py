@@ -28,7 +28,8 @@ class Missing(NamedTuple):
 
 
 def locked_by(state: Grant) -> dict[int, Unfinished]:
-    return {it.ttid: it for it in state.unfinished if it.tid is not None}
+    return {transaction.ttid: transaction for transaction in state.unfinished
+            if transaction.tid is not None}
 
 
 def tid_of(locked: Unfinished) -> int:
@@ -44,17 +45,18 @@ def compare(table: PartitionTable, states: States,
     now = {id: Now(table, states[id]) for id in table.readers() if id in states}
     told = {id: state.told for id, state in now.items()}
     kept, behind, missing = binding(table.cuts), [], []
-    for row, expected in sorted(last_told([*told.values(), acknowledged or {}]).items()):
-        present = [id for id in table.readable[row] if id in told]
+    for partition, expected in sorted(last_told([*told.values(), acknowledged or {}]).items()):
+        present = [id for id in table.readable[partition] if id in told]
         enough = kept_below(kept, expected)
-        holds = {id: now[id].holds(row, expected) for id in present}
+        holds = {id: now[id].holds(partition, expected) for id in present}
         late = [id for id in present if holds[id] < enough and (
-            row in states[id].copies.lacks or (row, expected) not in now[id].locked)]
+            partition in states[id].copies.lacks or (partition, expected) not in now[id].locked)]
         if late and len(late) == len(present):
             missing.append(Missing(
-                row, expected, [id for id, rows in told.items() if rows.get(row) == expected],
+                partition, expected,
+                [id for id, marks in told.items() if marks.get(partition) == expected],
                 [(id, holds[id]) for id in late]))
-        behind += [(row, id) for id in late]
+        behind += [(partition, id) for id in late]
     return behind, missing
 
 
@@ -66,28 +68,29 @@ class Now:
         def now(tid: int) -> int:
             return as_of_now(table.cuts, state.history, tid)
         copies = state.copies
-        self.told = {it.row: now(it.tid) for it in state.told}
-        self.locked = {(row, now(tid_of(it))) for it in locked_by(state).values()
-                       for row in it.rows}
+        self.told = {mark.row: now(mark.tid) for mark in state.told}
+        self.locked = {(partition, now(tid_of(transaction)))
+                       for transaction in locked_by(state).values()
+                       for partition in transaction.rows}
         self._complete, self._lacks = now(copies.complete), copies.lacks
-        self._filled = {it.row: now(it.tid) for it in copies.filled}
+        self._filled = {mark.row: now(mark.tid) for mark in copies.filled}
 
-    def holds(self, row: int, expected: int) -> int:
+    def holds(self, partition: int, expected: int) -> int:
         """Return the tid up to which a partition is complete here; `expected` is its watermark."""
-        if row in self._lacks:
-            return self._filled.get(row, 0)
+        if partition in self._lacks:
+            return self._filled.get(partition, 0)
         # It missed nothing for as long as it received the commits of other partitions.
-        told, complete = self.told.get(row, 0), self._complete
-        return complete if row not in self._filled and told < complete < expected else told
+        told, complete = self.told.get(partition, 0), self._complete
+        return complete if partition not in self._filled and told < complete < expected else told
 
 
 def last_told(told: Iterable[Tids]) -> Tids:
     """Return the highest acknowledged tid of each partition."""
     last: Tids = {}
-    for rows in told:
-        for row, tid in rows.items():
-            if tid > last.get(row, 0):
-                last[row] = tid
+    for marks in told:
+        for partition, tid in marks.items():
+            if tid > last.get(partition, 0):
+                last[partition] = tid
     return last
 
 
@@ -98,7 +101,7 @@ def last_known(table: PartitionTable, states: States) -> int:
     return max([cut.last for cut in binding(cuts)]
                + [as_of_now(cuts, state.history, tid) for id, state in states.items()
                   if id in table.readers()
-                  for tid in [state.last_tid, *[it.tid for it in state.told]]], default=0)
+                  for tid in [state.last_tid, *[mark.tid for mark in state.told]]], default=0)
 
 
 def newest_lost_tid(cuts: tuple[Cut, ...], state: Grant, term: int, known: int) -> int:
@@ -121,16 +124,18 @@ class Locked:
     `history` never had it, but may have a removed transaction with the same tid.
     """
 
-    def __init__(self, it: Unfinished, history: bytes | None, table: PartitionTable, states: States,
-                 has: dict[str, set[int]], cuts: tuple[Cut, ...]) -> None:
-        self.it, self._since = it, since(table.cuts, history)
+    def __init__(self, transaction: Unfinished, history: bytes | None, table: PartitionTable,
+                 states: States, has: dict[str, set[int]], cuts: tuple[Cut, ...]) -> None:
+        self.it, self._since = transaction, since(table.cuts, history)
         before = made(table.cuts, history)
-        self.removed = is_removed([cut for cut in cuts if cut in self._since], it.tid)
-        self.packed = it.tid <= table.last_pack.last and not any(
-            cut.tid < it.tid and table.last_pack.tid <= cut.packed for cut in before if cut.term)
-        self.cells = {id for row in it.rows for id in table.readable[row] if id in has}
-        self.having = {id for id in self.cells if it.ttid in has[id]}
-        self._is_open = any(it.ttid in has[id] for id in table.readers() if id in has)
+        self.removed = is_removed([cut for cut in cuts if cut in self._since], transaction.tid)
+        self.packed = transaction.tid <= table.last_pack.last and not any(
+            cut.tid < transaction.tid and table.last_pack.tid <= cut.packed
+            for cut in before if cut.term)
+        self.cells = {id for partition in transaction.rows for id in table.readable[partition]
+                      if id in has}
+        self.having = {id for id in self.cells if transaction.ttid in has[id]}
+        self._is_open = any(transaction.ttid in has[id] for id in table.readers() if id in has)
         self._former = {id for id in self.cells
                         if len(made(table.cuts, states[id].history)) < len(before)}
 
@@ -148,7 +153,7 @@ class Locked:
         `table` is the committed one, without the cells that are behind."""
         if self.removed:
             return bool(self.having)
-        readable = {id for row in self.it.rows for id in table.readable[row]}
+        readable = {id for partition in self.it.rows for id in table.readable[partition]}
         return (bool(found) or self.having >= self.cells & readable
                 or self.packed and bool(self.having))
 
@@ -161,19 +166,21 @@ class Locked:
         """Return the readable cells that lack it although it is kept."""
         if self.removed or self.packed or self._is_given_up():
             return []
-        return [(row, id) for row in self.it.rows for id in table.readable[row]
+        return [(partition, id) for partition in self.it.rows for id in table.readable[partition]
                 if id in self.cells and id not in self.having and id not in found]
 
 
 def all_locked(table: PartitionTable, states: States) -> list[Locked]:
     """Return the transactions that are locked on any storage, sorted by ttid."""
-    has = {id: {it.ttid for it in state.unfinished} for id, state in states.items()}
+    has = {id: {transaction.ttid for transaction in state.unfinished}
+           for id, state in states.items()}
     found: dict[int, tuple[Unfinished, bytes | None]] = {}
     for state in states.values():
-        found.update((ttid, (it, state.history)) for ttid, it in locked_by(state).items())
+        found.update((ttid, (transaction, state.history))
+                     for ttid, transaction in locked_by(state).items())
     cuts = made_by_any(table, states)
-    return [Locked(it, history, table, states, has, cuts)
-            for _, (it, history) in sorted(found.items())]
+    return [Locked(transaction, history, table, states, has, cuts)
+            for _, (transaction, history) in sorted(found.items())]
 
 
 def made_by_any(table: PartitionTable, states: States) -> tuple[Cut, ...]:
@@ -186,12 +193,13 @@ def contradictions(states: States) -> list[tuple[int, dict[str, Unfinished]]]:
     """Return the ttids that are reported with different tids, each with all the reports."""
     said: dict[int, dict[str, Unfinished]] = {}
     for id, state in states.items():
-        for ttid, it in locked_by(state).items():
-            said.setdefault(ttid, {})[id] = it
+        for ttid, transaction in locked_by(state).items():
+            said.setdefault(ttid, {})[id] = transaction
     return [(ttid, by) for ttid, by in sorted(said.items()) if len(set(by.values())) > 1]
 
 
 def is_sound(state: Grant, partitions: int) -> bool:
     """Return whether all partitions that a storage reports exist in the table."""
-    return all(it.row < partitions for it in state.told) and all(
-        row < partitions for it in state.unfinished for row in it.rows)
+    return all(mark.row < partitions for mark in state.told) and all(
+        partition < partitions
+        for transaction in state.unfinished for partition in transaction.rows)

@@ -63,12 +63,12 @@ class Verification:
 
     def _say_behind(self, cells: Iterable[Cell]) -> None:
         by_storage: dict[str, list[int]] = {}
-        for row, id in cells:
-            by_storage.setdefault(id, []).append(row)
-        for id, rows in by_storage.items():
+        for partition, id in cells:
+            by_storage.setdefault(id, []).append(partition)
+        for id, partitions in by_storage.items():
             self._node.log('%s lacks committed transactions; its copies are out of date (%d'
-                           ' partitions: %s)', self._members.describe(id), len(rows),
-                           ranges(sorted(rows), 10), level=logging.WARNING)
+                           ' partitions: %s)', self._members.describe(id), len(partitions),
+                           ranges(sorted(partitions), 10), level=logging.WARNING)
 
     def _find(self) -> None:
         """Ask the storages that may have unlocked what others have only locked."""
@@ -101,7 +101,7 @@ class Verification:
                 lacking.update(locked.lacking(found, table))
         if lacking and not table.outdated(lacking).operational(self._states):
             self._orders.wait_for('committed data is missing from every copy that is connected: %s'
-                                  % rows_text(sorted({row for row, _ in lacking})))
+                                  % rows_text(sorted({partition for partition, _ in lacking})))
             return
         self._keep = tuple(keep)
         self._say_behind(sorted(lacking))
@@ -131,11 +131,12 @@ class Verification:
         # Tids of what was dropped or removed are never given again, nor acknowledged.
         assert self._keep is not None
         states, made = self._states.values(), self._tables.in_force.cuts
-        kept = {it.ttid for it in self._keep}
+        kept = {transaction.ttid for transaction in self._keep}
         last_told = max([answer.last_tid for answer in answers.values()] + [
             tid for state in states for tid in there(made, state.history, [
                 told.tid for told in state.told] + [
-                it.tid for it in in_doubt.locked_by(state).values() if it.ttid in kept])])
+                transaction.tid for transaction in in_doubt.locked_by(state).values()
+                if transaction.ttid in kept])])
         last_given = max([last_told] + [state.last_tid for state in states]
                          + [cut.last for cut in made])
         next_oid = max(state.oid_mark for state in states)
@@ -151,11 +152,11 @@ class Verification:
         states = [self._states[id] for id in table.readers() if id in self._states]
         tids = []
         for state in states:
-            finished = [RowTid(row, in_doubt.tid_of(it))
-                        for it in in_doubt.locked_by(state).values()
-                        if it.ttid in kept for row in it.rows]
-            tids += [RowTid(it.row, tid) for it in [*state.told, *finished]
-                     for tid in there(table.cuts, state.history, [it.tid])]
+            finished = [RowTid(partition, in_doubt.tid_of(transaction))
+                        for transaction in in_doubt.locked_by(state).values()
+                        if transaction.ttid in kept for partition in transaction.rows]
+            tids += [RowTid(mark.row, tid) for mark in [*state.told, *finished]
+                     for tid in there(table.cuts, state.history, [mark.tid])]
         self._acknowledged.begin(self._tables.history_of(table), tids)
         self._acknowledged.share_soon()
 

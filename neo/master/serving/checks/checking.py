@@ -45,9 +45,9 @@ class Checking:
         self._transactions, self._turns, self._findings = transactions, turns, findings
         self._departures, self._on_change = departures, on_change
         table = tables.in_force
-        self._tasks = deque([Task(row, right, first, last, ordered=False)
-                             for row, right, first, last in table.disputes
-                             if right in table.rows[row]])
+        self._tasks = deque([Task(partition, right, first, last, ordered=False)
+                             for partition, right, first, last in table.disputes
+                             if right in table.rows[partition]])
         self._sweeps: dict[Sweep, int] = {}     # with their ranks; the last one interrupts the rest
         self._verified: Cells | None = None     # when their comparisons were last looked through
         self._waits_for_pack = False
@@ -55,7 +55,8 @@ class Checking:
         self.doubtful = findings.doubtful
         # By partition, the last acknowledged tid when the operator named its reference, which may
         # later have been absent and replicated what it missed from others.
-        self._said = {it.row: it.last for it in table.disputes if it.right is not None}
+        self._said = {dispute.row: dispute.last for dispute in table.disputes
+                      if dispute.right is not None}
         self._rests_until = 0.0         # after failed comparisons, no scan starts before this
         # Cells that could not be read when others were compared: (partition, storage, first tid,
         # last tid) -> the operator's reference, or None.  If that is the same storage, the others
@@ -67,8 +68,8 @@ class Checking:
     def current(self) -> Sweep | None:
         return next(reversed(self._sweeps), None)
 
-    def is_comparing(self, row: int) -> bool:
-        return any(row in sweep.comparisons for sweep in self._sweeps)
+    def is_comparing(self, partition: int) -> bool:
+        return any(partition in sweep.comparisons for sweep in self._sweeps)
 
     def order(self, tasks: list[Task]) -> None:
         self._forget_references(tasks)
@@ -85,40 +86,41 @@ class Checking:
         """Drop the references that the operator named earlier for these partitions.  One that was
         never compared with is kept, unless a new one is named."""
         asked = {task.row for task in tasks}
-        rows = {task.row for task in tasks if task.reference is not None}
-        self._unread = {key: None if key[0] in rows or key[0] in asked and key[1] != right
+        partitions = {task.row for task in tasks if task.reference is not None}
+        self._unread = {key: None if key[0] in partitions or key[0] in asked and key[1] != right
                         else right for key, right in self._unread.items()}
         for sweep in list(self._sweeps):
-            renamed = [it for row, it in sweep.comparisons.items() if row in rows]
+            renamed = [comparison for partition, comparison in sweep.comparisons.items()
+                       if partition in partitions]
             if renamed:
-                self._tasks.extendleft([it.task for it in renamed])
+                self._tasks.extendleft([comparison.task for comparison in renamed])
                 sweep.remove(renamed)
                 if not (sweep.comparisons or sweep.failed):
                     del self._sweeps[sweep]
                 sweep.cancel()
                 self._node.set_timer(CHECK, self._node.now)
         for task in self._all_tasks():
-            if task.row in rows:
+            if task.row in partitions:
                 task.reference = None
 
-    def suspect(self, row: int, tid: int, id: str) -> None:
+    def suspect(self, partition: int, tid: int, id: str) -> None:
         """Compare what `tid` wrote in this partition: a client found it corrupt on storage `id`."""
-        readable = self._tables.in_force.readable[row]
+        readable = self._tables.in_force.readable[partition]
         if id in readable and len(readable) > 1 and tid <= self._transactions.last_told and (
-                not any((task.row, task.start, task.last) == (row, tid, tid)
+                not any((task.row, task.start, task.last) == (partition, tid, tid)
                         for task in self._tasks)):
-            self._tasks.appendleft(Task(row, None, tid, tid, ordered=False))
+            self._tasks.appendleft(Task(partition, None, tid, tid, ordered=False))
             self._begin()
 
-    def read(self, rows: list[int]) -> None:
+    def read(self, partitions: list[int]) -> None:
         """Scan these partitions: their corrupt records must be known before a copy is removed."""
         if self._node.now >= self._rests_until:
             queued = {task.row for task in self._all_tasks() if task.is_whole}
             readable, storages = self._tables.in_force.readable, self._members.storages
             self._tasks.extend([
-                Task(row, ordered=False, by_policy=row in self._departures.by_policy)
-                for row in rows
-                if row not in queued and not storages.keys().isdisjoint(readable[row])])
+                Task(partition, ordered=False, by_policy=partition in self._departures.by_policy)
+                for partition in partitions
+                if partition not in queued and not storages.keys().isdisjoint(readable[partition])])
             if self._tasks:
                 self._begin()
 
@@ -193,9 +195,9 @@ class Checking:
             sweep = self.current or sweep
         if self._verified != self.cells():
             self._verified = self.cells()
-            for it in self._sweeps:
-                it.fail([one for one in it.comparisons.values() if one.has_changed()],
-                        'its cells are changing')
+            for begun in self._sweeps:
+                begun.fail([one for one in begun.comparisons.values() if one.has_changed()],
+                           'its cells are changing')
         waited = self._waits_for_pack
         self._waits_for_pack = not self._turns.may_compare(sweep.start.tid)
         if sweep.failed or sweep.ended:
@@ -216,7 +218,8 @@ class Checking:
         sweep = self.current
         assert sweep is not None
         if sweep.ended:
-            changed = [it for it in sweep.comparisons.values() if not it.bad and it.has_changed()]
+            changed = [comparison for comparison in sweep.comparisons.values()
+                       if not comparison.bad and comparison.has_changed()]
             sweep.fail(changed, 'its cells are changing')
             pause = AGAIN if changed else pause
         failed, sweep.failed = sweep.failed, []
@@ -252,19 +255,21 @@ class Checking:
     def disputes(self) -> tuple[Dispute, ...]:
         """Return what remains to be compared with an operator's reference, and where the operator
         must name one.  Absent storages are not waited for."""
-        rows, present = self._tables.newest.rows, self._members.storages
-        found = {row: Dispute(row, None, 0, MAX_TID) for row in self.doubtful}
-        found.update({row: Dispute(row, right, first, min(last, self._said[row]))
-                      for (row, id, first, last), right in self._unread.items()
-                      if right in rows[row] and (id == right or id in rows[row] and id in present)})
+        cells, present = self._tables.newest.rows, self._members.storages
+        found = {partition: Dispute(partition, None, 0, MAX_TID) for partition in self.doubtful}
+        found.update({partition: Dispute(partition, right, first, min(last, self._said[partition]))
+                      for (partition, id, first, last), right in self._unread.items()
+                      if right in cells[partition]
+                      and (id == right or id in cells[partition] and id in present)})
         found.update({task.row: Dispute(task.row, task.reference, task.start,
                                         min(task.last, self._said[task.row]))
                       for task in self._all_tasks() if task.reference is not None})
         return tuple(sorted(found.values()))
 
     def _all_tasks(self) -> list[Task]:
-        return [*[it.task for sweep in self._sweeps for it in sweep.comparisons.values()],
-                *[it.task for sweep in self._sweeps for it, _ in sweep.failed],
+        return [*[comparison.task for sweep in self._sweeps
+                  for comparison in sweep.comparisons.values()],
+                *[comparison.task for sweep in self._sweeps for comparison, _ in sweep.failed],
                 *self._tasks]
 
     def _put_off(self, task: Task, reason: str) -> None:
@@ -302,7 +307,7 @@ class Checking:
         """Describe the progress of the operator's check; empty if there is none."""
         if not self._order.left:
             return ''
-        together = any(it.together for it in self._sweeps)
+        together = any(sweep.together for sweep in self._sweeps)
         return ('about %d %% compared' % self.percent() if together else self._order.progress
                 ) + ', waiting for a pack to finish' * self._waits_for_pack
 
@@ -311,7 +316,7 @@ class Checking:
         order, partitions = self._order, self._tables.in_force.partitions
         done = 100 * (order.count - order.left)
         for sweep in self._sweeps:
-            count = sum(it.task.ordered for it in sweep.comparisons.values())
+            count = sum(comparison.task.ordered for comparison in sweep.comparisons.values())
             done += count * percent(sweep.read * partitions,
                                     (sweep.database_size or 0) * len(sweep.comparisons))
         return done // order.count
@@ -327,36 +332,37 @@ class Checking:
         """Act on a finished comparison of the tids below `end`."""
         findings, task = self._findings, comparison.task
         bad, ids = comparison.bad, set(comparison.peers)
-        row, doubtful = task.row, comparison.unclear or bad == ids
+        partition, doubtful = task.row, comparison.unclear or bad == ids
         self._order.found += task.ordered * len(ids if doubtful else bad | comparison.mended)
         if task.ordered and len(ids) == 1:
-            self._order.alone.append(row)
+            self._order.alone.append(partition)
         if doubtful:
-            findings.doubt(row, ids)
+            findings.doubt(partition, ids)
         elif task.is_whole:
-            findings.decide(row)
-            self._departures.compared(row, ids)
+            findings.decide(partition)
+            self._departures.compared(partition, ids)
         if bad:
             # The correct copy must stay until the others are condemned, which may await a table.
-            self._departures.differ(row)
+            self._departures.differ(partition)
         if bad and not doubtful:
-            self._node.log('partition %d on %s is wrong: replicating it again from %s', row,
+            self._node.log('partition %d on %s is wrong: replicating it again from %s', partition,
                            ', '.join(sorted(bad)), ', '.join(sorted(ids - bad)),
                            level=logging.WARNING)
             # A reference that is unreadable now has replicated nothing from these.
-            right = {it.right for it in self.disputes() if it.row == row and it.right is not None}
+            right = {dispute.right for dispute in self.disputes()
+                     if dispute.row == partition and dispute.right is not None}
             good = (ids | right) - bad
-            self._tables.when_in_force(lambda: findings.condemn(row, bad, good))
+            self._tables.when_in_force(lambda: findings.condemn(partition, bad, good))
             if not task.is_whole:       # others may have copied from it what is wrong elsewhere
-                self._tasks.append(Task(row, ordered=False))
+                self._tasks.append(Task(partition, ordered=False))
         if task.is_whole and not (doubtful or bad or task.by_policy and comparison.broken) and (
-                comparison.peers.keys() == self._tables.in_force.rows[row].keys()):
-            findings.equal(comparison.peers.values(), row, end)
+                comparison.peers.keys() == self._tables.in_force.rows[partition].keys()):
+            findings.equal(comparison.peers.values(), partition, end)
         if not doubtful:
             if not task.by_policy:
                 self._watch(task, ids - bad)
             for id in ids - bad - comparison.broken:
-                findings.forget_broken(comparison.peers[id], row, task.start, task.last)
+                findings.forget_broken(comparison.peers[id], partition, task.start, task.last)
         self._done(task)
 
     def _watch(self, task: Task, good: set[str]) -> None:
@@ -373,14 +379,14 @@ class Checking:
     def _queue_unread(self) -> None:
         table = self._tables.in_force
         tasks: dict[tuple[int, int, int], str | None] = {}
-        for row, id, first, last in list(self._unread):
-            if id in table.readable[row]:
-                right = self._unread.pop((row, id, first, last))
-                tasks[row, first, last] = tasks.get((row, first, last)) or right
-            elif id not in table.rows[row]:
-                del self._unread[row, id, first, last]
-        self._tasks.extend([Task(row, right, first, last, ordered=False)
-                            for (row, first, last), right in tasks.items()])
+        for partition, id, first, last in list(self._unread):
+            if id in table.readable[partition]:
+                right = self._unread.pop((partition, id, first, last))
+                tasks[partition, first, last] = tasks.get((partition, first, last)) or right
+            elif id not in table.rows[partition]:
+                del self._unread[partition, id, first, last]
+        self._tasks.extend([Task(partition, right, first, last, ordered=False)
+                            for (partition, first, last), right in tasks.items()])
         if self._tasks:
             self._begin()
         elif table.disputes != self.disputes():

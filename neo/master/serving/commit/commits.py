@@ -90,9 +90,9 @@ def votes(members: Members, storages: Storages, tables: Tables, packet: Finish,
             voted[id] = peer
     readable, given, key = table.readable, tables.past.was_given, packet.table
     now = key == table.key              # as nearly always
-    missing = {(row, id): 'has disconnected since it voted' if id in away else 'has not voted'
-               for row in touched for id in readable[row]
-               if id not in voted or not (now or given(row, id, key))}
+    missing = {(partition, id): 'has disconnected since it voted' if id in away else 'has not voted'
+               for partition in touched for id in readable[partition]
+               if id not in voted or not (now or given(partition, id, key))}
     return list(voted.values()), missing
 
 

@@ -97,9 +97,10 @@ class Replication:
                 self._reset.setdefault(peer, set()).update(cells)
                 cells.clear()
         until = self._node.now + ROUTING_GRACE
-        for storage, rows in self._table.out_of_date.items():
-            self._new.update(((row, storage), (self._table.key, until)) for row in rows
-                             if storage not in former.writable[row])
+        for storage, partitions in self._table.out_of_date.items():
+            self._new.update(((partition, storage), (self._table.key, until))
+                             for partition in partitions
+                             if storage not in former.writable[partition])
         if self._new:
             self._node.set_timer(FILL, until)
         self._expire_new()
@@ -125,9 +126,9 @@ class Replication:
         """Forget the cells that `table` no longer has it replicate, whether or not it knows that
         yet: its reports about them are stale."""
         cells = self._cells[peer]
-        for row in cells.keys() - set(table.out_of_date.get(peer.id, ())):
-            del cells[row]
-            self._ready.pop((row, peer.id), None)
+        for partition in cells.keys() - set(table.out_of_date.get(peer.id, ())):
+            del cells[partition]
+            self._ready.pop((partition, peer.id), None)
 
     def _track_cells(self, peer: Peer) -> None:
         """Track the storage's out-of-date cells, once it holds the committed table itself."""
@@ -135,11 +136,11 @@ class Replication:
             return
         self._drop(peer, self._tables.in_force)
         cells, reset = self._cells[peer], self._reset.pop(peer, ())
-        for row in self._tables.in_force.out_of_date.get(peer.id, ()):
-            if row not in cells:
+        for partition in self._tables.in_force.out_of_date.get(peer.id, ()):
+            if partition not in cells:
                 # No transaction that already has its tid was written to this cell.
-                cells[row] = Cell(self._transactions.last_in_finish)
-                if row not in reset:
+                cells[partition] = Cell(self._transactions.last_in_finish)
+                if partition not in reset:
                     self._moved[peer] = self._node.now
         self._order(peer)
 
@@ -154,17 +155,17 @@ class Replication:
         transactions = self._transactions
         told = transactions.last_told
         orders: dict[int, list[int]] = {}       # first tid -> partitions
-        for row, cell in self._cells[peer].items():
+        for partition, cell in self._cells[peer].items():
             if cell.since is not None:
-                if transactions.are_over(cell.missed) and (row, peer.id) not in self._new:
+                if transactions.are_over(cell.missed) and (partition, peer.id) not in self._new:
                     # Dropped transactions are above the last acknowledged tid.
-                    orders.setdefault(min(cell.since, told), []).append(row)
+                    orders.setdefault(min(cell.since, told), []).append(partition)
                     cell.since, cell.upto, cell.missed = None, told, min(cell.missed, told)
                 else:
                     self._late[peer] = None
-        for since, rows in orders.items():
-            self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(rows)), since, told,
-                                       self._oids.reserved_up_to))
+        for since, partitions in orders.items():
+            self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(partitions)),
+                                       since, told, self._oids.reserved_up_to))
 
     def resume(self) -> None:
         """Continue with the storages that are no longer barred."""
@@ -172,26 +173,26 @@ class Replication:
             self._order(peer)
         self._write()
 
-    def missed(self, rows: Collection[int], storages: set[str], key: TableKey, first: int,
+    def missed(self, partitions: Collection[int], storages: set[str], key: TableKey, first: int,
                tid: int) -> None:
         """Record a transaction with tids `first` to `tid` in these partitions, for the cells that
         miss it; `storages` have voted for what table `key` routed to them."""
         given = self._tables.past.was_given
         for peer, cells in self._cells.items():
             if cells:
-                self.missed_by([row for row in rows if peer.id not in storages
-                                or not given(row, peer.id, key)], first, tid, peer)
+                self.missed_by([partition for partition in partitions if peer.id not in storages
+                                or not given(partition, peer.id, key)], first, tid, peer)
 
-    def missed_by(self, rows: Collection[int], first: int, tid: int, peer: Peer) -> None:
+    def missed_by(self, partitions: Collection[int], first: int, tid: int, peer: Peer) -> None:
         """Record that one storage missed a transaction, possibly after later ones."""
         cells = self._cells.get(peer, {})
-        for row in rows:
-            if row in cells:
-                cell = cells[row]
+        for partition in partitions:
+            if partition in cells:
+                cell = cells[partition]
                 cell.missed = max(cell.missed, tid)
                 cell.since = first if cell.since is None else min(cell.since, first)
                 self._late[peer] = None
-                self._ready.pop((row, peer.id), None)
+                self._ready.pop((partition, peer.id), None)
 
     def told(self) -> None:
         """Send the requests that waited for transactions to be acknowledged."""
@@ -215,12 +216,12 @@ class Replication:
                      for peer, (packet, began) in self._progress.items() if self._cells.get(peer))
 
     # -- their end --------------------------------------------------------------------------------
-    def filled(self, peer: Peer, rows: Collection[int], upto: int) -> None:
+    def filled(self, peer: Peer, partitions: Collection[int], upto: int) -> None:
         cells = self._cells.get(peer, {})
-        for row in rows:
-            cell = cells.get(row)
+        for partition in partitions:
+            cell = cells.get(partition)
             if cell is not None and cell.upto == upto and cell.missed <= upto:
-                self._ready[row, peer.id] = None
+                self._ready[partition, peer.id] = None
         self._write()
 
     def settle(self) -> None:

@@ -178,7 +178,7 @@ class Packing:
 
     def has_run(self) -> bool:
         """Return whether all connected storages have finished the committed pack."""
-        return all(it.done == DONE for it in self.progress())
+        return all(report.done == DONE for report in self.progress())
 
     def progress(self) -> tuple[Progress, ...]:
         """Return the progress of each connected storage, if there has been a pack."""
@@ -188,9 +188,9 @@ class Packing:
         readers, nothing = table.readers(), PackProgress(table.last_pack, 0, 0)
         found = {peer: self._progress.get(peer, nothing)
                  for id, peer in self._members.storages.items() if id in readers}
-        return tuple([Progress(peer.id, it.done, it.removed, self._left(peer, it.done))
-                      if it.pack == table.last_pack else Progress(peer.id, 0, 0)
-                      for peer, it in found.items()])
+        return tuple([Progress(peer.id, report.done, report.removed, self._left(peer, report.done))
+                      if report.pack == table.last_pack else Progress(peer.id, 0, 0)
+                      for peer, report in found.items()])
 
     def _left(self, peer: Peer, done: int) -> int | None:
         """Estimate the remaining seconds from the progress since this primary's first report."""
@@ -228,7 +228,7 @@ class Packing:
             self._progress[peer] = packet       # partitions replicated later arrive packed
         progress = self.progress()
         if progress:
-            told = PackAdvanced(sum(it.done for it in progress) // len(progress),
+            told = PackAdvanced(sum(report.done for report in progress) // len(progress),
                                 _removed(progress))
             for client in {client: None for client, _ in self._orders}:
                 self._node.send(client, told)
@@ -236,4 +236,4 @@ class Packing:
 
 
 def _removed(progress: tuple[Progress, ...]) -> int:
-    return min(MAX_ID, sum(it.removed for it in progress))      # whatever storages say
+    return min(MAX_ID, sum(report.removed for report in progress))      # whatever storages say

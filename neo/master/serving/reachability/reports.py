@@ -77,8 +77,8 @@ def protection_told(master: MasterWithServing, peer: Peer, packet: ProtectionTol
 @handles(CopiedFrom, sender=NodeKind.STORAGE)
 def copied_from(master: MasterWithServing, peer: Peer, packet: CopiedFrom, request_id: int) -> None:
     found: dict[int, dict[str, list[int]]] = {}
-    for row, id, *span in packet.origins:
-        found.setdefault(row, {})[id] = span
+    for partition, id, *span in packet.origins:
+        found.setdefault(partition, {})[id] = span
     peer.data.origins.update(found)
 
 
