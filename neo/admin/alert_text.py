@@ -67,8 +67,10 @@ def _phrases(description: DescribeCluster.Answer, changes: list[Change], state: 
     word = 'down' if has_begun else 'up again'
     for machine in machines(description.nodes):
         there = [node.id for node in machine.nodes if node.id in ids and node.state == state]
-        if there and all(node.state == state and (has_begun or node.id in ids or node.id[0] == 'A')
-                         for node in machine.nodes):
+        is_whole_machine = there and all(
+            node.state == state and (has_begun or node.id in ids or node.id[0] == 'A')
+            for node in machine.nodes)
+        if is_whole_machine:
             phrases.append('%s is %s (%s)' % (machine.name, word, machine.ids))
         elif there:
             phrases.append('%s on %s %s %s' % (', '.join(there), machine.name,

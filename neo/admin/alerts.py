@@ -163,8 +163,9 @@ class Alerts:
                 continue
             node = nodes.get(key[0])
             is_outage = SERVES in found or health.SERVES in interrupted
-            is_away = is_outage or node is not None and (
-                node.state == NodeState.DOWN and key[1] != DOWN or node.id in interrupted)
+            is_down = node is not None and node.state == NodeState.DOWN and key[1] != DOWN
+            is_interrupted = node is not None and node.id in interrupted
+            is_away = is_outage or is_down or is_interrupted
             if is_away:
                 event.doubted = now
             if event.reported and (is_away or key in unsilenced
@@ -199,8 +200,8 @@ class Alerts:
             return any(node.state == NodeState.DOWN for node in description.nodes)
         if subject == 'following' and (lag := summary.following(description)):
             return lag['seconds'] is None
-        return (kind == UNREACHABLE or subject in (*POLICIES, BLOB_GRACE, 'site')) and (
-            event.doubted is not None and now - event.doubted < RELEARNED)
+        must_be_relearned = kind == UNREACHABLE or subject in (*POLICIES, BLOB_GRACE, 'site')
+        return must_be_relearned and event.doubted is not None and now - event.doubted < RELEARNED
 
     def _news(self, now: float, found: Collection[Key], names: dict[str, str]) -> list[Key]:
         """Return the changes to report.  Those with a common cause go into one alert."""

@@ -48,8 +48,8 @@ class Storages:
         peer = self._members.storages.get(id)
         if peer is None or peer.data.unreachable:
             return False
-        return not self.is_full(id) and (self.is_ready(id) or (
-            peer.data.settled and peer.data.held is not None and not peer.silent))
+        is_responsive = peer.data.settled and peer.data.held is not None and not peer.silent
+        return not self.is_full(id) and (self.is_ready(id) or is_responsive)
 
     def is_full(self, id: str) -> bool:
         """Return whether this connected storage lacks the space to catch up."""

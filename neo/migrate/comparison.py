@@ -64,15 +64,20 @@ def without_pointers(past: Past, packed: int) -> Past:
 def is_rest_of(packed: Past, whole: Past) -> bool:
     """Return whether the transactions match, except for what packs removed or copied into one."""
     data = {oid: data for oid, data, _ in whole.revisions}
-    return (packed[2:5] == whole[2:5]
-            and (packed.status == 'p' or len(packed.revisions) == len(data))
-            and all([oid in data and data[oid] == ours for oid, ours, _ in packed.revisions])
-            and all([whole.blobs.get(oid) == blob for oid, blob in packed.blobs.items()]))
+    has_same_metadata = packed[2:5] == whole[2:5]
+    has_enough_records = packed.status == 'p' or len(packed.revisions) == len(data)
+    if not (has_same_metadata and has_enough_records):
+        return False
+    has_same_data = all([oid in data and data[oid] == ours for oid, ours, _ in packed.revisions])
+    return has_same_data and all([whole.blobs.get(oid) == blob
+                                  for oid, blob in packed.blobs.items()])
 
 
 def lacks_what_was_packed(one: Past, other: Past) -> bool:
     """Return whether a pack has removed something in or before `one` that `other` still has."""
-    if one.tid == other.tid and {oid for oid, *_ in one.revisions} < {
-            oid for oid, *_ in other.revisions}:
-        return True
+    if one.tid == other.tid:
+        ours = {oid for oid, *_ in one.revisions}
+        theirs = {oid for oid, *_ in other.revisions}
+        if ours < theirs:
+            return True
     return one.tid >= other.tid and one.status == 'p' != other.status

@@ -145,7 +145,9 @@ class Following:
             for tid in takewhile(last.__ge__, source.tids()):
                 tids.append(tid)
                 count += 1
-            if not (tids and tids[-1] == last or (tids or is_known) and self._is_packed(last)):
+            is_found = tids and tids[-1] == last
+            may_be_packed = tids or is_known
+            if not (is_found or may_be_packed and self._is_packed(last)):
                 raise Differ('the last transaction of %s, %#018x, is not in %s' % (
                     self._destination.name, last, source.name))
         if tids:

@@ -153,9 +153,9 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
         reader.error(str(error))
     if 'masters' in TAKES[job] and (options.masters is None or options.cluster is None):
         reader.error('%s needs a cluster: specify -m and -c, or -f' % job)
-    if job == 'a backup' and options.dry_run and (
-            options.keep is None or options.follow or options.full or options.reference_blobs
-            or options.include_blobs or options.lost_blobs):
+    is_preview = job == 'a backup' and options.dry_run
+    has_blob_option = options.reference_blobs or options.include_blobs or options.lost_blobs
+    if is_preview and (options.keep is None or options.follow or options.full or has_blob_option):
         reader.error('-n shows what --keep would remove: give --keep, without --follow, --full or'
                      ' an option for blobs')
     if options.endpoint and not options.blob_store:

@@ -26,9 +26,11 @@ class Pin:
         in case it is promoted."""
         blobs = there.table.policies.blobs
         is_due = blobs.rounds and self._confirmed != (blobs.rounds, there.connection)
-        if (is_due and here.table.policies.blobs == blobs and here.table.whole is None
-                and here.pack.tid >= there.pack.tid and here.pack.collected >= there.pack.collected
-                and not self._here.ask(IsPacking())[0].packing):
+        if not is_due:
+            return
+        is_current = here.table.policies.blobs == blobs and here.table.whole is None
+        has_pack = here.pack.tid >= there.pack.tid and here.pack.collected >= there.pack.collected
+        if is_current and has_pack and not self._here.ask(IsPacking())[0].packing:
             self._there.ask(PinStandby(PinnedStandby(self._here.name, here.cluster_id),
                                        blobs.rounds))
             self._confirmed = blobs.rounds, there.connection

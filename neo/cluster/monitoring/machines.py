@@ -60,6 +60,8 @@ def nodes_at(target: str, nodes: list[NodeInfo]) -> set[str]:
     name without its zone, or whose address has this host."""
     domain = levels(target.rstrip('/'))
     names = machine_names(nodes)
-    there = {id for id, name in names.items() if levels(name)[:len(domain)] == domain}
-    return there or {id for id, name in names.items() if levels(name)[-1] == target} or {
-        node.id for node in nodes if node.address and node.address.host == target}
+    in_domain = {id for id, name in names.items() if levels(name)[:len(domain)] == domain}
+    if in_domain:
+        return in_domain
+    on_machine = {id for id, name in names.items() if levels(name)[-1] == target}
+    return on_machine or {node.id for node in nodes if node.address and node.address.host == target}

@@ -126,9 +126,10 @@ def for_restore(policies: Policies) -> Policies:
 
 
 def are_valid(policies: Policies) -> bool:
-    return (all(policy.allows(policy.of(policies)) for policy in POLICIES.values())
-            and why_invalid(policies.blobs) is None and 0 < policies.blobs.grace <= LONGEST
-            and set(policies.suspended) <= set(for_restore(policies).suspended))
+    if not all(policy.allows(policy.of(policies)) for policy in POLICIES.values()):
+        return False
+    has_valid_blobs = why_invalid(policies.blobs) is None and 0 < policies.blobs.grace <= LONGEST
+    return has_valid_blobs and set(policies.suspended) <= set(for_restore(policies).suspended)
 
 
 def settings_text(policies: Policies) -> str:

@@ -29,7 +29,7 @@ from .in_doubt import Grant, States
 from .obstacles import waiting_for
 from .start_requests import StartRequests
 
-Row = dict[str, CellState]      # id of a storage -> its cell
+Cells = dict[str, CellState]    # id of a storage -> its cell
 Copies = dict[str, int]        # id of a storage -> tid up to which it has everything of a partition
 # Nodes that are left out, and clients, may have seen later terms.  A term must never have two
 # primaries, nor a ttid two transactions.
@@ -125,7 +125,7 @@ class Plan:
                            ' packed up to %s: the revisions that were current in between are'
                            ' gone' % (tid_text(self.tid), tid_text(packed_so_far(table.last_pack))))
         self.away = [id for id in table.storages() if id not in states]
-        self.rows = [self._row(cells, older.get(partition, ()), states)
+        self.rows = [self._cells(cells, older.get(partition, ()), states)
                      for partition, cells in enumerate(table.rows)]
         self.doubted = [partition for partition, (copies, _) in older.items()
                         if not self._enough(copies)]
@@ -134,7 +134,7 @@ class Plan:
         self.broken = _broken(self.rows, table.placement, states,
                               MAX_TID if self.tid is None else self.tid)
 
-    def _row(self, cells: Row, older: Iterable[Copies], states: States) -> Row:
+    def _cells(self, cells: Cells, older: Iterable[Copies], states: States) -> Cells:
         updated = {id: CellState.OUT_OF_DATE if id not in states and state in READABLE else state
                for id, state in cells.items()}
         # One that was found wrong is read only if no other one has as much.
@@ -182,7 +182,7 @@ class Plan:
         return '; '.join(texts) or 'nothing is known to be lost'
 
 
-def _broken(partitions: list[Row], placement: Placement, states: States,
+def _broken(partitions: list[Cells], placement: Placement, states: States,
             last: int) -> list[tuple[int, int | None]]:
     """Return the (tid, oid) up to tid `last` that are corrupt in all readable cells, and (0,
     partition) where no storage could list all its corrupt records."""

@@ -126,7 +126,7 @@ class Locked:
 
     def __init__(self, transaction: Unfinished, history: bytes | None, table: PartitionTable,
                  states: States, has: dict[str, set[int]], cuts: tuple[Cut, ...]) -> None:
-        self.it, self._since = transaction, since(table.cuts, history)
+        self.transaction, self._since = transaction, since(table.cuts, history)
         before = made(table.cuts, history)
         self.removed = is_removed([cut for cut in cuts if cut in self._since], transaction.tid)
         self.packed = transaction.tid <= table.last_pack.last and not any(
@@ -153,20 +153,21 @@ class Locked:
         `table` is the committed one, without the cells that are behind."""
         if self.removed:
             return bool(self.having)
-        readable = {id for partition in self.it.rows for id in table.readable[partition]}
+        readable = {id for partition in self.transaction.rows for id in table.readable[partition]}
         return (bool(found) or self.having >= self.cells & readable
                 or self.packed and bool(self.having))
 
     def _is_given_up(self) -> bool:
         """Return whether a start was forced with copies that lack it: all others remove it."""
         return all(is_removed([cut for cut in self._since if cut.kept], tid)
-                   for tid in (self.it.first, self.it.tid))
+                   for tid in (self.transaction.first, self.transaction.tid))
 
     def lacking(self, found: set[str], table: PartitionTable) -> list[tuple[int, str]]:
         """Return the readable cells that lack it although it is kept."""
         if self.removed or self.packed or self._is_given_up():
             return []
-        return [(partition, id) for partition in self.it.rows for id in table.readable[partition]
+        return [(partition, id) for partition in self.transaction.rows
+                for id in table.readable[partition]
                 if id in self.cells and id not in self.having and id not in found]
 
 
@@ -200,6 +201,6 @@ def contradictions(states: States) -> list[tuple[int, dict[str, Unfinished]]]:
 
 def is_sound(state: Grant, partitions: int) -> bool:
     """Return whether all partitions that a storage reports exist in the table."""
-    return all(mark.row < partitions for mark in state.told) and all(
-        partition < partitions
-        for transaction in state.unfinished for partition in transaction.rows)
+    marked = [mark.row for mark in state.told]
+    written = [partition for transaction in state.unfinished for partition in transaction.rows]
+    return all(partition < partitions for partition in marked + written)

@@ -75,7 +75,7 @@ class Verification:
         spans: dict[str, list[Span]] = {}
         for locked in self.locked:
             for id in sorted(locked.uncertain, key=node_order):
-                spans.setdefault(id, []).append(Span._make(locked.it[:3]))
+                spans.setdefault(id, []).append(Span._make(locked.transaction[:3]))
         storages = self._members.storages
         Poll(self._node, self._tables, {storages[id]: FindTransactions(tuple(asked))
                                         for id, asked in spans.items()}, self._found)
@@ -95,9 +95,9 @@ class Verification:
                 having.setdefault(ttid, set()).add(peer.id)
         keep, lacking = [], set()
         for locked in self.locked:
-            found = having.get(locked.it.ttid, set())
+            found = having.get(locked.transaction.ttid, set())
             if locked.is_kept(found, table):
-                keep.append(locked.it)
+                keep.append(locked.transaction)
                 lacking.update(locked.lacking(found, table))
         if lacking and not table.outdated(lacking).operational(self._states):
             self._orders.wait_for('committed data is missing from every copy that is connected: %s'

@@ -45,8 +45,9 @@ class Sources:
         ids = node.table.readable[partition]
         first = sum([int(id[1:]) for id in (node.id, *ids)]) % len(ids) if ids else 0
         for id in ids[first:] + ids[:first]:
-            if id != node.id and (id not in failures or node.now >= failures[id].until
-                                  or skip and failures[id].skippable):
+            failure = failures.get(id)
+            may_try = failure is None or node.now >= failure.until or skip and failure.skippable
+            if id != node.id and may_try:
                 peer = self._links.reach(node, id)
                 found = found or peer
         return found

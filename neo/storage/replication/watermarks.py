@@ -136,8 +136,8 @@ class Cells:
             complete = {partition: tid if tid >= pack.tid else 0
                         for partition, tid in complete.items()}
             self._state.put(cells_packed=pack)
-        if pack != NO_PACK and any(cut.tid < cut.last and (
-                before is None or cut not in before.cuts) for cut in table.cuts):
+        new_cuts = (cut for cut in table.cuts if before is None or cut not in before.cuts)
+        if pack != NO_PACK and any(cut.tid < cut.last for cut in new_cuts):
             complete = {partition: tid if is_packed(partition, pack) else 0
                         for partition, tid in complete.items()}
             self.behind = {}

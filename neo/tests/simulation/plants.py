@@ -162,7 +162,8 @@ def keep_all(locked, found, table):
 
 
 def keep_if_cells_of_any_state_have_it(locked, found, table):
-    return bool(found) or locked.having >= {id for row in locked.it.rows for id in table.rows[row]}
+    return bool(found) or locked.having >= {id for row in locked.transaction.rows
+                                            for id in table.rows[row]}
 
 
 class OneThatDropsNothing(Storage):

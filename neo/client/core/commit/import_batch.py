@@ -310,9 +310,12 @@ class Batching:
         return gathered
 
     def _start_imports(self, client: Importer) -> None:
-        while self._waiting and (
-                not client.imports.queue or self._waiting[0].is_full and not are_enough(
-                    [gathered.size for gathered in self._under_way.values()])):
+        while self._waiting:
+            if client.imports.queue:
+                may_overlap = self._waiting[0].is_full and not are_enough(
+                    [gathered.size for gathered in self._under_way.values()])
+                if not may_overlap:
+                    break
             gathered = self._waiting.pop(0)
             gathered.importing = importing = Import(gathered.batch, gathered.past)
             self._under_way[importing] = gathered

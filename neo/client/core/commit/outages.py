@@ -124,18 +124,23 @@ def has_complete_copy(client: C, transaction: Open[C]) -> bool:
     """Return whether each touched partition has a readable cell with all of the transaction.  One
     storage may have been left out while another was down, and that other one later."""
     readable, without = client.table.readable, transaction.without
-    return not without or all(
-        any(id in readable[partition] and id not in without
-            for id in transaction.cells_of(client, partition))
-        for partition in set(touched(transaction)))
+    if not without:
+        return True
+    for partition in set(touched(transaction)):
+        written_to = transaction.cells_of(client, partition)
+        if not any(id in readable[partition] and id not in without for id in written_to):
+            return False
+    return True
 
 
 def hold_back(client: C, transaction: Open[C]) -> bool:
     """Return whether a vote must wait before it asks any storage, because it needs one that is
     unreachable.  Its locks on the others would stall well connected clients meanwhile."""
-    if transaction.importing is not None or not any(
-            id in transaction.parts and needs(transaction, id, client.table)
-            for id in client.links.unreachable.reported):
+    if transaction.importing is not None:
+        return False
+    needs_unreachable = any(id in transaction.parts and needs(transaction, id, client.table)
+                            for id in client.links.unreachable.reported)
+    if not needs_unreachable:
         return False
     if any(part.asked or part.voted for part in transaction.parts.values()):
         return False                    # it has locks already, and resolved records must get there

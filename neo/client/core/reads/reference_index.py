@@ -63,8 +63,9 @@ class ObjectsLoad(RowsRead):
     def makes_sense(self, answer: Any) -> bool:
         oids, before = self.packet.oids, self.packet.before
         covered = set(oids[:answer.covered])
-        return bool(min(1, len(oids)) <= answer.covered <= len(oids)) and all([
-            record.oid in covered and record.tid < before for record in answer.records])
+        makes_progress = min(1, len(oids)) <= answer.covered <= len(oids)
+        return makes_progress and all([record.oid in covered and record.tid < before
+                                       for record in answer.records])
 
     def take(self, client: Fetcher, answer: Any) -> None:
         left = self._oids[answer.covered:]

@@ -190,9 +190,13 @@ class Preparation(RowsRead):
 
     def makes_sense(self, answer: Any) -> bool:
         tid, oids = self.packet.tid, set(self.packet.oids)
-        return answer.tid == tid and all(
-            undone.oid in oids and undone.current >= tid
-            and (undone.before is None or undone.before < tid) for undone in answer.objects)
+        if answer.tid != tid:
+            return False
+        for undone in answer.objects:
+            restores_earlier = undone.before is None or undone.before < tid
+            if not (undone.oid in oids and undone.current >= tid and restores_earlier):
+                return False
+        return True
 
     def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, list(answer.objects))

@@ -202,10 +202,10 @@ class Sites:
                 self.highest = state.site
             if self._has_role(watch, SiteRole.ACTIVE):
                 self._claim = claim_of(watch.name, state.cluster_id, cast(Any, state))
-            if state.upstream is not None and state.role == SiteRole.TRIAL and (
-                    len(self.watches) == 1 or any(
-                        other.follows and other.copies(state) for other in states)):
-                self._endorsed = state.upstream.ended
+            if state.upstream is not None and state.role == SiteRole.TRIAL:
+                is_only_site = len(self.watches) == 1
+                if is_only_site or any(other.follows and other.copies(state) for other in states):
+                    self._endorsed = state.upstream.ended
 
     def _has_role(self, watch: Watch | None, role: SiteRole) -> bool:
         """Return whether the site has this role in the highest epoch."""
@@ -271,9 +271,9 @@ class Sites:
     def is_falling_back(self, client: Mover) -> bool:
         """Return whether the client reads from a standby, and no switchover is in sight."""
         current = self.current
-        return self.fallback and self._has_role(current, SiteRole.STANDBY) and not any(
-            watch is not current and watch.state is not None and watch.answers(client)
-            for watch in self.watches)
+        reads_standby = self.fallback and self._has_role(current, SiteRole.STANDBY)
+        return reads_standby and not any(watch.state is not None and watch.answers(client)
+                                         for watch in self.watches if watch is not current)
 
     def has_joined_writer(self, client: Mover) -> bool:
         """Return whether the client is on the timeline of the site that accepts writes.  The

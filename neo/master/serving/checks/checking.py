@@ -106,9 +106,9 @@ class Checking:
     def suspect(self, partition: int, tid: int, id: str) -> None:
         """Compare what `tid` wrote in this partition: a client found it corrupt on storage `id`."""
         readable = self._tables.in_force.readable[partition]
-        if id in readable and len(readable) > 1 and tid <= self._transactions.last_told and (
-                not any((task.row, task.start, task.last) == (partition, tid, tid)
-                        for task in self._tasks)):
+        can_compare = id in readable and len(readable) > 1 and tid <= self._transactions.last_told
+        queued = ((task.row, task.start, task.last) for task in self._tasks)
+        if can_compare and (partition, tid, tid) not in queued:
             self._tasks.appendleft(Task(partition, None, tid, tid, ordered=False))
             self._begin()
 
@@ -355,8 +355,9 @@ class Checking:
             self._tables.when_in_force(lambda: findings.condemn(partition, bad, good))
             if not task.is_whole:       # others may have copied from it what is wrong elsewhere
                 self._tasks.append(Task(partition, ordered=False))
-        if task.is_whole and not (doubtful or bad or task.by_policy and comparison.broken) and (
-                comparison.peers.keys() == self._tables.in_force.rows[partition].keys()):
+        has_findings = doubtful or bad or task.by_policy and comparison.broken
+        covers_all_copies = comparison.peers.keys() == self._tables.in_force.rows[partition].keys()
+        if task.is_whole and covers_all_copies and not has_findings:
             findings.equal(comparison.peers.values(), partition, end)
         if not doubtful:
             if not task.by_policy:

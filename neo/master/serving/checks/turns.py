@@ -18,8 +18,10 @@ class Turns:
     def may_compare(self, tid: int) -> bool:
         """Return whether the copies are packed alike from this tid on."""
         pack = self._tables.in_force.last_pack
-        return pack == self._tables.newest.last_pack and (
-            tid > pack.last or all(progress.done == DONE for progress in self._packing.progress()))
+        is_pack_pending = pack != self._tables.newest.last_pack
+        if is_pack_pending:
+            return False
+        return tid > pack.last or all(report.done == DONE for report in self._packing.progress())
 
     def after_pack(self, function: Callable[[], None]) -> None:
         """Call it once, when a storage reports the end of the pack as the last one."""

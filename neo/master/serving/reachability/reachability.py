@@ -117,8 +117,9 @@ class Reachability:
 
     def redirected(self, master: Peer, packet: ClientRedirected) -> None:
         now, arrived = self._node.now, self._arrived.get(packet.identity)
-        if (arrived is None or now - arrived >= limits.CONNECT_TIMEOUT) and (
-                packet.identity in self._stranded or len(self._stranded) < limits.MAX_CLIENTS):
+        has_just_arrived = arrived is not None and now - arrived < limits.CONNECT_TIMEOUT
+        has_room = packet.identity in self._stranded or len(self._stranded) < limits.MAX_CLIENTS
+        if has_room and not has_just_arrived:
             self._stranded[packet.identity] = Stranded(
                 packet.name, packet.host, master.id, now, packet.read_only)
             self._review_soon()
@@ -233,10 +234,12 @@ class Reachability:
         others = {id: peer for id, peer in self._members.storages.items()
                   if peer not in by_most and not is_quiet(self._node, peer)}
         table = self._tables.newest
+
+        def is_complete_elsewhere(partition: int) -> bool:
+            return any(id in others and partition not in others[id].data.lacks
+                       for id in table.readable[partition])
         return table.operational(others) and all(
-            any(id in others and partition not in others[id].data.lacks
-                for id in table.readable[partition])
-            for partition, _ in table.cells_of(ids))
+            is_complete_elsewhere(partition) for partition, _ in table.cells_of(ids))
 
     def _hold(self, storage: Peer) -> None:
         now, before = self._node.now, self._exclusions.get(storage.id)

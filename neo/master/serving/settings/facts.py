@@ -73,8 +73,8 @@ def adopt_facts(master: MasterWithServing, peer: Peer, packet: AdoptFacts, reque
                       tid_text(serving.transactions.last_told))
     if packs:
         serving.packing.wait_for_automatic()
-    if packet.packed and (master.tables.pending or master.truncations) or (
-            packs and not serving.packing.is_over()):
+    awaits_change = packet.packed and (master.tables.pending or master.truncations)
+    if awaits_change or packs and not serving.packing.is_over():
         raise Refused(ErrorCode.NOT_READY, 'a pack or another change is in progress')
 
     def answer() -> None:

@@ -123,9 +123,11 @@ class Files:
         return log.is_in_place() and not self._is_overwritten(file, log)
 
     def _is_overwritten(self, file: os.stat_result, log: Log) -> bool:
-        if log.size() < log.written or (
-                _state(file) != _state(self._file.seen) and (
-                    file.st_size != self._file.seen.st_size or self._version() != self._contents)):
+        if log.size() < log.written:
+            return True
+        seen = self._file.seen
+        was_touched = _state(file) != _state(seen)
+        if was_touched and (file.st_size != seen.st_size or self._version() != self._contents):
             return True
         self._file.seen = file          # perhaps it was only touched
         return False
