@@ -2,12 +2,12 @@
 from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import IN_DOUBT, Refused, handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
-                                DescribeConflicts, DescribeIds, DropStorage, Error, ForceStart,
-                                ForgetAdmin, KillNode, PlanFollowing, PlanHistory, PlanForcedStart,
-                                ReleaseHold, Retire, SetBlobStore, SetDeletion, SetClusterState,
-                                SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
-                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak,
-                                Finalize)
+                                DescribeConflicts, DescribeIds, DropStorage, Error, Finalize,
+                                ForceStart, ForgetAdmin, KillNode, PlanFollowing, PlanForcedStart,
+                                PlanHistory, ReleaseHold, Retire, SetBlobStore, SetClusterState,
+                                SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
+                                SetPrimary, SetReplicas, Shrink, Switchover, Takeover, Truncate,
+                                Tweak)
 from ..protocol.types import ErrorCode, NodeKind
 
 CTL = NodeKind.CTL

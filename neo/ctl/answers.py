@@ -2,12 +2,12 @@
 from ..cluster.addresses import readable
 from ..cluster.nodes.node import handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
-                                DescribeConflicts, DropStorage, Error, ForceStart, ForgetAdmin,
-                                Finalize, Identify, KillNode, PlanFollowing, PlanHistory,
-                                PlanForcedStart,
-                                ReleaseHold, Retire, SetBlobStore, SetDeletion, SetClusterState,
-                                SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
-                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak)
+                                DescribeConflicts, DropStorage, Error, Finalize, ForceStart,
+                                ForgetAdmin, Identify, KillNode, PlanFollowing, PlanForcedStart,
+                                PlanHistory, ReleaseHold, Retire, SetBlobStore, SetClusterState,
+                                SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
+                                SetPrimary, SetReplicas, Shrink, Switchover, Takeover, Truncate,
+                                Tweak)
 from ..protocol.types import ErrorCode, NodeKind
 
 ADMIN = NodeKind.ADMIN

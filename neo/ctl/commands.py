@@ -9,11 +9,11 @@ from ..cluster.monitoring import health, summary
 from ..cluster.nodes.roles import NODES
 from ..cluster.table.policies import period_text
 from ..protocol.limits import MAINTENANCE, MAX_NAME, TOP_ROWS
-from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
-                                ForgetAdmin, KillNode, ReleaseHold, Retire, SetClusterState,
-                                SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
-                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak,
-                                Finalize)
+from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, Finalize,
+                                ForceStart, ForgetAdmin, KillNode, ReleaseHold, Retire,
+                                SetClusterState, SetMaintenance, SetPackGc, SetPackMetadata,
+                                SetPolicy, SetPrimary, SetReplicas, Shrink, Switchover, Takeover,
+                                Truncate, Tweak)
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
 from . import awaited, blobs, deletion, policies, show
 from .tids import tid, tid_to_keep

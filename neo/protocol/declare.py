@@ -9,7 +9,7 @@ from inspect import get_annotations
 from math import inf
 
 from . import limits
-from .types import HEADER, INTEGER, completed, differing, scope_of, shortened, type_of
+from .type_system import HEADER, INTEGER, completed, differing, scope_of, shortened, type_of
 from .versions import OLDEST
 
 BY_CODE = {}                    # code -> packet class

@@ -190,7 +190,7 @@ RESTORE_BATCH = MiB
 MAX_IMPORTED = 20_000
 # Loads in flight from one client to one storage.
 LOAD_WINDOW = 256
-# Objects that accompany a conflict notice, or a load from a storage of NEO 2.1.
+# Objects that accompany a conflict notice.  Also bounds the unused lists of `Load.Answer`.
 AROUND = 30
 # Bytes of a record that are searched for references.
 AROUND_LOOKED = 16 * KiB

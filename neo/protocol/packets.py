@@ -6,23 +6,25 @@ depend on this.
 """
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDEX_KEPT,
-                     INDEX_LOADED, LOADS_AT_ONCE, MAX_MASTERS, MAX_NODES, MAX_NOTES, MAX_OPEN,
-                     MAX_PARTITIONS, MAX_POLICIES, MAX_BUCKETS, MAX_STANDBYS, MAX_SENT_ALERTS,
+                     INDEX_LOADED, LOADS_AT_ONCE, MAX_BUCKETS, MAX_MASTERS, MAX_NODES, MAX_NOTES,
+                     MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, MAX_SENT_ALERTS, MAX_STANDBYS,
                      OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, PURGE_KEYS, RECORDS_AT_ONCE, SLOW_OF_ALL,
                      SLOW_OF_CLIENT, TOMBSTONE_SEGMENTS, UNDO_OBJECTS, VOTE_TIMEOUT)
-from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Bucket, Candidates,
-                    CheckedRow, Checksum, Claim, ClusterStateType, Collected, Columns, BucketId,
-                    BucketRound, ConfirmedRound, PinnedStandby, Swept, Conflicts, Copies, Count,
-                    Data, Database, Default, DiskShortage, DiskUse, Durations, EncodingType, Entry,
-                    ErrorCodeType, Filling, Found, HoldKindType, Imported, IndexData, Label, Lag,
-                    LastRevision, List, Loaded, Machine, MasterId, MasterList, Member, Metadata,
-                    Name, New, NodeId, NodeInfo, NodeKindType, Note, ObjectSerial, Oid, Optional,
-                    Origin, Pack, Packing, Part, Policies, PolicyStatus, ProtectionType, Record,
-                    RecordPosition, Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session,
-                    Site, SiteReport, SiteStatus, SlowOperation, Span, Spent, StorageActivity,
-                    StorageId, StoredMetadata, StoredRecord, Subtotal, Table, TableKey, Term, Text,
-                    Tid, Time, TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached,
-                    JobProblem, Upstream, Uuid, Vitals, VoterId, Certificate, NodeProtocol, Version)
+from .type_system import Default, List, New, Optional
+from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Bucket, BucketId,
+                    BucketRound, Candidates, Certificate, CheckedRow, Checksum, Claim,
+                    ClusterStateType, Collected, Columns, ConfirmedRound, Conflicts, Copies, Count,
+                    Data, Database, DiskShortage, DiskUse, Durations, EncodingType, Entry,
+                    ErrorCodeType, Filling, Found, HoldKindType, Imported, IndexData, JobProblem,
+                    Label, Lag, LastRevision, Loaded, Machine, MasterId, MasterList, Member,
+                    Metadata, Name, NodeId, NodeInfo, NodeKindType, NodeProtocol, Note,
+                    ObjectSerial, Oid, Origin, Pack, Packing, Part, PinnedStandby, Policies,
+                    PolicyStatus, ProtectionType, Record, RecordPosition, Revision, RowCopy,
+                    RowDigest, RowTid, Rows, SentAlert, Session, Site, SiteReport, SiteStatus,
+                    SlowOperation, Span, Spent, StorageActivity, StorageId, StoredMetadata,
+                    StoredRecord, Subtotal, Swept, Table, TableKey, Term, Text, Tid, Time,
+                    TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached, Upstream, Uuid,
+                    Version, Vitals, VoterId)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -88,18 +90,16 @@ class TableChanged:
     table: Table
 
 
-@packet(code=5,
-        route='master -> storage, master -> master, master -> admin, master -> client')
+@packet(code=5, route='master -> storage, master -> master, master -> admin, master -> client')
 class ClusterStateChanged:
     """The new cluster state.  If the cluster is not running, `reason` describes what it is waiting
     for.  Clients receive this only while they wait to be accepted."""
     state: ClusterStateType
     reason: Text
-    awaits_start: Default(Bool, False)     # a new cluster waits for `neoctl start`
+    awaits_start: Default(Bool, False)  # a new cluster waits for `neoctl start`
 
 
-@packet(code=7,
-        route='master -> storage, master -> admin, master -> client')
+@packet(code=7, route='master -> storage, master -> admin, master -> client')
 class MastersKnown:
     """The master addresses, if there are several or a command has changed them.  A connecting node
     receives this before it is accepted, refused or kept waiting, and reconnects to `primary` if
@@ -107,7 +107,7 @@ class MastersKnown:
     masters: List(Address, MAX_MASTERS)
     sender: Address                 # the receiver may know it by another name
     primary: Optional(Address)      # None: not known
-    agreed: Default(MasterList, ((0, 0), ()))      # the newest that the sender knows
+    agreed: Default(MasterList, ((0, 0), ()))   # the newest that the sender knows
 
 
 @packet(code=6, route='storage -> master')
@@ -142,7 +142,7 @@ class DescribeCertificate:
 class CannotReach:
     """All running storages that the sender cannot reach; replaces its previous report."""
     storages: List(Unreached, MAX_NODES)
-    read_only: Default(Bool, False)        # the sender was opened read-only
+    read_only: Default(Bool, False)     # the sender was opened read-only
 
 
 @packet(code=124, route='master -> master')
@@ -152,7 +152,7 @@ class ClientRedirected:
     identity: Uuid
     name: Label
     host: Optional(Name)
-    read_only: Default(Bool, False)        # by its certificate or secret
+    read_only: Default(Bool, False)     # by its certificate or secret
 
 
 @request(code=125, route='master -> storage')
@@ -342,7 +342,7 @@ class AdoptFacts:
     collected: Tid
     next_oid: Oid
     restoring: Default(Optional(Bool), None)
-    pruned: Default(Tid, 0)            # transactions up to this tid may be absent
+    pruned: Default(Tid, 0)         # transactions up to this tid may be absent
 
     class Answer:
         pass
@@ -577,8 +577,8 @@ class Load:
     """Return the last revision below `before`.  Errors: NO_OBJECT, NO_REVISION, NOT_HERE,
     BROKEN_DATA.  A deletion gives NO_OBJECT if no revision follows it, otherwise NO_REVISION.
 
-    `around` and `elsewhere` carried the read-ahead of NEO 2.1.  A storage now ignores the number,
-    and leaves the lists empty."""
+    `around` and `elsewhere` are unused, but part of the frames that NEO 2.2 sends and expects.  A
+    storage ignores the number, and leaves the lists empty."""
     oid: Oid
     before: Tid
     around: Default(Count, 0)
@@ -663,7 +663,7 @@ class ListTransactions:
         next: Optional(Tid)
         broken: Default(Optional(Tid), None)    # this one is corrupt; nothing else is returned
         origins: Default(List(Origin), ())      # for a storage: the sources of this copy
-        pruned: Default(Tid, 0)        # according to the storage's partition table
+        pruned: Default(Tid, 0)     # according to the storage's partition table
 
 
 @request(code=43, route='client -> storage, storage -> storage')
@@ -686,8 +686,8 @@ class ListRecords:
     packed: Pack
     around: Default(Bool, False)
     background: Default(Bool, False)    # for a client: wait while other clients need the time
-    blobs: Default(Bool, False)    # return only blobs, chunks, and deletions made by a pack
-    columns: Default(Bool, False)  # for a storage
+    blobs: Default(Bool, False)     # return only blobs, chunks, and deletions made by a pack
+    columns: Default(Bool, False)   # for a storage
 
     class Answer:
         records: List(StoredRecord)
@@ -725,7 +725,7 @@ class ListObjects:
     before: Tid
     rows: Rows
     background: Default(Bool, False)    # as in `ListRecords`
-    blobs: Default(Bool, False)    # likewise
+    blobs: Default(Bool, False)     # likewise
 
     class Answer:
         records: List(StoredRecord)
@@ -785,7 +785,7 @@ class DescribeCluster:
         lag: Default(Optional(Lag), None)
         policies: Default(List(PolicyStatus, MAX_POLICIES), ())
         site: Default(Optional(SiteStatus), None)
-        clock: Default(Time, 0.)   # of the admin node; 0: unknown
+        clock: Default(Time, 0.)    # of the admin node; 0: unknown
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
 
@@ -1159,7 +1159,7 @@ class Follow:
     class Answer:
         appointed: Bool
         last_tid: Tid               # visible or not; no transaction is finishing
-        dry_run: Default(Bool, False)      # the operator waits for PlanFollowing
+        dry_run: Default(Bool, False)   # the operator waits for PlanFollowing
 
 
 @request(code=94, route='client -> master', writes=True)
@@ -1175,10 +1175,10 @@ class SetUpstream:
     pack: Pack
     message: Text
     last_pack: Default(Optional(Pack), None)
-    dry_run: Default(Bool, False)      # only answer PlanFollowing
-    pruned: Default(Tid, 0)            # transactions up to this tid were not all copied
-    site: Default(Optional(Site), None)        # that of the upstream, when replication starts
-    automatic: Default(Bool, False)    # a fenced cluster starts it without an operator
+    dry_run: Default(Bool, False)   # only answer PlanFollowing
+    pruned: Default(Tid, 0)         # transactions up to this tid were not all copied
+    site: Default(Optional(Site), None)     # that of the upstream, when replication starts
+    automatic: Default(Bool, False)     # a fenced cluster starts it without an operator
 
     class Answer:
         pass

@@ -1,22 +1,10 @@
-"""Types of the fields of packets.
-
-A type is its own check: `reader(name)` gives lines of Python that return None unless the value
-called `name` may cross the border.  The codec compiles the lines of a packet into one function,
-so that each value is checked once, when it arrives, and never again.  Sequences arrive as tuples.
-"""
-from collections import namedtuple
-from copy import copy
+"""Types of the fields of packets.  type_system.py compiles their checks."""
 from enum import IntEnum
-from math import inf
 
 from . import limits
-from .versions import OLDER, OLDEST, VERSIONS
-
-# Bytes on the wire, at most: what comes before a text, bytes or an array; an integer or a float; a
-# character.
-HEADER = 5
-INTEGER = 9
-UTF8 = 4
+from .type_system import (HEADER, UTF8, Default, Enum, Integer, List, New, Optional, Sized, Struct,
+                          Type)
+from .versions import OLDEST, VERSIONS
 
 MAX_ID = (1 << 63) - 1          # oids, tids and ttids are below 2^63
 ZERO = 0                        # the root object; and "before any transaction" as a tid
@@ -33,147 +21,26 @@ MOST_AHEAD = 366 * 86400.0
 # Likewise the oid of an object that is stored, unless higher ones are in use: it uses up all below.
 MOST_OIDS_AHEAD = 1 << 40
 
-
-class Type:
-    """A named check of one value; `expression` uses `{0}` for the value, and says nothing of what
-    is in it.
-
-    `kind` and `detail` say the same to tools: 'int' and its maximum, 'bytes' or 'str' and the
-    longest, 'Optional' or 'List' and the type of what is in it, 'Struct' and its class.
-
-    What crosses the border as nested arrays is made of named tuples once it has been checked:
-    `conversion` is the Python expression for that (None: the value is as it should be), which may
-    use the classes of `classes`.
-
-    `largest` is how many bytes it takes at most on the wire, and `most` how many items its
-    longest array has; infinite if nothing but the frame bounds them.
-
-    `to_older` maps each protocol version in which the type has fewer fields to the expression that
-    converts a value to that version.  `from_older` has the way back, for a value that is not
-    checked yet.  A field that exists only `since` some version is `New`, and has a `default`."""
-
-    def __init__(self, name, expression, kind=None, detail=None, conversion=None, classes=(),
-                 largest=INTEGER, most=0, to_older=None, from_older=None):
-        self.name = name
-        self.expression = expression
-        self.kind = kind
-        self.detail = detail
-        self.conversion = conversion
-        self.classes = frozenset(classes)
-        self.largest = largest
-        self.most = most
-        self.to_older, self.from_older = to_older or {}, from_older or {}
-        self.since, self.is_new, self.default = OLDEST, False, None
-
-    def reader(self, name):
-        """Lines that check the value called `name`, and give that name to what it is converted to.
-        They have loops, as each comprehension would be a call."""
-        if self.kind == 'Optional':
-            return ['if %s is not None:' % name, *_indented(self.detail.reader(name))]
-        lines = ['if not %s: return None' % self.expression.format(name)]
-        if self.kind == 'List':
-            lines += _read_items(self.detail, name)
-        elif self.kind == 'Struct':
-            lines += _read_fields(self.detail, name)
-        return lines
-
-    def convert(self, value):
-        return value if self.conversion is None else self.conversion.format(value)
-
-    def __repr__(self):
-        return self.name
-
-
-def _indented(lines):
-    return ['    ' + line for line in lines]
-
-
-def _read_items(inner, name):
-    item, items = name + '_', name + '_all'
-    loop = ['for %s in %s:' % (item, name), *_indented(inner.reader(item))]
-    if inner.conversion is None:
-        return loop
-    return ['if %s:' % name, *_indented([
-        '%s = []' % items, *loop, '    %s.append(%s)' % (items, item),
-        '%s = _tuple(%s)' % (name, items)])]
-
-
-def _read_fields(cls, name):
-    types = cls.FIELDS.values()
-    names = ['%s_%d' % (name, place) for place in range(len(types))]
-    fields = '(%s,)' % ', '.join(names)
-    return ['%s = %s' % (fields, name),
-            *[line for t, field in zip(types, names) for line in t.reader(field)],
-            '%s = _new(%s, %s)' % (
-                name, cls.__name__, fields if any(t.conversion for t in types) else name)]
-
-
-def type_of(declared):
-    """The Type of an annotation: itself, or that of a class made by `Struct`."""
-    return getattr(declared, 'TYPE', declared)
-
-
-def New(declared, default, since):
-    """Declare a field that exists only `since` a protocol version: one of the last in its packet or
-    Struct.  `default`, a plain value, stands in for it where an older version is spoken."""
-    new = copy(type_of(declared))
-    new.since, new.is_new, new.default, new.declared = since, True, default, type_of(declared)
-    return new
-
-
-def Default(declared, default):
-    """Declare one of the last fields of a packet or Struct, which its creator may leave out."""
-    return New(declared, default, OLDEST)
-
-
-def shortened(types, names, version):
-    """Return expressions for the fields called `names`, as an older protocol version has them."""
-    return [t.to_older.get(version, '{0}').replace('{0}', name)
-            for t, name in zip(types, names) if t.since <= version]
-
-
-def completed(types, names, version):
-    """Return expressions for all fields, from those that an older protocol version has."""
-    return [repr(t.default) if t.since > version else
-            t.from_older.get(version, '{0}').replace('{0}', name) for t, name in zip(types, names)]
-
-
-def differing(types):
-    """Return the older protocol versions that have other fields."""
-    return [version for version in OLDER
-            if any(t.since > version or version in t.to_older for t in types)]
-
-
-def _integer(name, maximum):
-    return Type(name, '(type({0}) is int and 0 <= {0} <= %d)' % maximum, 'int', maximum)
-
-
-def _sized(name, kind, maximum):
-    largest = HEADER + maximum * (UTF8 if kind == 'str' else 1)
-    return Type(name, '(type({0}) is %s and len({0}) <= %d)' % (kind, maximum),
-                kind, maximum, largest=largest)
-
-
-Oid = _integer('Oid', MAX_ID)
-Tid = _integer('Tid', MAX_ID)
-Ttid = _integer('Ttid', MAX_ID)
-Count = _integer('Count', MAX_ID)
-Part = _integer('Part', 1000)   # of what is to be done: thousandths
+Oid = Integer('Oid', MAX_ID)
+Tid = Integer('Tid', MAX_ID)
+Ttid = Integer('Ttid', MAX_ID)
+Count = Integer('Count', MAX_ID)
+Part = Integer('Part', 1000)    # of what is to be done: thousandths
 MAX_TERM = (1 << 20) - 1        # the upper bits of a ttid
-Term = _integer('Term', MAX_TERM)
+Term = Integer('Term', MAX_TERM)
 # So many there can't have been elsewhere while a cluster is served: who says so is not believed.
 MOST_TERMS_AHEAD = 1 << 12
-Session = _integer('Session', MAX_ID)
+Session = Integer('Session', MAX_ID)
 Bool = Type('Bool', '(type({0}) is bool)')
 # A moment that tids can be made of, and that can be written as a date: until the year 4147.
 MAX_TIME = 1 << 36
 Time = Type('Time', '(type({0}) is float and 0 <= {0} <= %d)' % MAX_TIME)
-Expiry = _integer('Expiry', 1 << 38)    # of a certificate, in seconds: beyond the year 9999
-Text = _sized('Text', 'str', limits.MAX_TEXT)
-Status = _sized('Status', 'str', 1)             # of a transaction, as ZODB has it
-Label = _sized('Label', 'str', limits.MAX_NAME)
-Machine = _sized('Machine', 'str', limits.MAX_MACHINE)
-Database = _sized('Database', 'str', limits.MAX_DATABASE)
+Expiry = Integer('Expiry', 1 << 38)     # of a certificate, in seconds: beyond the year 9999
+Text = Sized('Text', 'str', limits.MAX_TEXT)
+Status = Sized('Status', 'str', 1)              # of a transaction, as ZODB has it
+Label = Sized('Label', 'str', limits.MAX_NAME)
+Machine = Sized('Machine', 'str', limits.MAX_MACHINE)
+Database = Sized('Database', 'str', limits.MAX_DATABASE)
 Name = Type('Name', '(type({0}) is str and 0 < len({0}) <= %d)' % limits.MAX_NAME,
             largest=Label.largest)
 
@@ -191,12 +58,12 @@ VoterId = _id('VoterId', 'MS')
 Uuid = Type('Uuid', '(type({0}) is bytes and len({0}) == 16)', largest=HEADER + 16)
 BucketId = Type('BucketId', '(type({0}) is bytes and len({0}) == 8)', largest=HEADER + 8)
 Checksum = Type('Checksum', '(type({0}) is bytes and len({0}) == 16)', largest=HEADER + 16)
-Data = _sized('Data', 'bytes', limits.MAX_OBJECT)
+Data = Sized('Data', 'bytes', limits.MAX_OBJECT)
 Run = Type('Run', '(type({0}) is int and 0 < {0} <= %d)' % limits.MAX_RUN, largest=HEADER)
 Version = Type('Version', '(type({0}) is int and %d <= {0} <= %d)' % VERSIONS, largest=HEADER)
-Trail = _sized('Trail', 'bytes', 8 * limits.TRAIL)      # oids of 8 bytes each, little-endian
-IndexData = _sized('IndexData', 'bytes', limits.INDEX_BLOCK)
-Bytes = _sized('Bytes', 'bytes', limits.MAX_METADATA)
+Trail = Sized('Trail', 'bytes', 8 * limits.TRAIL)       # oids of 8 bytes each, little-endian
+IndexData = Sized('IndexData', 'bytes', limits.INDEX_BLOCK)
+Bytes = Sized('Bytes', 'bytes', limits.MAX_METADATA)
 
 
 def as_label(value):
@@ -210,89 +77,6 @@ def as_reason(text):
     if len(packed) <= limits.MAX_REASON:
         return text
     return packed[:limits.MAX_REASON - 3].decode(errors='ignore') + '…'
-
-
-def Optional(inner):
-    inner = type_of(inner)
-    return Type('Optional(%s)' % inner, '({0} is None or %s)' % inner.expression,
-                'Optional', inner, _unless_none(inner.conversion), inner.classes, inner.largest,
-                inner.most, *_wrapped(inner, _unless_none))
-
-
-def _wrapped(inner, wrap):
-    """Return `to_older` and `from_older` for a container of `inner`."""
-    return [{version: wrap(expression) for version, expression in expressions.items()}
-            for expressions in (inner.to_older, inner.from_older)]
-
-
-def _unless_none(expression):
-    return expression and '(None if {0} is None else %s)' % expression
-
-
-def _for_each(expression):
-    """One comprehension per level; the level shows in the name, which grows with each."""
-    return expression and '_tuple([%s for {0}_ in {0}])' % expression.replace('{0}', '{0}_')
-
-
-def List(inner, limit=None):
-    """A sequence of values of one type, and of `limit` of them at most (None: of what fits in a
-    frame)."""
-    inner = type_of(inner)
-    bound = '' if limit is None else ' and len({0}) <= %d' % limit
-    most = inf if limit is None else limit
-    return Type('List(%s)' % inner, '(type({0}) is tuple%s)' % bound,
-                'List', inner, _for_each(inner.conversion), inner.classes,
-                HEADER + most * inner.largest, max(most, inner.most),
-                *_wrapped(inner, _for_each))
-
-
-def scope_of(classes):
-    """The names that a `conversion` uses."""
-    return {'_new': tuple.__new__, '_tuple': tuple, **{cls.__name__: cls for cls in classes}}
-
-
-def Struct(name, doc='', /, **fields):
-    """A class of named tuples, which cross the border as arrays with a type for each place.  `of`
-    makes one of nested tuples that were one before, `of_version(version, value)` of those that a
-    protocol version had, and `as_version(version, value)` gives these."""
-    types = [type_of(field) for field in fields.values()]
-    cls = namedtuple(name, fields, defaults=[t.default for t in types if t.is_new])
-    cls.__doc__ = doc
-    names = ['{0}_%d' % i for i in range(len(fields))]
-    expression = '(type({0}) is tuple and len({0}) == %d)' % len(fields)
-    conversion = '_new(%s, {0})' % name
-    if any(t.conversion for t in types):
-        converted = ', '.join((t.conversion or '{0}').replace('{0}', n)
-                              for t, n in zip(types, names))
-        conversion = '[_new(%s, (%s,)) for %s in ({0},)][0]' % (name, converted, ', '.join(names))
-    to_older, from_older = {}, {}
-    for version in differing(types):
-        rewrite = '[(%%s,) for %s, in ({0},)][0]'
-        there = ', '.join(n for t, n in zip(types, names) if t.since <= version)
-        to_older[version] = rewrite % ', '.join(names) % ', '.join(shortened(types, names, version))
-        from_older[version] = rewrite % there % ', '.join(completed(types, names, version))
-    cls.TYPE = Type(name, expression, 'Struct', cls, conversion,
-                    {cls}.union(*(t.classes for t in types)),
-                    HEADER + sum(t.largest for t in types),
-                    max(len(types), *(t.most for t in types)), to_older, from_older)
-    cls.FIELDS = dict(zip(fields, types))
-    scope = scope_of(cls.TYPE.classes)
-    cls.of = staticmethod(eval('lambda value: ' + cls.TYPE.convert('value'), scope))
-    complete, shorten = _by_version(from_older, scope), _by_version(to_older, scope)
-    cls.of_version = staticmethod(lambda version, value: cls.of(complete(version, value)))
-    cls.as_version = staticmethod(shorten)
-    return cls
-
-
-def _by_version(expressions, scope):
-    """Return `convert(version, value)`; versions without an expression leave the value as it is."""
-    functions = {version: eval('lambda value: ' + expression.format('value'), scope)
-                 for version, expression in expressions.items()}
-    return lambda version, value: functions[version](value) if version in functions else value
-
-
-def Enum(cls):
-    return _integer(cls.__name__, max(cls))
 
 
 class NodeKind(IntEnum):
@@ -371,7 +155,7 @@ class ErrorCode(IntEnum):
     VERSION = 12        # no protocol version in common
 
 
-Address = Struct('Address', host=Name, port=_integer('Port', 65535))
+Address = Struct('Address', host=Name, port=Integer('Port', 65535))
 NodeKindType = Enum(NodeKind)
 NodeStateType = Enum(NodeState)
 ProtectionType = Enum(Protection)
@@ -470,7 +254,7 @@ partitions.  `restoring` means that a restore is unfinished.  `run` consecutive 
 partition: 1 for the placement `modulo`.  Transactions up to `pruned` that have no record left may
 lack their metadata too.  `listed` is empty until a command changes the masters.  `version` is the
 cluster version: the protocol version of the release whose formats the cluster writes.""",
-               term=Term, ptid=Count, replicas=_integer('Replicas', limits.MAX_REPLICAS),
+               term=Term, ptid=Count, replicas=Integer('Replicas', limits.MAX_REPLICAS),
                rows=List(List(Cell, limits.MAX_CELLS), limits.MAX_PARTITIONS),
                masters=List(MasterId, limits.MAX_MASTERS), cuts=List(Cut, limits.MAX_CUTS),
                packed=Tid, last_pack=Pack, leaving=Default(List(StorageId, limits.MAX_NODES), ()),
@@ -480,8 +264,7 @@ cluster version: the protocol version of the release whose formats the cluster w
                upstream=Default(Optional(Upstream), None), restoring=Default(Bool, False),
                run=Default(Run, 1),
                policies=Default(Policies, (*NO_POLICIES[:-1], tuple(NO_BUCKETS))),
-               pruned=Default(Tid, 0),
-               rebuild=Default(Rebuild, tuple(NO_REBUILD)),
+               pruned=Default(Tid, 0), rebuild=Default(Rebuild, tuple(NO_REBUILD)),
                maintenance=Default(List(Maintenance, limits.MAX_NODES), ()),
                site=Default(Site, tuple(NO_SITE)),
                listed=Default(List(Listed, limits.MAX_MASTERS), ()),
@@ -506,9 +289,8 @@ that cannot reach the node.""",
                   id=NodeId, kind=NodeKindType, address=Optional(Address),
                   state=NodeStateType, name=Label, topology=Machine, condition=Text,
                   database=Database, broken=Default(Rows, ()),
-                  protection=Default(ProtectionType, 0),
-                  identity=Default(Optional(Uuid), None), reach=Default(ReachType, 0),
-                  disk=Default(Optional(DiskShortage), None))
+                  protection=Default(ProtectionType, 0), identity=Default(Optional(Uuid), None),
+                  reach=Default(ReachType, 0), disk=Default(Optional(DiskShortage), None))
 NodeProtocol = Struct('NodeProtocol', """The protocol `version` that a node or client speaks with
 the primary.""", id=NodeId, version=Count)
 Certificate = Struct('Certificate', """The common `name` of a TLS certificate, and when its validity
@@ -552,7 +334,7 @@ and what needs the operator's attention (`problem`).  Either may be empty.""",
                       name=Name, text=Text, problem=Text,
                       figures=List(Figure, limits.MAX_POLICIES * limits.MAX_NODES))
 OutcomeType = Enum(Outcome)
-OidList = _sized('OidList', 'bytes', limits.MAX_CANDIDATES)
+OidList = Sized('OidList', 'bytes', limits.MAX_CANDIDATES)
 Candidates = Struct('Candidates', """The objects that a collection found unreferenced on the
 timeline `history`, and has spared.  None had been written after `tid`.  `oids` is compressed.""",
                     key=Count, history=Uuid, tid=Tid, oids=OidList)

@@ -2,12 +2,8 @@
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-OLDER: range
-OLDEST: int
-VERSIONS: tuple
-HEADER: int
-INTEGER: int
-UTF8: int
+from .type_system import Type
+
 MAX_ID: int
 ZERO: int
 CHUNKS: int
@@ -15,27 +11,6 @@ MAX_OID: int
 MAX_TID: int
 MOST_AHEAD: float
 MOST_OIDS_AHEAD: int
-
-class Type:
-    def __init__(self, name: Any, expression: Any, kind: Any = None, detail: Any = None,
-        conversion: Any = None, classes: Any = (), largest: Any = 9, most: Any = 0, to_older: Any =
-        None, from_older: Any = None) -> None: ...
-    def reader(self, name: Any) -> Any: ...
-    def convert(self, value: Any) -> Any: ...
-    def __getattr__(self, name: str) -> Any: ...
-
-def type_of(declared: Any) -> Any: ...
-
-def New(declared: Any, default: Any, since: Any) -> Any: ...
-
-def Default(declared: Any, default: Any) -> Any: ...
-
-def shortened(types: Any, names: Any, version: Any) -> Any: ...
-
-def completed(types: Any, names: Any, version: Any) -> Any: ...
-
-def differing(types: Any) -> Any: ...
-
 Oid: Type
 Tid: Type
 Ttid: Type
@@ -72,16 +47,6 @@ Bytes: Type
 def as_label(value: Any) -> Any: ...
 
 def as_reason(text: Any) -> Any: ...
-
-def Optional(inner: Any) -> Any: ...
-
-def List(inner: Any, limit: Any = None) -> Any: ...
-
-def scope_of(classes: Any) -> Any: ...
-
-def Struct(name: Any, doc: Any = '', /, **fields: Any) -> Any: ...
-
-def Enum(cls: Any) -> Any: ...
 
 class NodeKind(IntEnum):
     MASTER = 0
@@ -169,12 +134,6 @@ class ErrorCode(IntEnum):
 class Address(NamedTuple):
     host: str
     port: int
-    @staticmethod
-    def of(value: Any) -> Address: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Address: ...
-    @staticmethod
-    def as_version(version: int, value: Address) -> Any: ...
 
 NodeKindType: Type
 NodeStateType: Type
@@ -190,22 +149,10 @@ ErrorCodeType: Type
 class TableKey(NamedTuple):
     term: int
     ptid: int
-    @staticmethod
-    def of(value: Any) -> TableKey: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> TableKey: ...
-    @staticmethod
-    def as_version(version: int, value: TableKey) -> Any: ...
 
 class Cell(NamedTuple):
     storage: str
     state: int
-    @staticmethod
-    def of(value: Any) -> Cell: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Cell: ...
-    @staticmethod
-    def as_version(version: int, value: Cell) -> Any: ...
 
 class Cut(NamedTuple):
     former: bytes
@@ -215,12 +162,6 @@ class Cut(NamedTuple):
     kept: tuple[bytes, ...]
     term: int = ...
     packed: int = ...
-    @staticmethod
-    def of(value: Any) -> Cut: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Cut: ...
-    @staticmethod
-    def as_version(version: int, value: Cut) -> Any: ...
 
 class Pack(NamedTuple):
     tid: int
@@ -228,10 +169,6 @@ class Pack(NamedTuple):
     collected: int
     @staticmethod
     def of(value: Any) -> Pack: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Pack: ...
-    @staticmethod
-    def as_version(version: int, value: Pack) -> Any: ...
 
 NO_PACK: Pack
 
@@ -240,12 +177,6 @@ class Dispute(NamedTuple):
     right: str | None
     first: int
     last: int
-    @staticmethod
-    def of(value: Any) -> Dispute: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Dispute: ...
-    @staticmethod
-    def as_version(version: int, value: Dispute) -> Any: ...
 
 class Upstream(NamedTuple):
     cluster: str
@@ -253,24 +184,12 @@ class Upstream(NamedTuple):
     history: bytes
     whole: int | None
     ended: bytes | None
-    @staticmethod
-    def of(value: Any) -> Upstream: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Upstream: ...
-    @staticmethod
-    def as_version(version: int, value: Upstream) -> Any: ...
 
 class Offer(NamedTuple):
     id: bytes
     to: bytes
     history: bytes
     last: int | None
-    @staticmethod
-    def of(value: Any) -> Offer: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Offer: ...
-    @staticmethod
-    def as_version(version: int, value: Offer) -> Any: ...
 
 class Site(NamedTuple):
     epoch: int
@@ -278,24 +197,12 @@ class Site(NamedTuple):
     fenced: bool
     time: int = ...
     offer: Offer | None = ...
-    @staticmethod
-    def of(value: Any) -> Site: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Site: ...
-    @staticmethod
-    def as_version(version: int, value: Site) -> Any: ...
 
 class Claim(NamedTuple):
     cluster: str
     cluster_id: bytes
     copy_of: bytes | None
     site: Site
-    @staticmethod
-    def of(value: Any) -> Claim: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Claim: ...
-    @staticmethod
-    def as_version(version: int, value: Claim) -> Any: ...
 
 NO_SITE: Site
 
@@ -304,33 +211,15 @@ class Bucket(NamedTuple):
     name: str
     prefix: str
     endpoint: str
-    @staticmethod
-    def of(value: Any) -> Bucket: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Bucket: ...
-    @staticmethod
-    def as_version(version: int, value: Bucket) -> Any: ...
 
 class BucketRound(NamedTuple):
     bucket: bytes
     id: int
     earlier: tuple[int, ...]
-    @staticmethod
-    def of(value: Any) -> BucketRound: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> BucketRound: ...
-    @staticmethod
-    def as_version(version: int, value: BucketRound) -> Any: ...
 
 class PinnedStandby(NamedTuple):
     cluster: str
     cluster_id: bytes
-    @staticmethod
-    def of(value: Any) -> PinnedStandby: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> PinnedStandby: ...
-    @staticmethod
-    def as_version(version: int, value: PinnedStandby) -> Any: ...
 
 class BlobSettings(NamedTuple):
     current: bytes | None
@@ -341,12 +230,6 @@ class BlobSettings(NamedTuple):
     suspended: str
     rounds: tuple[BucketRound, ...]
     standbys: tuple[PinnedStandby, ...]
-    @staticmethod
-    def of(value: Any) -> BlobSettings: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> BlobSettings: ...
-    @staticmethod
-    def as_version(version: int, value: BlobSettings) -> Any: ...
 
 NO_BUCKETS: BlobSettings
 
@@ -361,42 +244,20 @@ class Policies(NamedTuple):
     blobs: BlobSettings
     @staticmethod
     def of(value: Any) -> Policies: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Policies: ...
-    @staticmethod
-    def as_version(version: int, value: Policies) -> Any: ...
 
 NO_POLICIES: Policies
 
 class RowCopy(NamedTuple):
     row: int
     storage: str
-    @staticmethod
-    def of(value: Any) -> RowCopy: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> RowCopy: ...
-    @staticmethod
-    def as_version(version: int, value: RowCopy) -> Any: ...
 
 class Replacement(NamedTuple):
     old: str
     new: str
-    @staticmethod
-    def of(value: Any) -> Replacement: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Replacement: ...
-    @staticmethod
-    def as_version(version: int, value: Replacement) -> Any: ...
 
 class Rebuild(NamedTuple):
     stand_ins: tuple[RowCopy, ...]
     replacements: tuple[Replacement, ...]
-    @staticmethod
-    def of(value: Any) -> Rebuild: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Rebuild: ...
-    @staticmethod
-    def as_version(version: int, value: Rebuild) -> Any: ...
 
 NO_REBUILD: Rebuild
 
@@ -404,32 +265,16 @@ class Maintenance(NamedTuple):
     node: str
     ptid: int
     seconds: int
-    @staticmethod
-    def of(value: Any) -> Maintenance: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Maintenance: ...
-    @staticmethod
-    def as_version(version: int, value: Maintenance) -> Any: ...
 
 class Listed(NamedTuple):
     id: str
     address: Address
-    @staticmethod
-    def of(value: Any) -> Listed: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Listed: ...
-    @staticmethod
-    def as_version(version: int, value: Listed) -> Any: ...
 
 class MasterList(NamedTuple):
     key: TableKey
     listed: tuple[Listed, ...]
     @staticmethod
     def of(value: Any) -> MasterList: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> MasterList: ...
-    @staticmethod
-    def as_version(version: int, value: MasterList) -> Any: ...
 
 NO_LIST: MasterList
 
@@ -459,8 +304,6 @@ class Table(NamedTuple):
     @staticmethod
     def of(value: Any) -> Table: ...
     @staticmethod
-    def of_version(version: int, value: Any) -> Table: ...
-    @staticmethod
     def as_version(version: int, value: Table) -> Any: ...
 
 Rows: Type
@@ -475,31 +318,15 @@ class Member(NamedTuple):
     left: int = ...
     @staticmethod
     def of(value: Any) -> Member: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Member: ...
-    @staticmethod
-    def as_version(version: int, value: Member) -> Any: ...
 
 class DiskShortage(NamedTuple):
     full: bool
     text: str
-    @staticmethod
-    def of(value: Any) -> DiskShortage: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> DiskShortage: ...
-    @staticmethod
-    def as_version(version: int, value: DiskShortage) -> Any: ...
 
 class DiskUse(NamedTuple):
     size: int | None
     free: int | None
     used: int | None
-    @staticmethod
-    def of(value: Any) -> DiskUse: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> DiskUse: ...
-    @staticmethod
-    def as_version(version: int, value: DiskUse) -> Any: ...
 
 UNKNOWN_DISK: DiskUse
 
@@ -517,121 +344,55 @@ class NodeInfo(NamedTuple):
     identity: bytes | None = ...
     reach: int = ...
     disk: DiskShortage | None = ...
-    @staticmethod
-    def of(value: Any) -> NodeInfo: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> NodeInfo: ...
-    @staticmethod
-    def as_version(version: int, value: NodeInfo) -> Any: ...
 
 class NodeProtocol(NamedTuple):
     id: str
     version: int
-    @staticmethod
-    def of(value: Any) -> NodeProtocol: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> NodeProtocol: ...
-    @staticmethod
-    def as_version(version: int, value: NodeProtocol) -> Any: ...
 
 class Certificate(NamedTuple):
     name: str
     start: int
     end: int
-    @staticmethod
-    def of(value: Any) -> Certificate: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Certificate: ...
-    @staticmethod
-    def as_version(version: int, value: Certificate) -> Any: ...
 
 class Unreached(NamedTuple):
     storage: str
     reason: str
-    @staticmethod
-    def of(value: Any) -> Unreached: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Unreached: ...
-    @staticmethod
-    def as_version(version: int, value: Unreached) -> Any: ...
 
 class Filling(NamedTuple):
     storage: str
     bytes: int
     seconds: int | None
-    @staticmethod
-    def of(value: Any) -> Filling: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Filling: ...
-    @staticmethod
-    def as_version(version: int, value: Filling) -> Any: ...
 
 class Packing(NamedTuple):
     storage: str
     done: int
     removed: int
     seconds: int | None = ...
-    @staticmethod
-    def of(value: Any) -> Packing: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Packing: ...
-    @staticmethod
-    def as_version(version: int, value: Packing) -> Any: ...
 
 class Backup(NamedTuple):
     tid: int
     time: float
-    @staticmethod
-    def of(value: Any) -> Backup: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Backup: ...
-    @staticmethod
-    def as_version(version: int, value: Backup) -> Any: ...
 
 class BackupAge(NamedTuple):
     last: Backup | None
     seconds: int
     most: int
     obsolete: str = ...
-    @staticmethod
-    def of(value: Any) -> BackupAge: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> BackupAge: ...
-    @staticmethod
-    def as_version(version: int, value: BackupAge) -> Any: ...
 
 class JobProblem(NamedTuple):
     job: str
     text: str
-    @staticmethod
-    def of(value: Any) -> JobProblem: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> JobProblem: ...
-    @staticmethod
-    def as_version(version: int, value: JobProblem) -> Any: ...
 
 class Lag(NamedTuple):
     milliseconds: int | None
     transactions: int | None
     more: bool
     trouble: str
-    @staticmethod
-    def of(value: Any) -> Lag: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Lag: ...
-    @staticmethod
-    def as_version(version: int, value: Lag) -> Any: ...
 
 class Attempt(NamedTuple):
     id: bytes
     failed: bool
     text: str
-    @staticmethod
-    def of(value: Any) -> Attempt: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Attempt: ...
-    @staticmethod
-    def as_version(version: int, value: Attempt) -> Any: ...
 
 class SiteReport(NamedTuple):
     cluster: str
@@ -649,46 +410,22 @@ class SiteReport(NamedTuple):
     attempt: Attempt | None
     obstacle: str
     version: int = ...
-    @staticmethod
-    def of(value: Any) -> SiteReport: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> SiteReport: ...
-    @staticmethod
-    def as_version(version: int, value: SiteReport) -> Any: ...
 
 class SiteStatus(NamedTuple):
     problem: str
     attempt: Attempt | None
     other: SiteReport | None
-    @staticmethod
-    def of(value: Any) -> SiteStatus: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> SiteStatus: ...
-    @staticmethod
-    def as_version(version: int, value: SiteStatus) -> Any: ...
 
 class Figure(NamedTuple):
     name: str
     node: str | None
     value: int
-    @staticmethod
-    def of(value: Any) -> Figure: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Figure: ...
-    @staticmethod
-    def as_version(version: int, value: Figure) -> Any: ...
 
 class PolicyStatus(NamedTuple):
     name: str
     text: str
     problem: str
     figures: tuple[Figure, ...]
-    @staticmethod
-    def of(value: Any) -> PolicyStatus: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> PolicyStatus: ...
-    @staticmethod
-    def as_version(version: int, value: PolicyStatus) -> Any: ...
 
 OutcomeType: Type
 OidList: Type
@@ -700,10 +437,6 @@ class Candidates(NamedTuple):
     oids: bytes
     @staticmethod
     def of(value: Any) -> Candidates: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Candidates: ...
-    @staticmethod
-    def as_version(version: int, value: Candidates) -> Any: ...
 
 class Collected(NamedTuple):
     outcome: int
@@ -715,22 +448,10 @@ class Collected(NamedTuple):
     spared: int
     candidates: int
     has_chunks: bool
-    @staticmethod
-    def of(value: Any) -> Collected: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Collected: ...
-    @staticmethod
-    def as_version(version: int, value: Collected) -> Any: ...
 
 class ConfirmedRound(NamedTuple):
     cluster_id: bytes
     round: int
-    @staticmethod
-    def of(value: Any) -> ConfirmedRound: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> ConfirmedRound: ...
-    @staticmethod
-    def as_version(version: int, value: ConfirmedRound) -> Any: ...
 
 class Swept(NamedTuple):
     failure: str
@@ -747,12 +468,6 @@ class Swept(NamedTuple):
     holder: str
     blocked: int
     missing: int
-    @staticmethod
-    def of(value: Any) -> Swept: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Swept: ...
-    @staticmethod
-    def as_version(version: int, value: Swept) -> Any: ...
 
 NOT_SWEPT: Swept
 
@@ -764,10 +479,6 @@ class Note(NamedTuple):
     texts: tuple[str, ...] = ...
     @staticmethod
     def of(value: Any) -> Note: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Note: ...
-    @staticmethod
-    def as_version(version: int, value: Note) -> Any: ...
 
 class SentAlert(NamedTuple):
     destination: int
@@ -778,36 +489,18 @@ class SentAlert(NamedTuple):
     times: int
     is_open: bool
     needs_check: bool
-    @staticmethod
-    def of(value: Any) -> SentAlert: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> SentAlert: ...
-    @staticmethod
-    def as_version(version: int, value: SentAlert) -> Any: ...
 
 BOUNDS: tuple
 
 class Durations(NamedTuple):
     counts: tuple[int, ...]
     microseconds: int
-    @staticmethod
-    def of(value: Any) -> Durations: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Durations: ...
-    @staticmethod
-    def as_version(version: int, value: Durations) -> Any: ...
 
 class StorageActivity(NamedTuple):
     storage: str
     objects: int
     bytes: int
     commits: Durations
-    @staticmethod
-    def of(value: Any) -> StorageActivity: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> StorageActivity: ...
-    @staticmethod
-    def as_version(version: int, value: StorageActivity) -> Any: ...
 
 class Vitals(NamedTuple):
     node: str | None
@@ -817,23 +510,11 @@ class Vitals(NamedTuple):
     memory: int
     disk_free: int | None
     disk_size: int | None
-    @staticmethod
-    def of(value: Any) -> Vitals: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Vitals: ...
-    @staticmethod
-    def as_version(version: int, value: Vitals) -> Any: ...
 
 class Spent(NamedTuple):
     lock: int
     disk: int
     fsync: int
-    @staticmethod
-    def of(value: Any) -> Spent: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Spent: ...
-    @staticmethod
-    def as_version(version: int, value: Spent) -> Any: ...
 
 class SlowOperation(NamedTuple):
     time: float
@@ -844,12 +525,6 @@ class SlowOperation(NamedTuple):
     user: str
     description: str
     where: str
-    @staticmethod
-    def of(value: Any) -> SlowOperation: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> SlowOperation: ...
-    @staticmethod
-    def as_version(version: int, value: SlowOperation) -> Any: ...
 
 class Conflicts(NamedTuple):
     oid: int | None
@@ -857,12 +532,6 @@ class Conflicts(NamedTuple):
     met: int
     failed: int
     microseconds: int
-    @staticmethod
-    def of(value: Any) -> Conflicts: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Conflicts: ...
-    @staticmethod
-    def as_version(version: int, value: Conflicts) -> Any: ...
 
 class Record(NamedTuple):
     oid: int
@@ -872,12 +541,6 @@ class Record(NamedTuple):
     checksum: bytes
     data: bytes | None
     data_tid: int | None
-    @staticmethod
-    def of(value: Any) -> Record: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Record: ...
-    @staticmethod
-    def as_version(version: int, value: Record) -> Any: ...
 
 class StoredRecord(NamedTuple):
     oid: int
@@ -886,12 +549,6 @@ class StoredRecord(NamedTuple):
     checksum: bytes
     data: bytes | None
     data_tid: int | None
-    @staticmethod
-    def of(value: Any) -> StoredRecord: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> StoredRecord: ...
-    @staticmethod
-    def as_version(version: int, value: StoredRecord) -> Any: ...
 
 class Columns(NamedTuple):
     oids: tuple[int, ...]
@@ -900,23 +557,11 @@ class Columns(NamedTuple):
     checksums: bytes
     sizes: tuple[int, ...]
     data: bytes
-    @staticmethod
-    def of(value: Any) -> Columns: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Columns: ...
-    @staticmethod
-    def as_version(version: int, value: Columns) -> Any: ...
 
 class LastRevision(NamedTuple):
     oid: int
     tid: int
     exists: bool
-    @staticmethod
-    def of(value: Any) -> LastRevision: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> LastRevision: ...
-    @staticmethod
-    def as_version(version: int, value: LastRevision) -> Any: ...
 
 class Metadata(NamedTuple):
     tid: int | None
@@ -925,12 +570,6 @@ class Metadata(NamedTuple):
     description: bytes
     extension: bytes
     oids: tuple[int, ...]
-    @staticmethod
-    def of(value: Any) -> Metadata: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Metadata: ...
-    @staticmethod
-    def as_version(version: int, value: Metadata) -> Any: ...
 
 class StoredMetadata(NamedTuple):
     tid: int
@@ -940,12 +579,6 @@ class StoredMetadata(NamedTuple):
     description: bytes
     extension: bytes
     oids: tuple[int, ...]
-    @staticmethod
-    def of(value: Any) -> StoredMetadata: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> StoredMetadata: ...
-    @staticmethod
-    def as_version(version: int, value: StoredMetadata) -> Any: ...
 
 class Loaded(NamedTuple):
     oid: int
@@ -954,12 +587,6 @@ class Loaded(NamedTuple):
     encoding: int
     checksum: bytes
     data: bytes
-    @staticmethod
-    def of(value: Any) -> Loaded: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Loaded: ...
-    @staticmethod
-    def as_version(version: int, value: Loaded) -> Any: ...
 
 class Found(NamedTuple):
     oid: int
@@ -967,22 +594,10 @@ class Found(NamedTuple):
     encoding: int
     checksum: bytes
     data: bytes
-    @staticmethod
-    def of(value: Any) -> Found: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Found: ...
-    @staticmethod
-    def as_version(version: int, value: Found) -> Any: ...
 
 class ObjectSerial(NamedTuple):
     oid: int
     serial: int
-    @staticmethod
-    def of(value: Any) -> ObjectSerial: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> ObjectSerial: ...
-    @staticmethod
-    def as_version(version: int, value: ObjectSerial) -> Any: ...
 
 class Subtotal(NamedTuple):
     tid: int
@@ -990,171 +605,75 @@ class Subtotal(NamedTuple):
     name: int | None
     records: int
     bytes: int
-    @staticmethod
-    def of(value: Any) -> Subtotal: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Subtotal: ...
-    @staticmethod
-    def as_version(version: int, value: Subtotal) -> Any: ...
 
 class Revision(NamedTuple):
     tid: int
     size: int
-    @staticmethod
-    def of(value: Any) -> Revision: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Revision: ...
-    @staticmethod
-    def as_version(version: int, value: Revision) -> Any: ...
 
 class Undone(NamedTuple):
     oid: int
     current: int
     same: bool
     before: int | None
-    @staticmethod
-    def of(value: Any) -> Undone: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Undone: ...
-    @staticmethod
-    def as_version(version: int, value: Undone) -> Any: ...
 
 class RecordPosition(NamedTuple):
     tid: int
     after_oid: int | None
     @property
     def place(self) -> Any: ...
-    @staticmethod
-    def of(value: Any) -> RecordPosition: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> RecordPosition: ...
-    @staticmethod
-    def as_version(version: int, value: RecordPosition) -> Any: ...
 
 class OidRange(NamedTuple):
     first: int
     last: int
-    @staticmethod
-    def of(value: Any) -> OidRange: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> OidRange: ...
-    @staticmethod
-    def as_version(version: int, value: OidRange) -> Any: ...
 
 class TombstoneSegment(NamedTuple):
     tid: int
     ranges: tuple[OidRange, ...]
-    @staticmethod
-    def of(value: Any) -> TombstoneSegment: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> TombstoneSegment: ...
-    @staticmethod
-    def as_version(version: int, value: TombstoneSegment) -> Any: ...
 
 class RowDigest(NamedTuple):
     row: int
     digest: bytes
-    @staticmethod
-    def of(value: Any) -> RowDigest: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> RowDigest: ...
-    @staticmethod
-    def as_version(version: int, value: RowDigest) -> Any: ...
 
 class Entry(NamedTuple):
     tid: int
     oid: int | None
     digest: bytes
-    @staticmethod
-    def of(value: Any) -> Entry: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Entry: ...
-    @staticmethod
-    def as_version(version: int, value: Entry) -> Any: ...
 
 class CheckedRow(NamedTuple):
     row: int | None
     reference: str | None
-    @staticmethod
-    def of(value: Any) -> CheckedRow: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> CheckedRow: ...
-    @staticmethod
-    def as_version(version: int, value: CheckedRow) -> Any: ...
 
 class Ballot(NamedTuple):
     storage: str
     session: int
-    @staticmethod
-    def of(value: Any) -> Ballot: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Ballot: ...
-    @staticmethod
-    def as_version(version: int, value: Ballot) -> Any: ...
 
 class Imported(NamedTuple):
     tid: int
     oids: tuple[int, ...]
-    @staticmethod
-    def of(value: Any) -> Imported: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Imported: ...
-    @staticmethod
-    def as_version(version: int, value: Imported) -> Any: ...
 
 class Unfinished(NamedTuple):
     ttid: int
     first: int | None
     tid: int | None
     rows: tuple[int, ...]
-    @staticmethod
-    def of(value: Any) -> Unfinished: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Unfinished: ...
-    @staticmethod
-    def as_version(version: int, value: Unfinished) -> Any: ...
 
 class Span(NamedTuple):
     ttid: int
     first: int
     tid: int
-    @staticmethod
-    def of(value: Any) -> Span: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Span: ...
-    @staticmethod
-    def as_version(version: int, value: Span) -> Any: ...
 
 class RowTid(NamedTuple):
     row: int
     tid: int
-    @staticmethod
-    def of(value: Any) -> RowTid: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> RowTid: ...
-    @staticmethod
-    def as_version(version: int, value: RowTid) -> Any: ...
 
 class Origin(NamedTuple):
     row: int
     storage: str
     since: int
     upto: int
-    @staticmethod
-    def of(value: Any) -> Origin: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Origin: ...
-    @staticmethod
-    def as_version(version: int, value: Origin) -> Any: ...
 
 class Copies(NamedTuple):
     complete: int
     filled: tuple[RowTid, ...]
     lacks: tuple[int, ...]
     doubted: tuple[RowTid, ...] = ...
-    @staticmethod
-    def of(value: Any) -> Copies: ...
-    @staticmethod
-    def of_version(version: int, value: Any) -> Copies: ...
-    @staticmethod
-    def as_version(version: int, value: Copies) -> Any: ...

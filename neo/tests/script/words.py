@@ -68,7 +68,7 @@ class Words:
         return '%s=%s' % (name, self.value(declared, value))
 
     def value(self, declared, value):
-        """`declared` is its neo.protocol.types.Type."""
+        """`declared` is its neo.protocol.type_system.Type."""
         if value is None:
             return 'none'
         if declared.kind == 'Optional':
