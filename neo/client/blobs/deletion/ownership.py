@@ -8,8 +8,10 @@ from typing import NamedTuple
 
 from ....cluster.formatting import printable
 from ....cluster.table.blob_settings import pin_of, url_of
+from ....cluster.table.partition_table import PartitionTable
+from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.limits import MAX_NAME
-from ...exception import BucketRefused, MissingObject
+from ...exception import BucketRefused, MissingObject, RequestRefused
 from ..bucket.prefix import BucketClient
 from . import pins
 
@@ -47,6 +49,21 @@ def read(client: BucketClient) -> Owner | None:
 def pin(client: BucketClient, cluster: str, cluster_id: bytes) -> None:
     """Create the pin of a cluster that has references to this prefix, unless it exists."""
     pins.create(client, pin_of(cluster_id), 'cluster ' + cluster)
+
+
+def establish(client: BucketClient, me: Owner, table: PartitionTable) -> Owner:
+    """Return the owner.  The prefix passes to the site that is active in a later epoch."""
+    owner = claim(client, me)
+    if owner.bucket != me.bucket:
+        raise RequestRefused('%s names another prefix than the one that this cluster has used:'
+                             ' correct `neoctl set blob-store`' % client.url(OWNER))
+    pin(client, me.cluster, me.cluster_id)
+    standbys = table.policies.blobs.standbys
+    sites = [site.cluster_id for site in (me, table.upstream, *standbys) if site]
+    is_successor = role_of(table) is SiteRole.ACTIVE and owner.epoch < me.epoch
+    if is_successor and owner.cluster_id in sites:
+        return take_over(client, me)
+    return owner
 
 
 def claim(client: BucketClient, owner: Owner) -> Owner:

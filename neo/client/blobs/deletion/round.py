@@ -8,7 +8,6 @@ from typing import Protocol, TypeVar
 
 from ....cluster.table.blob_settings import pin_of, rounds_of
 from ....cluster.table.partition_table import PartitionTable
-from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.packets import CommitRound, Sweep
 from ....protocol.types import NOT_SWEPT, BlobSettings, Swept
 from ...exception import BucketRefused, RequestRefused
@@ -61,7 +60,7 @@ class Round:
 
     def run(self) -> Swept:
         """Raises NEOStorageError, or sqlite3.Error."""
-        owner = self._establish_owner()
+        owner = ownership.establish(self._client, self._me, self._host.table)
         if owner.cluster_id != self._me.cluster_id:
             self._forget_foreign_prefix()
             return NOT_SWEPT._replace(owner='cluster %s (%s)' % (
@@ -71,20 +70,6 @@ class Round:
             return self._sweep()
 
     # -- the owner and the pins -------------------------------------------------------------------
-    def _establish_owner(self) -> Owner:
-        """Return the owner.  The prefix passes to the site that is active in a later epoch."""
-        client, me, table = self._client, self._me, self._host.table
-        owner = ownership.claim(client, me)
-        if owner.bucket != me.bucket:
-            raise RequestRefused('%s names another prefix than the one that this cluster has used:'
-                                 ' correct `neoctl set blob-store`' % client.url(ownership.OWNER))
-        ownership.pin(client, me.cluster, me.cluster_id)
-        sites = [site.cluster_id for site in (me, table.upstream, *self._settings.standbys) if site]
-        is_successor = role_of(table) is SiteRole.ACTIVE and owner.epoch < me.epoch
-        if is_successor and owner.cluster_id in sites:
-            return ownership.take_over(client, me)
-        return owner
-
     def _check_owner(self) -> None:
         owner = ownership.read(self._client)
         if owner is None or owner.cluster_id != self._me.cluster_id:
