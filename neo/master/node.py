@@ -56,7 +56,7 @@ from .members import Members
 from .notes import Notes
 from .roster import Roster
 from .sent_alerts import SentAlerts
-from .serving import commands
+from .serving import commands, reports
 from .serving.buckets import blob_store, deletion_requests
 from .serving.commit import handlers as commit_handlers
 from .serving.copies import handlers as copies_handlers
@@ -64,7 +64,6 @@ from .serving.history import handlers as history_handlers
 from .serving.history import truncation
 from .serving.parts import MasterWithServing, Serving
 from .serving.reachability import handlers as reachability_handlers
-from .serving.reachability import reports
 from .serving.settings import handlers as settings_handlers
 from .serving.settings import facts, finalize, placeholders
 from .serving.sites import handlers as sites_handlers

@@ -3,7 +3,7 @@ import time
 from argparse import Namespace
 from typing import Any
 
-from ..ctl.switched import Switched
+from ..ctl.switchover import Switched
 from ..protocol.packets import Switchover, Takeover
 from .admin_connection import Admins
 from .confirmation import asks, confirm_plan

@@ -21,8 +21,8 @@ from ..protocol.types import ErrorCode
 from .network import host_addresses
 from .network.connecting import Caller
 from .network.connection import Connection, ConnectionLost
-from .network.rechecking import Rechecker
-from .network.unfinished import Unfinished
+from .network.moved_hosts import Rechecker
+from .network.partial_frames import Unfinished
 from .security.protection import protection_at
 from .security.tls import Secured
 from .slices import Slices

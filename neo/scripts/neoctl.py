@@ -97,7 +97,7 @@ def show_top(options, answers, tls):
 
 
 def use_buckets(options, answers, tls):
-    from ..procedures import blob_commands, blob_store
+    from ..procedures.blobs import blob_commands, blob_store
     if options.what == 'blob-store':
         text = blob_store.change(options, answers, tls)
         return report(options, {'message': text}, [text], 0)
@@ -115,7 +115,7 @@ def check_all(options, request, answers, tls):
     if options.arguments != [(None, None)]:
         return report(options, {'message': text, 'blobs': None},
                       [text, 'the buckets were not checked: run `neoctl blobs check`'], 0)
-    from ..procedures import blob_commands
+    from ..procedures.blobs import blob_commands
     if not getattr(options, 'json', False):
         print(printable(text), flush=True)
     found, lines, status = blob_commands.check(options, description, tls)
@@ -235,7 +235,7 @@ def run(options):
     if (options.command, getattr(options, 'what', None)) in BLOB_COMMANDS:
         return use_buckets(options, answers, tls)
     if options.command == 'blobs' and options.what == 'unpin':
-        from ..procedures.unpinning import unpin
+        from ..procedures.blobs.unpinning import unpin
         text = unpin(options, answers)
         return report(options, {'message': text}, [text], 0)
     if options.command == 'watch':

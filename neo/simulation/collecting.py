@@ -12,7 +12,7 @@ from ZODB.utils import p64
 
 from ..client.core.client import Client
 from ..client.core.holds import Snapshot
-from ..client.core.reads.reference_index import BlockRequest
+from ..client.core.upkeep.reference_index import BlockRequest
 from ..client.exception import NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..client.packing.collector import Collector
 from ..client.packing.deletions import ATTEMPTS

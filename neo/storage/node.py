@@ -21,15 +21,16 @@ from .pack_slices import PACK, PackSlices
 from .pruning import PRUNE, Pruner
 from .queries import Queried
 from .readers.publisher import Publisher
-from .replication import digests, links
+from .replication import digests
 from .replication.blind_writes import BLIND, Blind
 from .replication.cleanup import LEFTOVERS, Cleanup
 from .replication.damage import REPAIR, Damage
 from .replication.origins import Origins
+from .replication.peers import links
+from .replication.peers.sources import Sources
+from .replication.peers.throttle import SCAN, Throttle
 from .replication.repair import Repair
 from .replication.replicator import FILL, Filling
-from .replication.sources import Sources
-from .replication.throttle import SCAN, Throttle
 from .replication.tombstones import Tombstones
 from .replication.watermarks import Cells
 

@@ -7,7 +7,7 @@ from .commit.transactions import Transactions
 from .conditions import Conditions
 from .engine.interface import BrokenData
 from .full_disk import Space
-from .replication.throttle import Throttle
+from .replication.peers.throttle import Throttle
 
 
 class Queried(StorageBase):

@@ -11,8 +11,8 @@ from ...client.blobs import record as blob_record
 from ...client.copying.facts import ClusterFacts
 from ...client.core.client import Client
 from ...client.core.primary_requests import Question
-from ...client.core.reads.digests import RecordsWithChunks
 from ...client.core.reads.scans import RowsRead
+from ...client.core.upkeep.digests import RecordsWithChunks
 from ...client.encoding.records import verify
 from ...client.exception import BrokenData, NoObject, NoRevision
 from ...client.packing.deletions import is_of_pack

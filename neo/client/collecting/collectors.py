@@ -5,7 +5,7 @@ from typing import Any
 
 from ...protocol.types import CHUNKS, MAX_ID, Candidates
 from ..core.holds import Snapshot
-from ..core.reads.reference_index import BlobsChunk
+from ..core.upkeep.reference_index import BlobsChunk
 from ..packing.collector import ChunkCollector, Collector
 from ..packing.index import every_copy
 from . import candidates

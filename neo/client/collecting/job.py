@@ -6,8 +6,8 @@ from typing import Any
 from ...cluster.table.collecting import nothing_removed
 from ...protocol.packets import Collect
 from ...protocol.types import MAX_ID, Candidates, Collected, Outcome
-from ..core.candidate_lists import Exchange
 from ..core.client import Client
+from ..core.upkeep.candidate_lists import Exchange
 from ..exception import NEOStorageError, NoObject, NoRevision
 from ..packing.collector import ROOT
 from ..packing.pack import Packer

@@ -4,7 +4,7 @@ from typing import Any
 
 from ...cluster.records.digests import MODULUS
 from ..core.client import Client
-from ..core.reads.digests import DigestChunk, Existing
+from ..core.upkeep.digests import DigestChunk, Existing
 from ..reading.history import wait_for
 from ..reading.iteration import chunks
 

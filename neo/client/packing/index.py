@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 from ...protocol.limits import INDEX_KEPT, INDEX_LOADED, INDEX_SPAN
 from ...protocol.packets import LoadIndex, StoreIndex, TrimIndex
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
-from ..core.reads.reference_index import BlockRequest, ObjectsLoad, SerialsChunk
 from ..core.reads.scans import Regroup
+from ..core.upkeep.reference_index import BlockRequest, ObjectsLoad, SerialsChunk
 from ..reading.all_copies import by_storage
 from ..reading.iteration import Asked, chunks
 from .blocks import COLLECTED, DELETED, LIVE, Block, Entry, unsealed

@@ -15,7 +15,7 @@ from ...protocol.limits import TOP_CLASSES
 from ...protocol.types import MAX_ID, as_label
 from ..blobs import record as blob_record
 from ..core.client import Client
-from ..core.reads.sums import PLACE, ObjectSums, RevisionSums, Sum
+from ..core.upkeep.sums import PLACE, ObjectSums, RevisionSums, Sum
 from ..session.access import Access
 from .history import History
 from .iteration import Asked, merged

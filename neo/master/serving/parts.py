@@ -13,7 +13,7 @@ from .checks.checking import CHECK, Checking
 from .checks.continuous import ContinuousCheck
 from .checks.departing_cells import Departures
 from .checks.findings import MEND, Findings
-from .checks.turns import Turns
+from .checks.pack_exclusion import Turns
 from .commit.blocking_clients import IDLE, BlockingClients
 from .commit.commits import Commits
 from .commit.oids import Oids

@@ -19,7 +19,7 @@ from typing import Any
 from ..system import clock
 from ..system.forks import is_master, only_forks
 from ..system.greenlets import wait
-from .ends import is_exiting
+from .fork_and_exit import is_exiting
 from .polling import NAP, Reading
 
 IDLE = 0.010                    # the first pause …

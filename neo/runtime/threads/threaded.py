@@ -16,7 +16,7 @@ from ..driver import Driver, Waker
 from ..system import clock
 from ..system.locks import Once
 from .background_thread import Background
-from .ends import is_exiting, register
+from .fork_and_exit import is_exiting, register
 from .guarded import LOCK_TIMEOUT
 from .polling import Waiter
 

@@ -21,10 +21,10 @@ from ..conditions import Conditions, broken_text
 from ..engine.interface import COPIED, UNREADABLE_TTID, BrokenData, Outline
 from ..pack_slices import PackSlices
 from .damage import REPAIR, SOON, Damage, Place
-from .links import Links
 from .origins import Origins
-from .sources import feeding
-from .validation import before, wrong_with
+from .peers.links import Links
+from .peers.sources import feeding
+from .peers.validation import before, wrong_with
 from .watermarks import Cells
 
 BATCH = 20                      # places that are examined in one step

@@ -24,11 +24,11 @@ from ..pack_slices import PACK, PackSlices
 from .blind_writes import Blind
 from .damage import Damage
 from .origins import Origins
+from .peers.sources import Sources
+from .peers.throttle import pause_after
 from .purge import Purge
 from .repair import Repair
 from .reports import Progress, Stall
-from .sources import Sources
-from .throttle import pause_after
 from .tombstones import Tombstones
 from .transfer import Job, NoSpace, Transfer
 from .watermarks import Cells

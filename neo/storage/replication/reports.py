@@ -6,7 +6,7 @@ from ...protocol import limits
 from ...protocol.packets import FillProgress
 from ..base import StorageBase
 from ..conditions import Conditions
-from .sources import Sources
+from .peers.sources import Sources
 
 NOT_COPIED = 'stalled replication'      # condition
 

@@ -18,9 +18,9 @@ from ...protocol.types import MAX_ID, ErrorCode
 from ..base import StorageBase
 from ..engine.interface import COPIED
 from .origins import Origins
+from .peers.validation import MISMATCH, before, wrong_with
 from .repair import Repair
 from .tombstones import Tombstones
-from .validation import MISMATCH, before, wrong_with
 from .watermarks import Cells
 
 PAGES = 2                       # of one job, requested or waiting to be written

@@ -16,7 +16,7 @@ from neo.backup.restoring.restore import BackupSide, ClusterSide, Restore
 from neo.backup.source.source import Source
 from neo.backup.store.directory import Directory
 from neo.client.blobs.record import parse
-from neo.client.core.reads.digests import RecordsWithChunks
+from neo.client.core.upkeep.digests import RecordsWithChunks
 from neo.client.packing.deletions import Change, deletion, return_of
 from neo.client.reading.iteration import chunks
 from neo.migrate.migration import Differ, Interrupted

@@ -14,7 +14,7 @@ from neo.storage.engine.columns import split
 from neo.storage.engine.interface import BrokenData, EngineError
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.storage.engine.sqlite.sqlite_opening import PAGE_SIZE
-from neo.storage.replication.validation import MISMATCH, wrong_with
+from neo.storage.replication.peers.validation import MISMATCH, wrong_with
 
 from .samples import (add, all_records, break_page, clean, everything, lock, metadata, pack_all,
                       record)

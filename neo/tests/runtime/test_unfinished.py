@@ -1,6 +1,6 @@
 """Whose frames do not end."""
 from neo.protocol.limits import INPUT_TOTAL
-from neo.runtime.network.unfinished import Unfinished
+from neo.runtime.network.partial_frames import Unfinished
 
 
 def test_who_has_kept_most_for_the_longest() -> None:

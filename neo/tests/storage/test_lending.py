@@ -5,7 +5,7 @@ import pytest
 from neo.protocol.limits import FILL_BUSY
 from neo.protocol.packets import ListObjects, ListRecords, NodesChanged, SumObjects, SumRecords
 from neo.protocol.types import NO_PACK, Address, NodeInfo, NodeKind, NodeState
-from neo.storage.replication.throttle import SCAN, SEND
+from neo.storage.replication.peers.throttle import SCAN, SEND
 
 from .script import ROWS, TTID, Script, record
 

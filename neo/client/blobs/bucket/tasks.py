@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Generic, TypeVar
 
 from ....runtime.system.locks import Once
-from ....runtime.threads.ends import is_exiting
+from ....runtime.threads.fork_and_exit import is_exiting
 from ...exception import NEOStorageError
 
 Item = TypeVar('Item')

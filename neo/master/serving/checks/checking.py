@@ -24,9 +24,9 @@ from ..commit.tids import Transactions
 from .comparison import Comparison, RepairingComparison, Task
 from .departing_cells import Departures
 from .findings import Findings
+from .pack_exclusion import Turns
 from .reports import Order, percent
 from .sweep import AGAIN, ATTEMPTS, Sweep
-from .turns import Turns
 
 CHECK = 'check'                 # timer
 LATER = 60.0                    # seconds after ATTEMPTS, if the operator has named a reference

@@ -12,10 +12,10 @@ from ..commit.tids import Transactions
 from .checking import Cells, Checking
 from .comparison import Comparison, RepairingComparison, Task
 from .findings import Findings
+from .pack_exclusion import Turns
 from .passes import Pass
 from .reports import ago, percent
 from .sweep import AGAIN, ATTEMPTS, Sweep
-from .turns import Turns
 
 TIMER = 'continuous check'
 RUNNING_NOTE, LAST_NOTE = 'check', 'checked'

@@ -10,9 +10,9 @@ from ....cluster.nodes.node import Node, Peer
 from ....protocol import limits
 from ....protocol.types import RecordPosition
 from .comparison import Comparison
+from .pack_exclusion import Turns
 from .ranges import Range
 from .requests import Requests
-from .turns import Turns
 
 ATTEMPTS = 5                    # before partitions whose storages keep refusing are given up
 AGAIN = 1.0                     # seconds before the next attempt

@@ -4,19 +4,19 @@ from argparse import Namespace
 from contextlib import closing, suppress
 from typing import Any
 
-from ..client.blobs.bucket.names import BLOBS
-from ..client.blobs.bucket.prefix import BucketClient
-from ..client.blobs.deletion import ownership
-from ..client.blobs.deletion.ownership import Owner
-from ..client.blobs.upkeep.checking import BucketCheck
-from ..client.exception import BucketRefused, MissingObject
-from ..cluster.monitoring.summary import Nothing
-from ..cluster.table.blob_settings import bucket_of, location_of, url_of
-from ..ctl.commands import Misused
-from ..ctl.show import count
-from ..protocol.packets import DescribeCluster, SetBlobStore
-from ..protocol.types import BlobSettings, Bucket, Site
-from .admin_connection import Admins
+from ...client.blobs.bucket.names import BLOBS
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.deletion import ownership
+from ...client.blobs.deletion.ownership import Owner
+from ...client.blobs.upkeep.checking import BucketCheck
+from ...client.exception import BucketRefused, MissingObject
+from ...cluster.monitoring.summary import Nothing
+from ...cluster.table.blob_settings import bucket_of, location_of, url_of
+from ...ctl.commands import Misused
+from ...ctl.show import count
+from ...protocol.packets import DescribeCluster, SetBlobStore
+from ...protocol.types import BlobSettings, Bucket, Site
+from ..admin_connection import Admins
 from .blob_commands import connected, counter, settings_of, translated
 
 PROBE = '.neo-probe'

@@ -2,12 +2,12 @@
 from argparse import Namespace
 from contextlib import closing
 
-from ..client.blobs.bucket.prefix import BucketClient
-from ..client.blobs.deletion import ownership, pins
-from ..cluster.monitoring.summary import Nothing
-from ..cluster.table.blob_settings import pin_of, url_of
-from ..protocol.packets import DescribeCluster, SetDeletion
-from .admin_connection import Admins
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.deletion import ownership, pins
+from ...cluster.monitoring.summary import Nothing
+from ...cluster.table.blob_settings import pin_of, url_of
+from ...protocol.packets import DescribeCluster, SetDeletion
+from ..admin_connection import Admins
 from .blob_commands import settings_of, translated
 
 

@@ -1,11 +1,11 @@
 """Connections of a storage to other storages, of which it copies; they end with the term."""
-from ...cluster.nodes.context import Context
-from ...cluster.nodes.discovery import BackOff
-from ...cluster.nodes.misdirection import ANOTHER_NODE
-from ...cluster.nodes.node import Refused, check_announced, handles
-from ...protocol.limits import MAX_FAILURE
-from ...protocol.packets import Identify, ProbeStorage
-from ...protocol.types import ClusterState, ErrorCode, NodeKind, NodeState
+from ....cluster.nodes.context import Context
+from ....cluster.nodes.discovery import BackOff
+from ....cluster.nodes.misdirection import ANOTHER_NODE
+from ....cluster.nodes.node import Refused, check_announced, handles
+from ....protocol.limits import MAX_FAILURE
+from ....protocol.packets import Identify, ProbeStorage
+from ....protocol.types import ClusterState, ErrorCode, NodeKind, NodeState
 
 
 class Link(Context):

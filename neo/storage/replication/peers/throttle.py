@@ -3,9 +3,9 @@ active, each chunk is followed by a pause."""
 from collections import deque
 from typing import Any
 
-from ...cluster.nodes.node import Peer, Refused
-from ...protocol.limits import FILL_BUSY, FILL_SHARE
-from ..base import StorageBase
+from ....cluster.nodes.node import Peer, Refused
+from ....protocol.limits import FILL_BUSY, FILL_SHARE
+from ...base import StorageBase
 
 SEND, SCAN = 'send', 'scan'     # timers
 

@@ -5,8 +5,8 @@ from typing import Any, NamedTuple
 from ....cluster.records.references import class_name
 from ....protocol.packets import SumObjects, SumRecords
 from ....protocol.types import CHUNKS, Encoding, RecordPosition, StoredRecord
-from .failover import Fetcher
-from .scans import Chunk
+from ..reads.failover import Fetcher
+from ..reads.scans import Chunk
 
 PLACE = attrgetter('tid', 'oid')
 

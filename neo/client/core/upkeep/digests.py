@@ -6,8 +6,8 @@ from ....protocol.codec import inflated
 from ....protocol.errors import ProtocolError
 from ....protocol.packets import CopyHistory, DigestHistory, FindExisting, ListRecords
 from ....protocol.types import RecordPosition
-from .failover import Fetcher
-from .scans import Chunk, RecordsChunk, RowsRead
+from ..reads.failover import Fetcher
+from ..reads.scans import Chunk, RecordsChunk, RowsRead
 
 
 class RecordsWithChunks(RecordsChunk):

@@ -2,10 +2,10 @@
 from collections.abc import Sequence
 from typing import Any
 
-from ...cluster.nodes.node import Peer
-from ...protocol.packets import FetchCandidates, KeepCandidates
-from ...protocol.types import Candidates
-from .reads.failover import Fetcher, Read
+from ....cluster.nodes.node import Peer
+from ....protocol.packets import FetchCandidates, KeepCandidates
+from ....protocol.types import Candidates
+from ..reads.failover import Fetcher, Read
 
 
 class Exchange(Read):

@@ -1,11 +1,11 @@
 """From which storage a partition is replicated: a readable copy that has not just failed."""
 from collections.abc import Iterable
 
-from ...cluster.nodes.discovery import BackOff
-from ...cluster.nodes.node import Peer
-from ...protocol.types import CellState
-from ..base import StorageBase
-from ..full_disk import Space
+from ....cluster.nodes.discovery import BackOff
+from ....cluster.nodes.node import Peer
+from ....protocol.types import CellState
+from ...base import StorageBase
+from ...full_disk import Space
 from .links import Links
 
 CORRUPT = 30.0                  # seconds until a source with corrupt data is asked again

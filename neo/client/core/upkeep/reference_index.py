@@ -6,8 +6,8 @@ from ....cluster.records import columns
 from ....protocol.limits import INDEX_LOADED, INDEX_SPAN
 from ....protocol.packets import ListCurrent, ListObjects, LoadObjects
 from ....protocol.types import CHUNKS
-from .failover import Fetcher
-from .scans import ObjectsChunk, RowsRead
+from ..reads.failover import Fetcher
+from ..reads.scans import ObjectsChunk, RowsRead
 
 LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot exceed
 

@@ -7,26 +7,26 @@ from typing import Any
 
 from ZODB.POSException import ReadOnlyError, StorageError
 
-from ..client.blobs.bucket.prefix import BucketClient
-from ..client.blobs.deletion import ownership, pins
-from ..client.blobs.upkeep.checking import BucketCheck
-from ..client.blobs.upkeep.moving import Move, Tally
-from ..client.core.primary_requests import Question
-from ..client.Storage import Storage
-from ..cluster.formatting import duration, size_text
-from ..cluster.ids import utc
-from ..cluster.monitoring import summary
-from ..cluster.monitoring.summary import Data, Nothing
-from ..cluster.table.blob_settings import bucket_of, pin_of, store_text, url_of
-from ..cluster.table.partition_table import read_only_text
-from ..cluster.table.sites import IMPORTING
-from ..ctl import blobs
-from ..migrate.progress import MB, Line
-from ..protocol.packets import DescribeCluster, DescribeSite
-from ..protocol.types import BlobSettings, Bucket, Policies
-from ..runtime.ask import NoAnswer
-from .top import progress_line
-from .truncation import masters
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.deletion import ownership, pins
+from ...client.blobs.upkeep.checking import BucketCheck
+from ...client.blobs.upkeep.moving import Move, Tally
+from ...client.core.primary_requests import Question
+from ...client.Storage import Storage
+from ...cluster.formatting import duration, size_text
+from ...cluster.ids import utc
+from ...cluster.monitoring import summary
+from ...cluster.monitoring.summary import Data, Nothing
+from ...cluster.table.blob_settings import bucket_of, pin_of, store_text, url_of
+from ...cluster.table.partition_table import read_only_text
+from ...cluster.table.sites import IMPORTING
+from ...ctl import blobs
+from ...migrate.progress import MB, Line
+from ...protocol.packets import DescribeCluster, DescribeSite
+from ...protocol.types import BlobSettings, Bucket, Policies
+from ...runtime.ask import NoAnswer
+from ..top import progress_line
+from ..truncation import masters
 
 Result = tuple[Data, list[str], int]    # for --json, for people, and the exit status
 

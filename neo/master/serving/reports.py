@@ -1,14 +1,14 @@
 """What clients report about themselves and storages, and storages about clients."""
 import logging
 
-from ....cluster.nodes.node import Peer, handles
-from ....protocol.limits import MAX_MESSAGE
-from ....protocol.packets import (ConditionChanged, CopiedFrom, DiskUseChanged, FoundBroken,
-                                  ProtectionTold, TableTaken, TransactionBlocks, UndosTaken)
-from ....protocol.types import NodeKind
-from ...past_cells import BEFORE_ALL
-from ...status import SERVING
-from ..parts import MasterWithServing
+from ...cluster.nodes.node import Peer, handles
+from ...protocol.limits import MAX_MESSAGE
+from ...protocol.packets import (ConditionChanged, CopiedFrom, DiskUseChanged, FoundBroken,
+                                 ProtectionTold, TableTaken, TransactionBlocks, UndosTaken)
+from ...protocol.types import NodeKind
+from ..past_cells import BEFORE_ALL
+from ..status import SERVING
+from .parts import MasterWithServing
 
 CLIENT = NodeKind.CLIENT
 PLACES = 1000                   # corrupt revisions that are remembered per storage

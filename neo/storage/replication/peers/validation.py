@@ -2,10 +2,10 @@
 than was asked for, or something broken, must not spoil what is here."""
 from operator import lt
 
-from ...protocol.checksum import checksum, checksums
-from ...protocol.packets import FindMissing, ListRecords, ListTombstones, ListTransactions
-from ...protocol.types import MAX_ID
-from ..engine.columns import is_well_formed
+from ....protocol.checksum import checksum, checksums
+from ....protocol.packets import FindMissing, ListRecords, ListTombstones, ListTransactions
+from ....protocol.types import MAX_ID
+from ...engine.columns import is_well_formed
 
 MISMATCH = 'a record does not match its checksum'       # in columns, which no source verifies
 

@@ -1,0 +1,1 @@
+"""What restores, garbage collection and `neoctl top` ask of the storages."""

@@ -1,0 +1,1 @@
+"""The commands of neoctl that use a bucket."""

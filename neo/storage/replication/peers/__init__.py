@@ -1,0 +1,1 @@
+"""Other storages: which one to copy from, which answers to accept, and how fast to serve them."""
