@@ -1,11 +1,11 @@
 """From which storage a partition is replicated: a readable copy that has not just failed."""
 from collections.abc import Iterable
 
-from ...cluster.nodes.discovery import BackOff
-from ...cluster.nodes.node import Peer
-from ...protocol.types import CellState
-from ..base import StorageBase
-from ..full_disk import Space
+from ....cluster.nodes.discovery import BackOff
+from ....cluster.nodes.node import Peer
+from ....protocol.types import CellState
+from ...base import StorageBase
+from ...full_disk import Space
 from .links import Links
 
 CORRUPT = 30.0                  # seconds until a source with corrupt data is asked again
@@ -45,8 +45,9 @@ class Sources:
         ids = node.table.readable[partition]
         first = sum([int(id[1:]) for id in (node.id, *ids)]) % len(ids) if ids else 0
         for id in ids[first:] + ids[:first]:
-            if id != node.id and (id not in failures or node.now >= failures[id].until
-                                  or skip and failures[id].skippable):
+            failure = failures.get(id)
+            may_try = failure is None or node.now >= failure.until or skip and failure.skippable
+            if id != node.id and may_try:
                 peer = self._links.reach(node, id)
                 found = found or peer
         return found

@@ -6,8 +6,8 @@ from ....cluster.records import columns
 from ....protocol.limits import INDEX_LOADED, INDEX_SPAN
 from ....protocol.packets import ListCurrent, ListObjects, LoadObjects
 from ....protocol.types import CHUNKS
-from .failover import Fetcher
-from .scans import ObjectsChunk, RowsRead
+from ..reads.failover import Fetcher
+from ..reads.scans import ObjectsChunk, RowsRead
 
 LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot exceed
 
@@ -63,8 +63,9 @@ class ObjectsLoad(RowsRead):
     def makes_sense(self, answer: Any) -> bool:
         oids, before = self.packet.oids, self.packet.before
         covered = set(oids[:answer.covered])
-        return bool(min(1, len(oids)) <= answer.covered <= len(oids)) and all([
-            record.oid in covered and record.tid < before for record in answer.records])
+        makes_progress = min(1, len(oids)) <= answer.covered <= len(oids)
+        return makes_progress and all([record.oid in covered and record.tid < before
+                                       for record in answer.records])
 
     def take(self, client: Fetcher, answer: Any) -> None:
         left = self._oids[answer.covered:]

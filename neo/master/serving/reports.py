@@ -1,14 +1,14 @@
 """What clients report about themselves and storages, and storages about clients."""
 import logging
 
-from ....cluster.nodes.node import Peer, handles
-from ....protocol.limits import MAX_MESSAGE
-from ....protocol.packets import (ConditionChanged, CopiedFrom, DiskUseChanged, FoundBroken,
-                                  ProtectionTold, TableTaken, TransactionBlocks, UndosTaken)
-from ....protocol.types import NodeKind
-from ...past_cells import BEFORE_ALL
-from ...status import SERVING
-from ..parts import MasterWithServing
+from ...cluster.nodes.node import Peer, handles
+from ...protocol.limits import MAX_MESSAGE
+from ...protocol.packets import (ConditionChanged, CopiedFrom, DiskUseChanged, FoundBroken,
+                                 ProtectionTold, TableTaken, TransactionBlocks, UndosTaken)
+from ...protocol.types import NodeKind
+from ..past_cells import BEFORE_ALL
+from ..status import SERVING
+from .parts import MasterWithServing
 
 CLIENT = NodeKind.CLIENT
 PLACES = 1000                   # corrupt revisions that are remembered per storage
@@ -77,8 +77,8 @@ def protection_told(master: MasterWithServing, peer: Peer, packet: ProtectionTol
 @handles(CopiedFrom, sender=NodeKind.STORAGE)
 def copied_from(master: MasterWithServing, peer: Peer, packet: CopiedFrom, request_id: int) -> None:
     found: dict[int, dict[str, list[int]]] = {}
-    for row, id, *span in packet.origins:
-        found.setdefault(row, {})[id] = span
+    for partition, id, *span in packet.origins:
+        found.setdefault(partition, {})[id] = span
     peer.data.origins.update(found)
 
 
