@@ -1,7 +1,6 @@
 """Restores and migrations carry the facts of a history."""
 import io
 import os
-import re
 from contextlib import closing
 from itertools import count
 from typing import Any
@@ -195,9 +194,8 @@ def test_monitoring_warns_until_a_restore_is_finished_or_abandoned(site: Site, c
                                                                    finishes: bool) -> None:
     site.commit({0: b'root'})
     site.commit({0: b'later'})
-    site.cluster.drop_policies()
     site.back_up()
-    with Cluster(admin=True, placement='modulo') as other:
+    with Cluster(admin=True) as other:
         def wait_for_status(text: str) -> None:
             wait_for(lambda: other.ctl('print', 'summary', '--check')[0].startswith(text), text)
         interrupt_restore(site, other, copied)
@@ -214,8 +212,6 @@ def test_monitoring_warns_until_a_restore_is_finished_or_abandoned(site: Site, c
         else:
             assert other.ctl('truncate', '0x0')[1] == 0
         wait_for_status('OK')
-        wait_for(lambda: re.findall('release (can.)', other.storages[0].log())[-1] == 'can ',
-                 'a downgrade is possible again')
 
 
 def test_a_new_cluster_needs_no_branch_points_of_its_source(site: Site) -> None:

@@ -195,7 +195,11 @@ def test_volumes_of_2_1(engine: Engine) -> None:
     assert 'name' not in compose and compose['volumes'] == old.compose['volumes']
     old.up('master', 'storage1', 'storage2', 'admin')
     members = old.wait_ok()
-    load_ = application(engine)
+    source = engine.directory / 'application'
+    former.unpack(former.NEO_2_2, source, 'neo')        # this release works with both clusters
+    environment = load('plone.yaml')['services']['plone']['environment']
+    load_ = Load(lambda: engine.run('application', ['python3', '-m', APPLICATION],
+                                    {**environment, 'PYTHONPATH': str(source)}))
     load_.commits()
     load_.stop()
     old.down()

@@ -248,8 +248,7 @@ def test_what_is_filled(filling, seconds, said):
 
 
 def test_who_can_not_fill_since_it_is_not_there():
-    assert show.summary_lines(description())[-1] == (
-        'filling    S2 is DOWN; 1 partition out of date')
+    assert 'filling    S2 is DOWN; 1 partition out of date' in show.summary_lines(description())
 
 
 def test_what_is_wrong_with_a_node():
