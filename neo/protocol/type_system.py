@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from copy import copy
 from enum import IntEnum
 from math import inf
-from typing import Any
+from typing import Any, cast
 
 from .versions import OLDER, OLDEST
 
@@ -192,8 +192,8 @@ def Struct(name: str, doc: str = '', /, **fields: Any) -> Any:
     that a protocol version has."""
     types = [type_of(field) for field in fields.values()]
     defaults = [t.default for t in types if t.is_new]
-    cls: Any = namedtuple(name, fields, defaults=defaults)      # type: ignore[misc]
-    cls.__module__ = 'neo.protocol.types'                       # where pickle finds it
+    # Pickle finds the class by its module.
+    cls = cast(Any, namedtuple(name, fields, defaults=defaults, module='neo.protocol.types'))
     cls.__doc__ = doc
     names = ['{0}_%d' % i for i in range(len(fields))]
     expression = '(type({0}) is tuple and len({0}) == %d)' % len(fields)

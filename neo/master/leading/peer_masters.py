@@ -56,8 +56,8 @@ class PeerMasters:
         self.listed = addresses_in(agreed) if self.stored else self.configured
         self._all = {address: before.get(address) or PeerMaster(address)
                      for address in self.listed if address != self.own}
-        return ([master for master in self if master.address not in before],
-                [master for master in before.values() if master.address not in self._all])
+        return ([other for other in self if other.address not in before],
+                [other for other in before.values() if other.address not in self._all])
 
     @property
     def number(self) -> int:
@@ -72,8 +72,8 @@ class PeerMasters:
         """Return why this master takes no part in the cluster, or ''."""
         if self.own not in self.listed:
             what = 'is not among the masters of the cluster (%s)' % words(self.listed)
-        elif not self.stored and (others := [master.address for master in self
-                                             if not master.lists_this]):
+        elif not self.stored and (others := [other.address for other in self
+                                             if not other.lists_this]):
             what = 'is not listed by the master at %s' % readable(others[0])
         else:
             return ''
