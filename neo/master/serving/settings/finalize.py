@@ -1,14 +1,19 @@
 """When an upgrade may be finalized (docs/design/upgrades.md)."""
+from collections.abc import Iterable
+
 from ....cluster.ids import node_order, standby_key
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import WATCHERS
 from ....cluster.table.cluster_version import CURRENT, ENABLES, PREVIOUS, is_finalized
+from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.limits import RECONNECT_DELAY_MAX
 from ....protocol.packets import Finalize
-from ....protocol.types import ErrorCode, NodeKind
+from ....protocol.types import ErrorCode, NodeKind, SiteReport
 from ....protocol.versions import PRESENT
 from ...announcements import ordered
+from ...members import Members
+from ...roster import Roster
 from ..parts import MasterWithServing
 
 RECONNECTING = 1.5 * RECONNECT_DELAY_MAX    # seconds in which clients return to a new primary
@@ -25,23 +30,32 @@ def finalize(master: MasterWithServing, peer: Peer, packet: Finalize, request_id
         master.answer(peer, request_id, Finalize.Answer(
             'the cluster is already finalized for NEO ' + CURRENT, False))
         return
-    _check(master)
+    members, serving = master.members, master.serving
+    directories, standbys = serving.holds.not_upgraded()
+    exempt = _need_not_go_first(master.tables.in_force, serving.sites.other)
+    _refuse_for(_older_peers(members, master.peers.values()), _absent_nodes(members, master.roster),
+                directories, [key for key in standbys if key not in exempt])
+    if serving.switching.is_urgent():
+        raise refused('a switchover is in progress')
+    master.check_no_change()
+    if master.now - master.status.since < RECONNECTING:
+        raise Refused(ErrorCode.NOT_READY, 'the cluster has just started, and applications may'
+                      ' still be reconnecting: repeat the command')
     if packet.dry_run:
         master.answer(peer, request_id, Finalize.Answer(PLAN, True))
         return
     ordered(master, peer, 'finalizing the upgrade to NEO %s', CURRENT)
-    master.serving.commands.write(peer, request_id, master.tables.newest.finalized(),
-                                  Finalize.Answer(DONE, True))
+    serving.commands.write(peer, request_id, master.tables.newest.finalized(),
+                           Finalize.Answer(DONE, True))
 
 
-def _check(master: MasterWithServing) -> None:
-    """Raise Refused while anything may still need the previous release's formats."""
-    directories, standbys = master.serving.holds.not_upgraded()
-    standbys = [key for key in standbys if key not in _need_not_go_first(master)]
+def _refuse_for(older: list[str], absent: list[str], directories: list[int],
+                standbys: list[int]) -> None:
+    """Raise Refused while any of these may still need the previous release's formats."""
     obstacles = []
-    if older := _older_peers(master):
+    if older:
         obstacles.append('NEO %s still runs on %s: upgrade or stop that' % (PREVIOUS, _some(older)))
-    if absent := _absent_nodes(master):
+    if absent:
         obstacles.append('A node that is down may still run NEO %s: start or drop %s'
                          % (PREVIOUS, _some(absent)))
     obstacles += ['Backup directory %08x has no backup since the upgrade: make one with NEO %s, or'
@@ -54,18 +68,11 @@ def _check(master: MasterWithServing) -> None:
                   for key in standbys[:NAMED]]
     if obstacles:
         raise Refused(code, 'the cluster cannot be finalized yet. ' + '. '.join(obstacles))
-    if master.serving.switching.is_urgent():
-        raise refused('a switchover is in progress')
-    master.check_no_change()
-    if master.now - master.status.since < RECONNECTING:
-        raise Refused(ErrorCode.NOT_READY, 'the cluster has just started, and applications may'
-                      ' still be reconnecting: repeat the command')
 
 
-def _need_not_go_first(master: MasterWithServing) -> list[int]:
+def _need_not_go_first(table: PartitionTable, other: SiteReport | None) -> list[int]:
     """Return the keys of the sites that this one follows or will follow, or that are finalized.
     They may have a hold here, which they no longer renew."""
-    table, other = master.tables.in_force, master.serving.sites.other
     role, ids = role_of(table), []
     if role in (SiteRole.STANDBY, SiteRole.TRIAL):
         ids.append(table.upstream.cluster_id)
@@ -74,18 +81,15 @@ def _need_not_go_first(master: MasterWithServing) -> list[int]:
     return [standby_key(id) for id in ids]
 
 
-def _older_peers(master: MasterWithServing) -> list[str]:
-    members = master.members
+def _older_peers(members: Members, peers: Iterable[Peer]) -> list[str]:
     ids = [entry.id for entry in members.protocols() if entry.version < PRESENT]
-    watchers = [peer for peer in master.peers.values()
-                if peer.role in WATCHERS and peer.version < PRESENT]
+    watchers = [peer for peer in peers if peer.role in WATCHERS and peer.version < PRESENT]
     return [*map(members.describe, sorted(ids, key=node_order)),
             *["the other site's application at %s" % peer.host for peer in watchers]]
 
 
-def _absent_nodes(master: MasterWithServing) -> list[str]:
-    members = master.members
-    expected = {*members.added(), *members.masters(), *master.roster.absent()}
+def _absent_nodes(members: Members, roster: Roster) -> list[str]:
+    expected = {*members.added(), *members.masters(), *roster.absent()}
     absent = expected.difference(members.reached())
     return [members.describe(id) for id in sorted(absent, key=node_order)]
 
