@@ -3,18 +3,23 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.nodes.roles import WATCHER
+from neo.cluster.nodes.roles import CLIENT, FOLLOWER, READER, WATCHER
 from neo.cluster.table.cluster_version import TOO_OLD
+from neo.cluster.table.policies import KEEP_HISTORY
+from neo.master.serving.history.remembered_copies import Progress, RememberedCopies
 from neo.master.serving.settings.finalize import RECONNECTING
-from neo.protocol.packets import (Error, Finalize, ForgetAdmin, HoldHistory, KeepBackup,
-                                  ReleaseHold, ReportBackup, RequestTerm, Settle, WriteTable)
-from neo.protocol.types import ErrorCode, HoldKind, NodeKind
+from neo.protocol.packets import (DescribeSite, Error, Finalize, ForgetAdmin, HoldHistory,
+                                  KeepBackup, RelaySite, ReleaseHold, ReportBackup, RequestTerm,
+                                  SetPolicy, Settle, Sync, WriteTable)
+from neo.protocol.types import Attempt, ErrorCode, HoldKind, NodeKind
 from neo.protocol.versions import NEO_2_2, NEO_2_3
 
 from .conversation import Conversation, Desk, grant, running, table, write_all
 from .test_masters import IDENTITIES, MEMBERS, SECOND, THIRD, Masters, Store
 
 FINALIZE, PLAN = Finalize(False), Finalize(True)
+OTHER_SITE = b'o' * 16
+DAY = 86400
 
 
 def settled(storages: int = 1, **options: Any) -> Desk:
@@ -57,9 +62,37 @@ def test_the_previous_release_is_refused_once_the_table_is_sent(kind: NodeKind) 
     assert is_refused(desk.talk.arrive(kind, version=NEO_2_2, address=('10.0.0.9', 1)))
 
 
-def test_an_application_of_the_other_site_prevents_it_but_may_always_watch() -> None:
+def test_a_repeated_command_is_not_confirmed_before_the_table_is_committed() -> None:
     desk = settled()
-    watcher = desk.talk.client(version=NEO_2_2, database=WATCHER, host='10.0.0.9')
+    desk.admin.say(FINALIZE)
+    desk.storages[0].take(WriteTable)
+    assert desk.refusal(FINALIZE) == 'another change is in progress'
+
+
+def test_a_switchover_prevents_it() -> None:
+    desk = settled()
+    follower = desk.talk.client()
+    follower.say(DescribeSite())
+    report = follower.take(DescribeSite.Answer)[0].report
+    attempt = Attempt(b'a' * 16, False, '')
+    follower.say(RelaySite(report._replace(cluster_id=OTHER_SITE, attempt=attempt), ''))
+    assert desk.refusal(FINALIZE) == 'a switchover is in progress'
+
+
+def test_an_older_follower_learns_the_role_but_cannot_copy() -> None:
+    desk = settled()
+    desk.order(FINALIZE)
+    follower = desk.talk.client(version=NEO_2_2, name=FOLLOWER + 'A1 of other')
+    follower.say(Sync())
+    assert is_refused(follower) and follower.open
+    follower.say(DescribeSite())
+    assert follower.hears(DescribeSite.Answer)
+
+
+@pytest.mark.parametrize('role', [CLIENT, READER])
+def test_an_application_of_the_other_site_prevents_it_but_may_always_watch(role: str) -> None:
+    desk = settled()
+    watcher = desk.talk.client(version=NEO_2_2, database=WATCHER, host='10.0.0.9', role=role)
     assert 'application at 10.0.0.9' in desk.refusal(FINALIZE)
     watcher.leave()
     desk.order(FINALIZE)
@@ -109,6 +142,24 @@ def test_the_last_report_of_a_copy_counts(report: Any) -> None:
     assert desk.order(FINALIZE).changes
 
 
+@pytest.mark.parametrize('report, limit', [(back_up, 10 * DAY), (replicate, 4 * DAY)])
+def test_a_copy_counts_for_as_long_as_it_holds_packs_back(report: Any, limit: int) -> None:
+    desk = settled()
+    desk.order(SetPolicy(KEEP_HISTORY, DAY))
+    report(desk, NEO_2_2)
+    desk.talk.now += DAY + limit - 60
+    assert '000000b1' in desk.refusal(PLAN)
+    desk.talk.now += 120
+    assert desk.order(PLAN).changes
+
+
+def test_one_upgraded_copy_does_not_vouch_for_the_others() -> None:
+    notes = settled().talk.node.notes
+    notes.put('directories', 0xb1, 0, 100, 0xb2, 0, 100)        # as NEO 2.2 does
+    RememberedCopies(notes, 'directories', DAY, 200).put(0xb1, Progress(0, 200), NEO_2_3)
+    assert RememberedCopies(notes, 'directories', DAY, 200).not_upgraded(0) == [0xb2]
+
+
 @pytest.mark.parametrize('wanted', [NEO_2_2, NEO_2_3])
 @pytest.mark.parametrize('storage', [NEO_2_2, NEO_2_3])
 def test_a_new_cluster_locks_out_none_of_its_nodes(wanted: int, storage: int) -> None:
@@ -130,12 +181,23 @@ def test_those_that_came_before_the_table_was_known_are_refused() -> None:
     assert not admin.open
 
 
-def test_an_older_master_gets_no_vote_once_the_table_is_written() -> None:
-    talk = Masters(Store())
-    older = talk.arrive(NodeKind.MASTER, IDENTITIES[THIRD], address=THIRD, version=NEO_2_2)
+def write_finalized_table(talk: Masters) -> None:
+    """Let another master lead, and send a table that is not committed yet."""
     primary = talk.caller(SECOND)
     assert talk.asks_for_term(primary, 5)
     finalized = table('S1', 'S2', term=5)._replace(version=NEO_2_3)
     primary.say(WriteTable(b'c' * 16, b'h' * 16, 2, finalized, MEMBERS))
+
+
+def test_an_older_master_gets_no_vote_once_the_table_is_written() -> None:
+    talk = Masters(Store())
+    older = talk.arrive(NodeKind.MASTER, IDENTITIES[THIRD], address=THIRD, version=NEO_2_2)
+    write_finalized_table(talk)
     older.say(RequestTerm(6, older.identity))
     assert is_refused(older)
+
+
+def test_a_master_that_does_not_lead_refuses_the_previous_release() -> None:
+    talk = Masters(Store())
+    write_finalized_table(talk)
+    assert is_refused(talk.storage(version=NEO_2_2))

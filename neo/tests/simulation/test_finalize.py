@@ -48,6 +48,18 @@ def test_a_master_that_is_down_or_older_prevents_it(sim: Any) -> None:
     assert in_new_format(sim) == sim.storage_names
 
 
+@pytest.mark.parametrize('older, named', [(['A1'], 'the admin node at '),
+                                          (['M1', 'M2'], 'the primary master M')])
+def test_an_older_node_that_gets_the_command_is_named(sim: Any, older: list[str],
+                                                      named: str) -> None:
+    for name in older:
+        install(sim, name, OLDER)
+    assert sim.run_for(20, sim.running)
+    sim.run_for(RECONNECTING)
+    refusal = sim.neoctl.refused(FINALIZE)
+    assert refusal.startswith(named) and refusal.endswith('without this command: upgrade it')
+
+
 def check_that_only_m1_can_lead(sim: Any) -> None:
     sim.kill('M1')
     assert not sim.run_for(20, sim.running)
@@ -134,6 +146,15 @@ def test_the_upstream_waits_for_its_standby(sites: TwoSites) -> None:
     sites.b.order(FINALIZE)
     write(sites.a, 4)
     change_primary(sites)
+    assert sites.a.ask(FINALIZE)[0].changes
+
+
+def test_after_a_switchover_the_former_upstream_goes_first(sites: TwoSites) -> None:
+    follow(sites)
+    sites.a.order(SWITCHOVER)
+    sites.run_for(4)
+    sites.swap()
+    assert 'run `neoctl finalize` there first' in str(sites.b.ask(FINALIZE)[1])
     assert sites.a.ask(FINALIZE)[0].changes
 
 
