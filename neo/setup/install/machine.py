@@ -277,11 +277,11 @@ class Machine:
         return one_line(check.stdout) if check.returncode else None
 
     def _stop(self) -> None:
-        self._has_stopped = True
         if MASTER in self.restarted and not self._may_pause:
             # A new primary may have gone on without a storage elsewhere, which then catches up.
             self._manager.stop([MASTER])
-            restarts.wait(self._why_storages_stay, STOP_TIMEOUT, print, 'apart from the master, ')
+            restarts.wait(self._why_storages_stay, self._timeout, print)
+        self._has_stopped = True
         self._manager.stop(self.restarted)
 
     def _why_storages_stay(self) -> str | None:
@@ -375,6 +375,8 @@ class Machine:
         if not self._has_stopped:
             restore_files()
             self._manager.reload()
+            if MASTER in self.restarted and self._manager.state(MASTER) != RUNNING:
+                self._manager.start([MASTER])
             return
         found = self._peers.describe()          # another machine may have failed meanwhile
         if found is not None and restarts.serves(found):

@@ -8,10 +8,10 @@ from neo.cluster.table.cluster_version import TOO_OLD
 from neo.cluster.table.policies import KEEP_HISTORY
 from neo.master.serving.history.remembered_copies import Progress, RememberedCopies
 from neo.master.serving.settings.finalize import RECONNECTING
-from neo.protocol.packets import (DescribeSite, Error, Finalize, ForgetAdmin, HoldHistory,
+from neo.protocol.packets import (DescribeSite, Error, Finalize, Follow, ForgetAdmin, HoldHistory,
                                   KeepBackup, RelaySite, ReleaseHold, ReportBackup, RequestTerm,
                                   SetPolicy, Settle, Sync, WriteTable)
-from neo.protocol.types import Attempt, ErrorCode, HoldKind, NodeKind
+from neo.protocol.types import Attempt, ErrorCode, HoldKind, Lag, NodeKind
 from neo.protocol.versions import NEO_2_2, NEO_2_3
 
 from .conversation import Conversation, Desk, grant, running, table, write_all
@@ -201,3 +201,12 @@ def test_a_master_that_does_not_lead_refuses_the_previous_release() -> None:
     talk = Masters(Store())
     write_finalized_table(talk)
     assert is_refused(talk.storage(version=NEO_2_2))
+
+
+def test_an_older_follower_neither_replicates_nor_holds_packs_back() -> None:
+    desk = settled(cluster_version=NEO_2_3)
+    follower = desk.talk.client(version=NEO_2_2, name=FOLLOWER + 'admin of main')
+    follower.say(Follow(Lag(None, None, False, '')))
+    assert follower.take(Error)[0].message == TOO_OLD
+    follower.say(HoldHistory(HoldKind.STANDBY, 0, 0xb1))
+    assert 'there is no hold' in desk.refusal(ReleaseHold('000000b1'))

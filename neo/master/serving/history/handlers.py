@@ -5,6 +5,7 @@ from typing import Any
 from ....cluster.ids import tid_text
 from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ....cluster.table.cluster_version import is_too_old
 from ....cluster.table.timelines import binding, is_removed
 from ....protocol.packets import (CollectProgress, FindLast, HoldHistory, OrderPack, PackProgress,
                                   PlanHistory, PruningWanted, ReleaseHold, SetPackGc, Truncate)
@@ -36,7 +37,8 @@ def collect_progress(master: MasterWithServing, peer: Peer, packet: CollectProgr
 @handles(HoldHistory, sender=NodeKind.CLIENT, phase=SERVING)
 def hold_history(master: MasterWithServing, peer: Peer, packet: HoldHistory,
                  request_id: int) -> None:
-    master.serving.holds.hold(peer, packet)
+    if not is_too_old(peer, master.tables.newest):      # such a follower can copy nothing
+        master.serving.holds.hold(peer, packet)
     if not master.serving.holds.awaits_standby():       # so none has taken over
         master.serving.sites.allow_commits()
     master.answer(peer, request_id, HoldHistory.Answer())

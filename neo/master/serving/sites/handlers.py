@@ -1,6 +1,7 @@
 """Packet handlers for standbys, switchovers and takeovers."""
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import PASSIVE_WATCHER, may_send_commands
+from ....cluster.table.cluster_version import TOO_OLD, is_too_old
 from ....protocol.packets import (DescribeSite, Follow, PlanFollowing, RelaySite, ReportTakeover,
                                   SetUpstream, Switchover, Takeover)
 from ....protocol.types import ClusterState, NodeKind
@@ -11,6 +12,8 @@ from ..parts import MasterWithServing
 def follow(master: MasterWithServing, peer: Peer, packet: Follow, request_id: int) -> None:
     if not may_send_commands(peer.role):
         raise refused('replicating from another cluster requires an admin node certificate')
+    if is_too_old(peer, master.tables.newest):
+        raise refused(TOO_OLD)
     serving = master.serving
     master.answer(peer, request_id, Follow.Answer(
         serving.standby.appoint(peer, packet.lag), serving.transactions.last_told,
