@@ -29,7 +29,8 @@ def settled(storages: int = 1, **options: Any) -> Desk:
 
 
 def is_refused(party: Any) -> bool:
-    return bool(party.hears(Error) and party.take(Error)[0] == Error(ErrorCode.VERSION, TOO_OLD))
+    error = party.hears(Error) and party.take(Error)[0]
+    return bool(error and error.error == ErrorCode.VERSION and error.message.endswith(TOO_OLD))
 
 
 def test_only_the_command_changes_the_format() -> None:

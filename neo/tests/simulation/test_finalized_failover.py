@@ -59,7 +59,7 @@ def test_a_finalized_standby_fences_its_upstream(sites: TwoSites, version: int) 
         for world, name in host.machines:
             world.machines[name].process.versions = NEO_2_2, version
     sites.run_for(2)
-    sites.b.order(TAKEOVER)
+    assert 'refuses applications of NEO 2.2' in sites.b.ask(TAKEOVER)[0].message
     sites.run_for(20)
     assert (role(sites.a), role(sites.b)) == (SiteRole.FENCED, SiteRole.ACTIVE)
     advice = 'refuses NEO 2.2' if version == NEO_2_2 else '`neoctl finalize` here'

@@ -44,7 +44,7 @@ def take_oids(master: MasterWithServing, peer: Peer, packet: TakeOids, request_i
 def sync(master: MasterWithServing, peer: Peer, packet: Sync, request_id: int) -> None:
     serving = master.serving
     if peer.version < master.tables.in_force.version:       # a follower: see admission.py
-        raise Refused(ErrorCode.VERSION, TOO_OLD)
+        raise Refused(ErrorCode.VERSION, '%s: %s' % (master.cluster.name, TOO_OLD))
 
     def confirmed() -> None:
         if peer.connection in master.peers:

@@ -85,7 +85,8 @@ class Switching:
                        if peer.data.full or peer.data.disk and peer.data.disk.full], key=node_order)
         other = self._sites.other
         if other is not None and other.version < self._tables.newest.version:
-            return 'the upgrade is finalized: run `neoctl finalize` in cluster %s' % other.cluster
+            return ('the upgrade is finalized: run `neoctl finalize` in cluster %s, once that is'
+                    ' upgraded' % other.cluster)
         if self._tables.in_force.follows:
             return 'the disk of %s is full' % ', '.join(full) if full else ''
         if self._tables.newest.restoring or self._holds.has_importers():

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from ....cluster.ids import time_of
 from ....cluster.nodes.node import Node, Peer, refused
+from ....cluster.table.cluster_version import PREVIOUS
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import (SiteRole, are_related, claim_in, is_paused, outranks, role_of,
                                      supersedes, without_fence)
@@ -150,6 +151,8 @@ class Sites:
                 else 'turns read-only as soon as it learns of this')
         elif other is None or role_of(other) is role is SiteRole.STANDBY:
             text += '. The other site may accept writes until it learns of this'
+        if self._other is not None and self._other.version < table.version:
+            text += '. This cluster is finalized, and refuses applications of NEO ' + PREVIOUS
         answer = Takeover.Answer(text, True)
         if dry_run:
             node.answer(peer, request_id, answer)
