@@ -10,8 +10,8 @@ from ..protocol import limits
 from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
                                 Identify, ProtectionTold)
 from ..protocol.types import BackupAge, ClusterState, ErrorCode, NodeKind
-from . import primary as follow, sent_alerts, serve, worker
-from .activity import Activity
+from . import delivered_alerts, primary as follow, serve, worker
+from .throughput import Activity
 
 CTL, MASTER = NodeKind.CTL, NodeKind.MASTER
 LOOK, ACTIVITY = 'look', 'activity'     # timers: for the page
@@ -72,7 +72,7 @@ class Admin(Node):
         self.activity = Activity()
         self.worker = worker.Worker(self, events.RunWorker, 'the collection')
         self.sweeper = worker.Worker(self, events.RunSweeper, 'the round of blob deletion')
-        self.sent_alerts = sent_alerts.SentAlerts(self)
+        self.sent_alerts = delivered_alerts.SentAlerts(self)
         self.interrupted = set()        # for alerts: what was down since they last looked
         self.id = None
         self.cluster_id = self.history = None
@@ -230,4 +230,4 @@ class Admin(Node):
         """The same, as of the last two seconds."""
         return self.description(self.ids if self.primary is not None else None)
 
-    handlers = handler_table(discovery, follow, sent_alerts, serve, vitals, worker)
+    handlers = handler_table(discovery, follow, delivered_alerts, serve, vitals, worker)

@@ -7,9 +7,9 @@ from ..cluster.monitoring import health, summary
 from ..cluster.monitoring.machines import Machine, machine_names, machines
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeKind, NodeState
-from . import alerts, prometheus
-from .activity import Activity
+from . import alert_problems, prometheus
 from .alert_text import Change, outline
+from .throughput import Activity
 
 OK, NOT_FOUND, UNAVAILABLE = 200, 404, 503
 METRICS = 'text/plain; version=0.0.4'   # the format of Prometheus
@@ -69,7 +69,7 @@ def status(description: DescribeCluster.Answer, activity: Activity,
     """Return the full status, with the fields of `neoctl --json`."""
     level, reason = health.check(description)
     wrong = [Change(*key, problem.text, True)
-             for key, problem in alerts.problems(description).items()]
+             for key, problem in alert_problems.problems(description).items()]
     names = machine_names(description.nodes)
     return as_json({
         'status': health.NAMES[level], 'why': reason, 'advice': health.advice(description),

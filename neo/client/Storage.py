@@ -43,7 +43,7 @@ from .reading.usage import Usage
 from .session.access import Access
 from .session.cache_file import CacheFile
 from .session.log import Log
-from .sites import listed_site, with_other
+from .site_options import listed_site, with_other
 from .statistics import statistics
 from .writing import imports
 from .writing.commits import Commits

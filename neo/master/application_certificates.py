@@ -3,7 +3,7 @@
 The primary sees the certificate when the client connects.  That connection outlives a renewal, so
 the primary asks a client whose certificate is due which one it would use now.
 """
-from ..cluster.monitoring.certificates import application_warning
+from ..cluster.monitoring.certificate_expiry import application_warning
 from ..cluster.nodes import roles
 from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import Node, Peer

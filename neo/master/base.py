@@ -9,11 +9,12 @@ from ..protocol.limits import Amounts
 from ..protocol.types import ErrorCode
 from .acknowledged import Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
+from .alert_turns import SentAlerts
 from .announcements import Announcements
-from .backups import Backups
 from .cluster import Cluster
-from .imports import Imports
+from .import_progress import Imports
 from .invalidations import Invalidations
+from .last_backup import Backups
 from .leading.candidate import Candidate
 from .leading.election import Election
 from .leading.hand_over import HandOver
@@ -26,7 +27,6 @@ from .leading.voter import Voter
 from .members import Members
 from .notes import Notes
 from .roster import Roster
-from .sent_alerts import SentAlerts
 from .serving.history.truncation import Order
 from .starting.creation import Creation
 from .starting.recovery import Recovery

@@ -36,12 +36,13 @@ from . import admission, disconnections, site_watchers
 from . import handlers as master_handlers
 from .acknowledged import SHARE, Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
+from .alert_turns import SentAlerts
 from .announcements import Announcements
 from .application_certificates import ApplicationCertificates
-from .backups import Backups
 from .cluster import Cluster
-from .imports import Imports
+from .import_progress import Imports
 from .invalidations import Invalidations
+from .last_backup import Backups
 from .leading import handlers as leading_handlers
 from .leading.candidate import PATIENCE, Candidate
 from .leading.election import CANVASS, Election
@@ -55,7 +56,6 @@ from .leading.voter import Voter
 from .members import Members
 from .notes import Notes
 from .roster import Roster
-from .sent_alerts import SentAlerts
 from .serving import commands, reports
 from .serving.buckets import blob_store, deletion_requests
 from .serving.commit import handlers as commit_handlers

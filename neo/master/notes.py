@@ -2,7 +2,7 @@
 (docs/design/policies.md)."""
 
 from ..cluster.nodes.node import Node, Peer
-from ..cluster.nodes.notes import merged
+from ..cluster.nodes.note_merging import merged
 from ..protocol.packets import KeepNotes
 from ..protocol.types import Note, NodeKind
 from .leading.candidate import Candidate

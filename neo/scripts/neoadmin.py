@@ -9,14 +9,14 @@ from ..admin import web
 from ..admin.node import Admin
 from ..configuration.options import ADMIN
 from ..runtime.network.http import Answer
-from .daemon import alerting, metrics, standby
+from .daemon import alert_channels, metrics, standby
 from .daemon.lifecycle import run_daemon
 from .daemon.workers import enable_workers
 
 
 def check(options):
     standby.check(options)
-    return alerting.check(options)
+    return alert_channels.check(options)
 
 
 def make(options, address):
@@ -34,7 +34,7 @@ def status_page():
 
 def listen(options, node, loop):
     """For browsers and monitoring; and tell people by itself."""
-    alerting.begin(options, node, logging.getLogger().log)
+    alert_channels.begin(options, node, logging.getLogger().log)
     standby.begin(options, logging.getLogger().log)
     enable_workers(options, node, loop, logging.getLogger().log)
     if options.http is not None:

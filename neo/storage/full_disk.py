@@ -2,13 +2,14 @@
 without it, and when it becomes readable again.
 
 The engine says whether there is space, and keeps promised space until a transaction is locked
-(engine/free_space.py).  A full storage counts as a failed one: if its partitions have other copies,
-the primary marks its cells out of date, and clients continue without it (docs/design/databases.md).
+(engine/reserved_space.py).  A full storage counts as a failed one: if its partitions have other
+copies, the primary marks its cells out of date, and clients continue without it
+(docs/design/databases.md).
 """
 import logging
 from collections.abc import Callable, Sequence
 
-from ..cluster.balancing.disks import low_space
+from ..cluster.balancing.nearly_full import low_space
 from ..cluster.formatting import size_text
 from ..cluster.nodes.node import Refused
 from ..protocol import limits

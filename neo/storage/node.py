@@ -9,7 +9,7 @@ from . import (activity, garbage_list, growth, masters, notes, reads, reference_
                serve_clients, serve_master, serve_pruning, shrinking, undo, usage)
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT
-from .commit.preparing import PREPARE, Preparing
+from .commit.large_transactions import PREPARE, Preparing
 from .commit.reservations import UNCLAIMED, Reservations
 from .commit.silent_clients import SILENCE, Silence
 from .commit.transactions import Transactions

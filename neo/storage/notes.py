@@ -1,6 +1,6 @@
 """Keeps the primary's notes for its successors (neo/master/notes.py)."""
 from ..cluster.nodes.node import Peer, handles
-from ..cluster.nodes.notes import merged
+from ..cluster.nodes.note_merging import merged
 from ..protocol.packets import KeepNotes
 from ..protocol.types import ClusterState, NodeKind, Note
 from .base import StorageBase

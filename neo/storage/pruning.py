@@ -14,10 +14,10 @@ from ..protocol.packets import (FindRecorded, ListEmptied, Prune, PrunedUpTo, Pr
                                 SurveyPruning)
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode
 from .base import StorageBase
-from .candidates import Candidates
 from .commit.transactions import Transactions
 from .conditions import Conditions
 from .engine.interface import BrokenData
+from .pruning_candidates import Candidates
 from .replication.damage import Damage
 from .replication.watermarks import Cells
 

@@ -10,7 +10,7 @@ from ..protocol.packets import (CopyHistory, FindMissing, ListObjects, ListRecor
                                 ObjectHistory, RowsTold)
 from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, LastRevision, NodeKind,
                               RecordPosition, RowTid)
-from . import blobs
+from . import blob_scan
 from .engine.columns import split
 from .engine.interface import BrokenData
 from .serve_clients import available, park
@@ -192,7 +192,7 @@ def list_records(node, peer, packet, request_id):
     if peer.kind == STORAGE:
         check_packed(node, packet, records)
     if packet.blobs:
-        records = blobs.among(records)
+        records = blob_scan.among(records)
     records, columns = split(records) if by_columns else (records, None)
     node.answer(peer, request_id, ListRecords.Answer(records, next, False, columns))
 
@@ -216,7 +216,7 @@ def list_objects(node, peer, packet, request_id):
             node, peer, packet, packet.before, request_id):
         return
     rows, size = small_chunk_for(node, peer)
-    objects = partial(blobs.objects, node.engine) if packet.blobs else node.engine.objects
+    objects = partial(blob_scan.objects, node.engine) if packet.blobs else node.engine.objects
     node.answer(peer, request_id, ListObjects.Answer(*node.query(
         objects, packet.start, packet.before, node.placement, packet.rows,
         rows, size)))

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import Any
 
-from ..cluster.balancing.disks import low_space
+from ..cluster.balancing.nearly_full import low_space
 from ..cluster.nodes.node import Peer, handles, refused
 from ..cluster.records import columns
 from ..protocol.limits import INDEX_SPAN, INDEX_TRIMMED, INDEX_VARIANTS

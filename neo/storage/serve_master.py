@@ -1,7 +1,7 @@
 """What a storage does for its primary: obey a term, keep tables, settle, lock and unlock."""
 import logging
 
-from ..cluster.balancing.moves import changes_text
+from ..cluster.balancing.change_text import changes_text
 from ..cluster.ids import LETTERS, tid_text, without_chunks
 from ..cluster.nodes.discovery import FINAL
 from ..cluster.nodes.misdirection import ANOTHER_NODE

@@ -24,7 +24,7 @@ from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import BLOB, CHUNK, METADATA, RECORD, REMOVED, TRANSACTION, Entry, logical
 from ..store.errors import BackupError
-from ..store.files import Summary
+from ..store.file_format import Summary
 
 USER = 'neobackup'              # of the transactions that restore objects
 PROBED = 1000                   # transactions, to recognize a pruned database

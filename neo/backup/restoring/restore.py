@@ -26,7 +26,7 @@ from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import (BLOB, CHUNK, METADATA, RECORD, STORED_BLOB, TRANSACTION, Entry,
                              logical, transactions)
-from ..store.files import Summary
+from ..store.file_format import Summary
 from .removals import Removals
 
 

@@ -13,7 +13,7 @@ from ..source.source import State
 from ..store.branches import Branch, by_survey
 from ..store.directory import Directory
 from ..store.entries import BLOB, STARTS, STORED_BLOB, Entry
-from ..store.files import Hole, Omitted, Summary
+from ..store.file_format import Hole, Omitted, Summary
 from ..store.tasks import in_thread
 from .horizon import Horizon, expired_branches, facts_of, find_horizon, is_due, rolling_branch
 from .merging import LARGE, SOME, doubled

@@ -10,7 +10,7 @@ from ...cluster.table.facts import Facts
 from ..source.source import State
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.files import Summary
+from ..store.file_format import Summary
 
 # A consolidation reads all expired files.  So it waits until the new ones among them …
 SHARE = .05                     # … have this share of the bytes or of the blobs,

@@ -12,7 +12,7 @@ from operator import attrgetter
 from ...protocol.limits import MiB
 from ..store.directory import Directory
 from ..store.errors import Damaged
-from ..store.files import Name, Summary
+from ..store.file_format import Name, Summary
 from ..store.tasks import in_thread
 
 SMALL = 16 * MiB                # bytes

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from ..source.source import State
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.files import Summary
+from ..store.file_format import Summary
 from ..verifying.losses import check_no_loss
 from .horizon import age
 from .merging import remove_replaced

@@ -10,7 +10,7 @@ from ..source.source import State
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import STORED_BLOB, Entry
-from ..store.files import Name, Summary
+from ..store.file_format import Name, Summary
 from ..verifying.losses import check_no_loss
 from .consolidation import before, dead_ends, plan
 from .horizon import (age, consolidated, facts_of, find_horizon, is_due, longest_wait, newly_packed,

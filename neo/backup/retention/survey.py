@@ -13,7 +13,7 @@ from ...client.packing.deletions import METADATA as OF_PACK
 from ...protocol.types import CHUNKS, Encoding
 from ..store.directory import Directory
 from ..store.entries import BLOB, CHUNK, RECORD, REMOVED, STARTS, STORED, STORED_BLOB, Entry, Oids
-from ..store.files import Name, Summary
+from ..store.file_format import Name, Summary
 from .horizon import Horizon
 
 # What an entry is to a pack:

@@ -7,7 +7,7 @@ from hashlib import blake2b
 from ...disk import fsync_path
 from ...protocol.limits import MiB
 from ..store.directory import Directory
-from ..store.files import Name
+from ..store.file_format import Name
 
 
 

@@ -22,7 +22,7 @@ from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import REMOVED, STORED, STORED_BLOB, Entry, Oids
 from ..store.errors import BackupError
-from ..store.files import Name, Summary, Writer
+from ..store.file_format import Name, Summary, Writer
 from ..store.tasks import in_thread
 from .pinning import Pinning
 from .reuse import Reuse

@@ -19,7 +19,7 @@ from ..source.source import Source, State
 from ..store.directory import LOCK, Directory
 from ..store.entries import REFERENCED, Entry
 from ..store.errors import BackupError, Damaged
-from ..store.files import Name
+from ..store.file_format import Name
 from ..store.tasks import STEP
 from ..verifying.referenced import PIN, buckets_of, pin_names, references
 

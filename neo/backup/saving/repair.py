@@ -12,7 +12,7 @@ from ...disk import make_directories
 from ..source.source import Source
 from ..store.contents import Additions, Contents
 from ..store.directory import LOCK, Directory
-from ..store.files import IndexedBlob
+from ..store.file_format import IndexedBlob
 from ..store.tasks import in_thread
 from ..store.workers import Workers
 from ..verifying.checking import SEEN, find_missing, included

@@ -12,7 +12,7 @@ from hashlib import blake2b
 from ...protocol.types import StoredRecord
 from ..store.directory import Directory
 from ..store.errors import Damaged
-from ..store.files import IndexedBlob, Name, Writer, read_notes
+from ..store.file_format import IndexedBlob, Name, Writer, read_notes
 
 CACHED = 8                      # indexes of files
 KEY, ROW = 16, 48               # bytes of a key, and of a key with its digest

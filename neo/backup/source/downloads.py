@@ -14,7 +14,7 @@ from ...protocol.limits import MiB
 from ..store.contents import Additions
 from ..store.entries import LOST, REFERENCED, STORED_BLOB, Entry
 from ..store.errors import BackupError
-from ..store.files import CHECKPOINT
+from ..store.file_format import CHECKPOINT
 from .pace import Cancelled
 
 AT_ONCE = 16                    # downloads

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from ...client.packing.deletions import is_of_pack
 from ...protocol.types import StoredMetadata
 from ..store.errors import BackupError
-from ..store.files import Hole
+from ..store.file_format import Hole
 from .source import State
 
 PACKED = 'p'                    # the status of a transaction

@@ -10,7 +10,7 @@ from operator import attrgetter
 
 from ...cluster.ids import tid_text
 from .errors import BackupError
-from .files import DISCARDED, Extent, Hole, Name, Summary
+from .file_format import DISCARDED, Extent, Hole, Name, Summary
 
 Span = tuple[int, int]          # the first and the last point in time
 

@@ -12,9 +12,9 @@ from typing import Any, BinaryIO
 
 from ...disk import make_directories
 from ...protocol.limits import MiB
+from .checksums_and_encryption import TAG, Encryption, content_name, seal_of
 from .entries import LOST, REFERENCED, Entry
 from .errors import BackupError, Damaged
-from .seals import TAG, Encryption, content_name, seal_of
 from .syncing import fsync_paths, start_writeback
 from .workers import Workers
 

@@ -13,8 +13,8 @@ from .branches import Branch, branches_of
 from .contents import UNFINISHED, Contents
 from .entries import STARTS, Entry, logical, stored
 from .errors import BackupError, Damaged
-from .files import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer, read_entries,
-                    read_frames, read_index, read_summary)
+from .file_format import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer, read_entries,
+                          read_frames, read_index, read_summary)
 
 LOCK = 'lock'                   # a file; it contains a random token
 UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names

@@ -6,9 +6,9 @@ of several spellings of its key, and any file with that key opens it.
 import os
 
 from ...saved_files import normalized, spellings
+from .checksums_and_encryption import read_key_file
 from .errors import BackupError, Damaged
-from .files import Name, read_summary
-from .seals import read_key_file
+from .file_format import Name, read_summary
 
 
 def key_for(directory: str, path: str) -> bytes:

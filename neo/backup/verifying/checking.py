@@ -13,7 +13,7 @@ from ..store.branches import Branch
 from ..store.contents import Contents
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged
-from ..store.files import IndexedBlob, Name, read_frames
+from ..store.file_format import IndexedBlob, Name, read_frames
 from ..store.workers import Workers
 
 SEEN = '.seen'                  # a file beside the contents: see repair.py

@@ -21,7 +21,7 @@ from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import LOST, METADATA, REFERENCED, STORED, Entry
 from ..store.errors import BackupError, Damaged
-from ..store.files import IndexedBlob, Name
+from ..store.file_format import IndexedBlob, Name
 from .losses import NAMED
 
 PIN = '.pin'                    # suffix of an empty file that names a pin of the directory

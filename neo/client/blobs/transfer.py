@@ -17,7 +17,7 @@ from ...runtime.system.locks import reentrant_lock
 from ..core.client import Client
 from ..encoding.ids import oid_to_read, oid_to_write, serial_to_read, serial_to_write
 from ..exception import BrokenData, MissingObject, NEOStorageError, TimelineChanged
-from ..session.snapshots import CHANGED
+from ..session.timeline_change import CHANGED
 from . import record as blob_record
 from .bucket.buckets import Buckets, target_of
 from .bucket.downloads import Downloads

@@ -28,7 +28,7 @@ from .node import ClientNode
 from .operation import DONE, failed, succeeded
 from .primary_requests import (ConnectionCheck, HeldInvalidations, PackRequest, PromotionCheck,
                                Synchronization, WhenReady)
-from .reads import cache_refresh, loads, measurement, scans
+from .reads import cache_refresh, database_size, loads, scans
 from .sites.choice import WhenWritable
 
 
@@ -178,7 +178,7 @@ class Client(ClientNode):
 
     def measure(self):
         """Result: `(objects, bytes)`."""
-        return self.attempt(measurement.Measurement())
+        return self.attempt(database_size.Measurement())
 
     def order_pack(self, tid, collected=0, past=None, garbage=False):
         """Let storages remove what is not needed to read the history as of `tid` or later, and what

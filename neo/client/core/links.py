@@ -10,7 +10,7 @@ from ...cluster.nodes.node import check_announced
 from ...protocol import limits
 from ...protocol.packets import Abort, CannotReach, Ping
 from ...protocol.types import NodeKind, NodeState, Unreached
-from .reads.preference import FAR, nearness, preferences
+from .reads.preferred_copy import FAR, nearness, preferences
 
 TIMER = 'link '                 # … and the id of a storage
 

@@ -19,7 +19,7 @@ from ZODB.utils import p64
 from ...runtime.system.locks import reentrant_lock
 from ..core.invalidations import Told
 from ..exception import Reentered
-from .snapshots import Snapshots
+from .timeline_change import Snapshots
 
 PAUSE = 0.001           # seconds between two looks, while a process is being forked
 HELD_UP = 5.0           # for so long at most others wait for the thread of an own transaction,

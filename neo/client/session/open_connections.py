@@ -1,8 +1,8 @@
 """The snapshots of ZODB's open connections, which automatic packs must keep.
 
 ZODB tells a storage nothing about connections, so this module watches its MVCC adapter, like
-snapshots.py.  A connection calls `afterCompletion` of its adapter instance, if there is one, when
-it is closed or its transaction ends, and gets a new `_start` when the next one begins.
+timeline_change.py.  A connection calls `afterCompletion` of its adapter instance, if there is one,
+when it is closed or its transaction ends, and gets a new `_start` when the next one begins.
 """
 import sys
 from collections.abc import Callable
@@ -17,7 +17,7 @@ from ...cluster.ids import tid_text
 from ...cluster.table.partition_table import PartitionTable
 from ...cluster.table.policies import removes_history
 from ..exception import SnapshotExpired
-from .snapshots import find_adapter
+from .timeline_change import find_adapter
 
 
 class OpenConnections:

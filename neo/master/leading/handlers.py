@@ -9,9 +9,9 @@ from ...protocol.packets import (Canvass, ChangeMasters, ClusterStateChanged, Co
                                  SetPrimary, TableInForce, TakeOver, WriteTable)
 from ...protocol.types import ClusterState, Copies, ErrorCode, NodeKind, TableKey
 from ..serving.parts import MasterWithServing
+from .add_and_drop import Change
 from .candidate import Ballot
-from .changes import Change
-from .confirmation import ConfirmationRound
+from .still_primary import ConfirmationRound
 
 RECOVERING = ClusterState.RECOVERING
 MASTER = NodeKind.MASTER

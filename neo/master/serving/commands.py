@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import Any
 
 from ...cluster.balancing import balance
-from ...cluster.balancing.moves import moves_text
+from ...cluster.balancing.change_text import moves_text
 from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
 from ...cluster.monitoring.health import (BACKUP_CHECK, MIGRATING, MIGRATION, MIGRATION_IN_USE,
@@ -20,8 +20,8 @@ from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, K
                                  SetClusterState, SetReplicas, Shrink, Tweak)
 from ...protocol.types import CellState, CheckedRow, ClusterState, ErrorCode, JobProblem, NodeKind
 from ..announcements import ordered
-from ..backups import Backups
-from ..imports import Imports
+from ..import_progress import Imports
+from ..last_backup import Backups
 from .checks import departing_cells
 from .checks.comparison import Task
 from .copies.retiring import dismiss

@@ -5,8 +5,8 @@ from ...cluster.nodes.node import Peer
 from ...protocol.packets import AddStorages, Finish
 from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..base import MasterBase
-from ..leading.confirmation import Confirmation
 from ..leading.election import settle_voters
+from ..leading.still_primary import Confirmation
 from ..past_cells import BEFORE_ALL
 from .buckets.blob_deletion import BlobDeletion
 from .checks.checking import CHECK, Checking
@@ -35,7 +35,7 @@ from .history.pruning import PRUNE, Pruning
 from .history.truncation import Truncation
 from .reachability.reachability import REACH, Reachability
 from .settings.pending_commands import PendingCommands
-from .settings.policies import PolicyPart
+from .settings.policy_interface import PolicyPart
 from .sites.standby import Standby
 from .sites.switchover import Switching
 from .sites.takeover import Sites

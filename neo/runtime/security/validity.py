@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from ...cluster.monitoring import certificates
+from ...cluster.monitoring import certificate_expiry
 from ...saved_files import read_normalized
 
 PEM = re.compile(rb'-----BEGIN ((?:TRUSTED |X509 )?CERTIFICATE|X509 CRL)-----(.*?)-----END ', re.S)
@@ -26,10 +26,10 @@ class Validity(NamedTuple):
     end: int
 
     def is_due(self, now: float) -> bool:
-        return certificates.is_due(self.start, self.end, now)
+        return certificate_expiry.is_due(self.start, self.end, now)
 
     def date(self) -> str:
-        return certificates.expiry_date(self.start, self.end)
+        return certificate_expiry.expiry_date(self.start, self.end)
 
 
 def warnings(ca: str, cert: str, now: float) -> list[str]:

@@ -16,15 +16,14 @@ from ...ctl.commands import AUTHORITY_LIFETIME, LIFETIME
 from ...disk import fsync_path, make_directories
 from ...procedures import certificates
 from ..changes import locked
-from ..grammar import CLUSTER, DATA, OUT
-from . import contents, sites, writing
-from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MASTERS, MONITOR, OPERATOR,
-                     READ_ONLY, STORAGE, Layout, Site, addresses_of, file_name, guest_name,
-                     is_loopback, is_within)
+from ..grammar import CLUSTER, DATA
+from . import config_files, hosts_and_masters, sites, writing
+from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MONITOR, OPERATOR, READ_ONLY,
+                     STORAGE, Layout, Site, file_name, guest_name, is_loopback, is_within)
 from .release import own_release
 from .settings import read_settings
 from .sites import BUSY, LAYOUT
-from .writing import bundle_path
+from .writing import bundle_path, deploy_command
 
 ROLES = {APPLICATION: roles.CLIENT, OPERATOR: roles.OPERATOR, MONITOR: roles.MONITOR}
 
@@ -65,29 +64,6 @@ def host_name(text: str) -> str:
                          ' %d characters: use another name, or the IP address'
                          % (host, certificates.MAX_NAME))
     return host
-
-
-def add_host(layout: Layout, host: str) -> None:
-    if layout.hosts and any(map(is_loopback, [host, *layout.hosts])):
-        raise UsageError('other machines cannot reach %s: it is only for a cluster that stays on'
-                         ' one machine' % next(filter(is_loopback, [host, *layout.hosts])))
-    addresses = addresses_of(host)
-    for other in layout.hosts:
-        if file_name(other) == file_name(host):
-            raise UsageError('%s is given twice' % host)
-        if addresses & _known_addresses(other):
-            raise UsageError('%s and %s have the same address: name each machine once'
-                             % (other, host))
-    layout.hosts.append(host)
-    if len(layout.masters) < MASTERS:
-        layout.masters.append(host)
-
-
-def _known_addresses(host: str) -> set[str]:
-    try:
-        return addresses_of(host)
-    except UsageError:          # a lost machine must not prevent adding its successor
-        return set()
 
 
 def directory(option: str, text: str) -> str:
@@ -134,7 +110,7 @@ def create(options: Namespace, out: Path) -> list[str]:
     layout = Layout(name, secrets.token_hex(8), directory('--data', options.data or DATA),
                     options.port or MASTER_PORT, hosts)
     for host in hosts:
-        add_host(layout, host)
+        hosts_and_masters.add_host(layout, host)
     if options.backup is not None:
         set_backup(layout, options.backup)
     final = out.resolve()
@@ -176,10 +152,6 @@ def write(layout: Layout, out: Path, final: Path, now: datetime, other: Site | N
         Site(layout, out), other, own_release(), int(now.timestamp())))
 
 
-def deploy_command(out: Path) -> str:
-    return 'neoctl deploy' + ('' if out == Path(OUT) else ' --dir ' + shlex.quote(str(out)))
-
-
 def _jobs(layout: Layout, host: str) -> str:
     return ', '.join(layout.nodes(host) + ['nightly backup into ' + layout.backup_directory]
                      * (host == layout.backup_host))
@@ -218,10 +190,10 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     host, holders, had_backup = None, [], layout.backup
     if options.add is not None:
         host = host_name(options.add)
-        holders = _add(layout, host, options.master, out)
+        holders = hosts_and_masters.add(layout, host, options.master, out)
     elif options.remove is not None:
         host = host_name(options.remove)
-        _remove(layout, host, options.master)
+        hosts_and_masters.remove(layout, host, options.master)
     elif options.renew:
         holders = [*layout.hosts, *HOLDERS]
     if options.backup is not None:
@@ -229,7 +201,7 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     for site in filter(None, (own, other)):     # before a certificate is changed
         found = read_settings(*site)
         for each in site.layout.hosts:
-            found.apply(contents.neo_conf(site.layout, each, None), site.layout, each)
+            found.apply(config_files.neo_conf(site.layout, each, None), site.layout, each)
     if other:
         sites.check_hosts(layout, other.layout)
         certificates.authority(other.out / CA, now)
@@ -254,34 +226,3 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
                 '3. Install %s again, and restart the applications.' % bundle_path(out, None)]
     return [*written, *advice(layout)[:-1] * bool(options.remove),
             'Next, run `%s`, and install %s again.' % (deploy_command(out), bundle_path(out, None))]
-
-
-def _add(layout: Layout, host: str, master: bool, out: Path) -> list[str]:
-    """Add a machine or a master, and return the hosts that need a certificate."""
-    is_new = host not in layout.hosts
-    if is_new:
-        add_host(layout, host)
-    elif not master or host in layout.masters:
-        raise UsageError('%s is already in the cluster: to set it up again, run `%s`'
-                         % (host, deploy_command(out)))
-    if master and host not in layout.masters:
-        layout.masters.append(host)
-    return [host] * is_new
-
-
-def _remove(layout: Layout, host: str, only_master: bool) -> None:
-    if host not in layout.hosts:
-        raise UsageError('%s is not one of the hosts, %s' % (host, ' '.join(layout.hosts)))
-    if only_master and host not in layout.masters:
-        raise UsageError('%s runs no master: the masters are on %s'
-                         % (host, ' '.join(layout.masters)))
-    if layout.masters == [host]:
-        raise UsageError('%s runs the only master: first add another with --add HOST --master'
-                         % host)
-    layout.masters = [master for master in layout.masters if master != host]
-    if only_master:
-        return
-    layout.hosts.remove(host)
-    layout.founders = [founder for founder in layout.founders if founder != host]
-    if host == layout.backup_host:
-        layout.backup_host = layout.backup = None

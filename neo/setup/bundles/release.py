@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from ... import __version__
 from ...configuration.conf_syntax import UsageError
-from .contents import template
+from .config_files import template
 
 DISTRIBUTION = 'neo-zodb'
 PACKAGE = Path(__file__).parents[2]

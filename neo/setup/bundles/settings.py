@@ -9,7 +9,7 @@ from ...configuration.conf_syntax import (DEFAULT, INCLUDE, UsageError, check_ke
                                           split_header)
 from ...saved_files import normalized
 from ...storage.engine import adapter_of
-from .contents import SECTIONS
+from .config_files import SECTIONS
 from .layout import STORAGE, Layout
 
 DIRECTORY, CONF, AWS = 'settings', 'neo.conf', 'aws.conf'

@@ -1,14 +1,16 @@
 """Makes the bundles of a cluster from its layout, certificates and settings, and saves them."""
 import json
+import shlex
 from dataclasses import asdict
 from importlib import import_module
 from pathlib import Path
 
 from ...configuration.conf_syntax import UsageError
 from ..changes import write_file
-from . import contents, settings
+from ..grammar import OUT
+from . import config_files, settings
 from .bundle import Bundle, read_bundle
-from .contents import NEO_CONF
+from .config_files import NEO_CONF
 from .layout import APPLICATION, CA, Layout, Site, file_name
 from .release import PACKAGE, Release, own_release, package_files, zipped
 from .sites import LAYOUT
@@ -24,6 +26,10 @@ sys.exit(main(['install', *sys.argv[1:]]))
 Bundles = dict[str | None, Bundle]      # by host; None is for the applications
 
 
+def deploy_command(out: Path) -> str:
+    return 'neoctl deploy' + ('' if out == Path(OUT) else ' --dir ' + shlex.quote(str(out)))
+
+
 def bundle_path(out: Path, host: str | None) -> Path:
     return out / (file_name(host or APPLICATION) + '.tar')
 
@@ -36,11 +42,11 @@ def make_bundles(site: Site, other: Site | None, release: Release | None, now: i
     zstd = ['zstd'] if release is own_release() else []
     bundles: Bundles = {}
     for host in layout.hosts:
-        texts = contents.machine_files(layout, host, out / CA, other)
+        texts = config_files.machine_files(layout, host, out / CA, other)
         texts[NEO_CONF] = found.apply(texts[NEO_CONF], layout, host)
         bundles[host] = Bundle(layout, host, now, _encoded(texts), release, (*extras, *zstd),
                                found.files)
-    texts = contents.application_files(layout, out / CA, other)
+    texts = config_files.application_files(layout, out / CA, other)
     bundles[None] = Bundle(layout, None, now, _encoded(texts), release,
                            tuple(extra for extra in extras if extra == 's3'))
     return bundles
@@ -70,7 +76,8 @@ def save(layout: Layout, out: Path, final: Path, bundles: Bundles) -> None:
     for host, bundle in bundles.items():
         write_file(str(bundle_path(out, host)), bundle.packed(), 0o600)
     write_file(str(out / INSTALLER), installer(), 0o644)
-    write_file(str(out / 'neoctl.conf'), contents.operator_conf(layout, final / CA).encode(), 0o644)
+    write_file(str(out / 'neoctl.conf'),
+               config_files.operator_conf(layout, final / CA).encode(), 0o644)
     conf = out / settings.DIRECTORY / settings.CONF
     if not conf.exists():
         write_file(str(conf), settings.SITE.encode(), 0o644)

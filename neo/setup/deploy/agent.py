@@ -21,9 +21,9 @@ from ...protocol.versions import PRESENT
 from ...runtime.ask import NoAnswer
 from ...runtime.security.protection import ProtectionError
 from ..bundles.bundle import unpack_bundle
-from ..bundles.contents import CURRENT, ETC
+from ..bundles.config_files import CURRENT, ETC
 from ..changes import changing_machine, os_error_text, read_json
-from ..install import programs, restarts
+from ..install import release_switch, restarts
 from ..install.environments import Environment
 from ..install.machine import RECORD, Machine, Mode
 
@@ -49,7 +49,7 @@ class _Output(io.TextIOBase):
 
 
 def _environment(path: str) -> Environment | None:
-    return programs.inspect(CURRENT) if path == CURRENT else programs.previous()
+    return release_switch.inspect(CURRENT) if path == CURRENT else release_switch.previous()
 
 
 def lacks_backup(description: restarts.Description) -> bool:
@@ -68,7 +68,8 @@ class Agent:
     def facts(self) -> dict[str, Any]:
         """Return what is installed: the record, the CA, and the version and digest of releases."""
         record, ca = read_json(RECORD), Path(ETC, 'ca.crt')
-        releases = {path: [found.version, found.digest] for path in (CURRENT, programs.PREVIOUS)
+        releases = {path: [found.version, found.digest]
+                    for path in (CURRENT, release_switch.PREVIOUS)
                     if record and (found := _environment(path))}
         return {'id': record.get('id'), 'serial': record.get('serial', 0), 'releases': releases,
                 'ca': ca.read_text() if ca.exists() else None}

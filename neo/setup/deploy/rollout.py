@@ -13,7 +13,7 @@ from ...cluster.formatting import printable
 from ...configuration.conf_syntax import UsageError
 from ...procedures.confirmation import confirmed, is_terminal
 from ..bundles import sites, writing
-from ..bundles.contents import CURRENT
+from ..bundles.config_files import CURRENT
 from ..bundles.layout import Site
 from ..bundles.release import Release, own_release
 from ..changes import locked

@@ -7,11 +7,11 @@ from typing import Any
 from ...configuration.conf_syntax import UsageError
 from ...procedures.certificates import lacks_revocations
 from ..bundles import sites, writing
-from ..bundles.contents import CURRENT, ETC
+from ..bundles.config_files import CURRENT, ETC
 from ..bundles.layout import CA, Site
 from ..bundles.release import Release, check_step, order, own_release
 from ..bundles.writing import Bundles
-from ..install.programs import PREVIOUS
+from ..install.release_switch import PREVIOUS
 from .ssh import Connection
 
 Facts = dict[Connection, dict[str, Any]]        # see Agent.facts

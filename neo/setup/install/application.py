@@ -12,7 +12,7 @@ from ZODB.utils import z64
 from ...client.Storage import Storage
 from ...configuration.conf_syntax import UsageError, one_line
 from ..bundles.bundle import Bundle
-from ..bundles.contents import tls_paths
+from ..bundles.config_files import tls_paths
 from ..bundles.layout import APPLICATION, MASTER, STORAGE, addresses_of
 from ..changes import Changes, ids
 from . import checks, environments

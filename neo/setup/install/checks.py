@@ -16,7 +16,7 @@ from ...runtime.network.host_addresses import Address
 from ...runtime.network.listening import ListenError, listen
 from ...runtime.security import validity
 from ..bundles.bundle import Bundle
-from ..bundles.contents import PROGRAMS, RELEASES
+from ..bundles.config_files import PROGRAMS, RELEASES
 from ..bundles.layout import HIDDEN, Layout, addresses_of, is_address, is_within
 from ..changes import ids
 from .services import call

@@ -8,7 +8,7 @@ from ...configuration import options
 from ...configuration.conf_syntax import UsageError, decoded, parse_sections
 from ..bundles import settings
 from ..bundles.bundle import Bundle
-from ..bundles.contents import ETC, EVERYWHERE, LOCAL_CONF, NEO_CONF, OTHER, SECTIONS
+from ..bundles.config_files import ETC, EVERYWHERE, LOCAL_CONF, NEO_CONF, OTHER, SECTIONS
 from ..bundles.layout import STORAGE
 from ..bundles.release import order
 from ..bundles.settings import Sections

@@ -14,17 +14,17 @@ from ...configuration.conf_syntax import UsageError, one_line
 from ...protocol.types import NodeInfo, NodeKind
 from ...runtime.network.host_addresses import Address
 from ..bundles.bundle import Bundle
-from ..bundles.contents import CURRENT, ETC, NEO_CONF, OTHER, PROGRAMS, SECTIONS, tls_paths
+from ..bundles.config_files import CURRENT, ETC, NEO_CONF, OTHER, PROGRAMS, SECTIONS, tls_paths
 from ..bundles.layout import ADMIN, MASTER, STORAGE
 from ..bundles.release import order
 from ..changes import Changes, check_identity, identity, is_owner, read_json, write_file
-from . import checks, programs, restarts
+from . import checks, release_switch, restarts
 from .checks import USER
 from .compatibility import check_downgrade, check_upgrade, is_after_2_2
 from .configuration import Configuration, options_of
 from .joining import Joining
 from .peers import Peers
-from .programs import Programs
+from .release_switch import Programs
 from .services import JOBS, RUNNING, UNKNOWN, Supervisor, call, must, service_manager
 
 RECORD, NEOCTL_CONF = ETC + '/installed.json', ETC + '/neoctl.conf'
@@ -125,7 +125,7 @@ class Machine:
             return
         self._directory = PROGRAMS if mode.has_programs else checks.programs_directory()
         checks.check_programs(self._directory, is_sandboxed)
-        found = programs.inspect(os.path.dirname(self._directory))
+        found = release_switch.inspect(os.path.dirname(self._directory))
         self._version = found.version if found else __version__
         self._build = '%s %s' % (found.directory, found.digest) if found else self._directory
         if found and release and found.digest != release.digest:
@@ -365,7 +365,7 @@ class Machine:
                 raise UsageError('%s. Restoring the previous state failed too: %s'
                                  % (error, second))
             raise UsageError('%s. The machine is back in its previous state' % error)
-        programs.confirm_switch()
+        release_switch.confirm_switch()
         self.changes.record['started'].update(
             {name: self._fingerprints[name] for name in self._starting})
         self.changes.save()
@@ -385,7 +385,7 @@ class Machine:
                 raise UsageError('the nodes cannot be stopped again, because ' + why)
         self._manager.stop(self._starting)
         if self._options.keys() <= {*self._starting}:
-            programs.undo_switch()
+            release_switch.undo_switch()
         restore_files()
         self._manager.reload()
         known = [*read_json(RECORD)['nodes'], *self._manager.further_storages(), *self.restarted]

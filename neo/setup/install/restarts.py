@@ -13,7 +13,7 @@ from ...configuration.advertising import address_of
 from ...configuration.conf_syntax import UsageError
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeInfo, NodeKind, NodeState
-from ..bundles.contents import ETC
+from ..bundles.config_files import ETC
 from ..bundles.layout import MASTER, MASTERS, STORAGE
 from ..bundles.settings import AWS, INITIAL
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from ...configuration.conf_syntax import UsageError, one_line
-from ..bundles.contents import LOGROTATE, SECTIONS, SUPERVISOR, SYSTEMD
+from ..bundles.config_files import LOGROTATE, SECTIONS, SUPERVISOR, SYSTEMD
 from ..bundles.layout import ADMIN, MASTER, STORAGE
 
 BACKUP, CHECK = JOBS = 'backup', 'backup check'

@@ -13,14 +13,14 @@ from ...cluster.table.partition_table import PartitionTable
 from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
 from ...protocol.types import NodeKind
 from ...runtime.security.tls import Certificates
-from ..bundles.contents import CURRENT, ETC, NEO_CONF, RELEASES, tls_paths
+from ..bundles.config_files import CURRENT, ETC, NEO_CONF, RELEASES, tls_paths
 from ..bundles.layout import ADMIN, MASTER, STORAGE
 from ..changes import read_json, write_file
 from . import restarts
 from .configuration import options_of
 from .machine import LOGS, RECORD
 from .peers import describe
-from .programs import LINKS
+from .release_switch import LINKS
 from .services import JOBS, Manager, service_manager
 
 EDITED = ETC + '/uninstalled'   # has the service files that were edited

@@ -5,12 +5,13 @@ from typing import Any
 
 import pytest
 
-from neo.admin.alerts import LAGS, LASTS, MOST_OVER, OVER, RELEARNED, SERVES, Alert, Alerts
+from neo.admin.alert_polling import TIMER, Watch
+from neo.admin.alert_problems import LAGS
+from neo.admin.alert_timing import LASTS, MOST_OVER, OVER, RELEARNED, SERVES, Alert, Alerts
 from neo.admin.node import Admin
-from neo.admin.watch import TIMER, Watch
 from neo.cluster.formatting import MARK, size_text
-from neo.cluster.monitoring.certificates import application_warning
-from neo.cluster.monitoring.sent_alerts import merged
+from neo.cluster.monitoring.alert_merging import merged
+from neo.cluster.monitoring.certificate_expiry import application_warning
 from neo.cluster.nodes import events
 from neo.cluster.table.policies import CHECK_EVERY, COLLECT_EVERY
 from neo.protocol.types import (Backup, BackupAge, Certificate, ClusterState, DiskShortage, Figure,

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from neo.admin import web
-from neo.admin.activity import Activity
+from neo.admin.throughput import Activity
 from neo.cluster.monitoring.activity import INTERVAL, NONE
 from neo.protocol.packets import DescribeActivity
 from neo.protocol.types import Durations, Maintenance, SlowOperation, StorageActivity, Vitals

@@ -5,7 +5,7 @@ from typing import Any
 
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import TRANSACTION, Entry, logical
-from neo.backup.store.files import START, Name, Summary, Writer
+from neo.backup.store.file_format import START, Name, Summary, Writer
 
 
 class Format1Writer(Writer):

@@ -3,7 +3,7 @@ import pytest
 
 from neo.backup.store.branches import Branch, Span, branches_of, choose
 from neo.backup.store.errors import BackupError
-from neo.backup.store.files import Extent, Hole, Name, Summary
+from neo.backup.store.file_format import Extent, Hole, Name, Summary
 from neo.cluster.ids import tid_text
 
 from .handmade import summary

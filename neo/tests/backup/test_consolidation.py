@@ -18,7 +18,7 @@ from neo.backup.source.source import State
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import RECORD, REMOVED, TRANSACTION, Entry
 from neo.backup.store.errors import BackupError, Damaged
-from neo.backup.store.files import Hole, Name
+from neo.backup.store.file_format import Hole, Name
 from neo.cluster.ids import tid_at, tid_text, utc
 from neo.cluster.table.facts import Facts
 from neo.protocol.limits import MiB

@@ -8,7 +8,7 @@ from neo.backup.store.contents import UNFINISHED
 from neo.backup.store.directory import STEP_BYTES, Directory
 from neo.backup.store.entries import RECORD
 from neo.backup.store.errors import BackupError, Damaged
-from neo.backup.store.files import Extent
+from neo.backup.store.file_format import Extent
 
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
 from .sites import Site, fails

@@ -15,7 +15,7 @@ from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import Damaged
-from neo.backup.store.files import START
+from neo.backup.store.file_format import START
 from neo.tests.servers.mariadb import in_memory
 
 from .handmade import add, on_disk, path_of, summary

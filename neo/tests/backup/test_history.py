@@ -20,7 +20,7 @@ from neo.backup.source.source import State
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import RECORD, REMOVED, TRANSACTION
 from neo.backup.store.errors import BackupError
-from neo.backup.store.files import Hole
+from neo.backup.store.file_format import Hole
 from neo.cluster.ids import moment, tid_at, time_of
 from neo.cluster.table.facts import Facts
 from neo.migrate.migration import Interrupted

@@ -5,7 +5,7 @@ from neo.backup.source.source import State
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import BLOB, CHUNK, RECORD, REMOVED, Entry
 from neo.backup.store.errors import LostObjects
-from neo.backup.store.files import Hole
+from neo.backup.store.file_format import Hole
 from neo.backup.verifying.losses import NAMED, check_no_loss
 from neo.protocol.types import Cut
 

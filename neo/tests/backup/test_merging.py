@@ -9,7 +9,7 @@ from neo.backup.retention.merging import (GRACE, MANY, PARTS, SMALL, SOME, merge
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK
 from neo.backup.store.errors import Damaged
-from neo.backup.store.files import Extent, Name
+from neo.backup.store.file_format import Extent, Name
 
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
 

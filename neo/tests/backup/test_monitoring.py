@@ -12,7 +12,7 @@ import ZODB
 from ZODB.Connection import TransactionMetaData
 from ZODB.utils import p64
 
-from neo.admin import alerts, prometheus
+from neo.admin import alert_problems, prometheus
 from neo.cluster.monitoring import health
 
 from ..daemons import Cluster, wait_for
@@ -154,7 +154,7 @@ def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     assert json.loads(cluster.ctl('--json', 'print', 'summary')[0])['jobs'] == {
         'backup check': text}
     description = described(cluster)
-    assert (health.BACKUP_CHECK, '') in alerts.problems(description)
+    assert (health.BACKUP_CHECK, '') in alert_problems.problems(description)
     assert [samples for name, _, samples in prometheus.gauges(description)
             if name == 'neo_job_trouble'] == [[({'job_name': 'backup check'}, 1)]]
     file.write_bytes(intact)

@@ -8,7 +8,7 @@ from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import UNSWEPT, Directory
 from neo.backup.store.entries import CHUNK, STORED_BLOB, Entry
 from neo.backup.store.errors import Damaged
-from neo.backup.store.files import Name
+from neo.backup.store.file_format import Name
 
 from .handmade import add, begun, path_of, summary
 

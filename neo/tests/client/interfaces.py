@@ -9,7 +9,7 @@ from neo.client.core.holds import Holder
 from neo.client.core.links import Reporter
 from neo.client.core.reads.cache_refresh import CacheOwner
 from neo.client.core.reads.prefetch import Prefetcher
-from neo.client.core.sites.evidence import InDoubt
+from neo.client.core.sites.in_doubt import InDoubt
 from neo.client.core.sites.moving import Mover
 
 

@@ -1,7 +1,7 @@
 """What a new table changes, in words."""
 import pytest
 
-from neo.cluster.balancing.moves import changes_text, moves_text
+from neo.cluster.balancing.change_text import changes_text, moves_text
 
 from .test_balance import table
 

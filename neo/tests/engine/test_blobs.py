@@ -11,7 +11,7 @@ import pytest
 from neo.cluster.placement import UNPARTITIONED, Placement
 from neo.protocol.limits import SCAN_ROWS
 from neo.protocol.types import CHUNKS, Encoding
-from neo.storage import blobs
+from neo.storage import blob_scan
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
@@ -48,9 +48,9 @@ def fill(engine: Any) -> None:
 def compare(engine: Any) -> None:
     for before, limits in (9, (100, 1)), (20, (2, 1 << 20)), (99, (100, 1 << 20)):
         arguments = before, Placement(5), (0, 1, 3, 4), *limits
-        expected = blobs.among(scan(engine.objects, *arguments))
+        expected = blob_scan.among(scan(engine.objects, *arguments))
         assert {it.encoding for it in expected} == {BLOB, CHUNK, COLLECTED}
-        assert scan(partial(blobs.objects, engine), *arguments) == expected
+        assert scan(partial(blob_scan.objects, engine), *arguments) == expected
 
 
 def test_it_equals_a_filtered_scan(engine: Any) -> None:
@@ -80,14 +80,14 @@ def test_a_long_history_does_not_make_a_request_long(tmp_path: Path) -> None:
             [(tid,) for tid in range(10, 3 * SCAN_ROWS)])
         steps: list[None] = []
         engine._connection.set_progress_handler(lambda: steps.append(None), SCAN_ROWS)
-        found = scan(partial(blobs.objects, engine), 9, UNPARTITIONED, (0,), 100, 100)
+        found = scan(partial(blob_scan.objects, engine), 9, UNPARTITIONED, (0,), 100, 100)
         assert [it.oid for it in found] == [1, 2, 3] and len(steps) < 10
 
 
 def test_an_undo_with_a_lost_target_may_be_a_blob(engine: Any) -> None:
     add(engine, 1, 5, records=[record(1, None, data_tid=3)])
     with pytest.raises(BrokenData):
-        blobs.objects(engine, 0, 9, UNPARTITIONED, (0,), 100, 100)
+        blob_scan.objects(engine, 0, 9, UNPARTITIONED, (0,), 100, 100)
 
 
 def test_sqlite_does_not_visit_other_objects(tmp_path: Path) -> None:
@@ -97,5 +97,5 @@ def test_sqlite_does_not_visit_other_objects(tmp_path: Path) -> None:
         steps: list[None] = []
         assert engine._connection is not None
         engine._connection.set_progress_handler(lambda: steps.append(None), 1)
-        found = scan(partial(blobs.objects, engine), 9, UNPARTITIONED, (0,), 100, 100)
+        found = scan(partial(blob_scan.objects, engine), 9, UNPARTITIONED, (0,), 100, 100)
         assert [it.oid for it in found] == [2500] and len(steps) < 1000

@@ -9,8 +9,8 @@ import pytest
 
 from neo.protocol.limits import FREE_SPACE_RESERVE, MiB
 from neo.protocol.types import Pack
-from neo.storage.engine.free_space import SHRINK_ABOVE, STEP
 from neo.storage.engine.interface import EngineError
+from neo.storage.engine.reserved_space import SHRINK_ABOVE, STEP
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..full_disk import SmallDisk

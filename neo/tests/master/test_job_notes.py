@@ -1,5 +1,5 @@
 """The primary's notes of failed checks and of imports are bounded, and validated."""
-from neo.master import backups, imports
+from neo.master import import_progress, last_backup
 from neo.protocol.limits import MAX_NAME, MAX_TEXT
 from neo.protocol.types import MAX_TID
 from neo.simulation.simulation import Simulation
@@ -10,18 +10,18 @@ def test_failures_are_bounded_and_expire() -> None:
     for number in range(20):
         master.backups.checked('\n' * (MAX_NAME - 3) + '/%d' % number, passed=False)
     text = master.backups.failed_check()
-    assert text.count('failed') == backups.MAX_FAILURES and '/19 ' in text
+    assert text.count('failed') == last_backup.MAX_FAILURES and '/19 ' in text
     assert len(text) <= MAX_TEXT
-    expired = int(master.now) - backups.FAILURE_LIFETIME
-    master.notes.put(backups.FAILED_CHECK, expired, expired + 60, texts=('/retired', '/weekly'))
+    expired = int(master.now) - last_backup.FAILURE_LIFETIME
+    master.notes.put(last_backup.FAILED_CHECK, expired, expired + 60, texts=('/retired', '/weekly'))
     text = master.backups.failed_check()
     assert '/weekly' in text and '/retired' not in text
 
 
 def test_invalid_notes_are_ignored() -> None:
     master = Simulation(storages=1).start().primary()
-    master.notes.put(backups.FAILED_CHECK, 1 << 62, texts=('/x',))
+    master.notes.put(last_backup.FAILED_CHECK, 1 << 62, texts=('/x',))
     assert master.backups.failed_check() == ''
     for number, texts in (MAX_TID + 1, ('00',)), (1, ()):
-        master.notes.put(imports.IMPORTED, number, texts=texts)
+        master.notes.put(import_progress.IMPORTED, number, texts=texts)
         assert master.imports.last.written() == master.imports.last.remaining() == 0

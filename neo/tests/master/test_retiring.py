@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.balancing.moves import moves_text
+from neo.cluster.balancing.change_text import moves_text
 from neo.protocol.packets import (AddStorages, DropStorage, Error, Fill, Filled, KillNode, Leave,
                                   Retire, SetClusterState, SetReplicas, Tweak)
 from neo.protocol.types import ClusterState

@@ -14,7 +14,7 @@ from aiosmtpd.smtp import SMTP, AuthResult
 
 from ...configuration.options import ADMIN, UsageError, read
 from ...procedures.certificates import init, issue
-from ...scripts.daemon import alerting
+from ...scripts.daemon import alert_channels
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart Zürich (S2) again.\n'
 PASSWORD = ' open sesame#'
@@ -81,7 +81,7 @@ def tls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ssl.SSLContext:
 
 def configured(arguments: str) -> Any:
     options = read(ADMIN, '', ['-c', 'test', *arguments.split()])
-    alerting.check(options)
+    alert_channels.check(options)
     return options
 
 
@@ -90,7 +90,7 @@ def send(mailbox: Mailbox, arguments: str = '', to: str = 'night@example.com',
     """Return what was logged."""
     log: list[str] = []
     options = configured('--alert-email %s --smtp %s:%d %s' % (to, host, mailbox.port, arguments))
-    alerting.by_mail(options, lambda level, message: log.append(message))(TEXT)
+    alert_channels.by_mail(options, lambda level, message: log.append(message))(TEXT)
     return log
 
 
@@ -114,7 +114,7 @@ def test_refused_recipients_are_named() -> None:
     with server() as mailbox:
         said, = send(mailbox, to='gone@example.com,night@example.com')
         assert 'gone@example.com (550 no such user)' in said and 'night' not in said
-        with pytest.raises(alerting.Failed, match=r'gone@example.com \(550 no such user\)'):
+        with pytest.raises(alert_channels.Failed, match=r'gone@example.com \(550 no such user\)'):
             send(mailbox, to='gone@example.com')
     assert [it.rcpt_tos for it in mailbox.envelopes] == [['night@example.com']]
 
@@ -123,9 +123,9 @@ def test_starttls_and_login(tls: ssl.SSLContext) -> None:
     with server(tls_context=tls, require_starttls=True, auth_required=True) as mailbox:
         send(mailbox, LOGIN + '--smtp-ca ca.crt')
         Path('password').write_text('wrong')
-        with pytest.raises(alerting.Failed, match='535'):
+        with pytest.raises(alert_channels.Failed, match='535'):
             send(mailbox, LOGIN + '--smtp-ca ca.crt')
-        with pytest.raises(alerting.Failed, match='530 Must issue a STARTTLS'):
+        with pytest.raises(alert_channels.Failed, match='530 Must issue a STARTTLS'):
             send(mailbox)
     assert len(mailbox.envelopes) == 1
 
@@ -133,18 +133,18 @@ def test_starttls_and_login(tls: ssl.SSLContext) -> None:
 def test_tls_from_the_start(tls: ssl.SSLContext) -> None:
     with server(tls, auth_required=True, auth_require_tls=False) as mailbox:
         send(mailbox, LOGIN + '--smtp-ca ca.crt --smtp-tls implicit')
-        with pytest.raises(alerting.Failed, match='certificate verify failed'):
+        with pytest.raises(alert_channels.Failed, match='certificate verify failed'):
             send(mailbox, LOGIN + '--smtp-tls implicit')
     assert len(mailbox.envelopes) == len(mailbox.logins) == 1
 
 
 def test_the_password_goes_to_a_verified_server_only(tls: ssl.SSLContext) -> None:
     with server(auth_require_tls=False) as plain, server(tls_context=tls) as secured:
-        with pytest.raises(alerting.Failed, match='STARTTLS'):
+        with pytest.raises(alert_channels.Failed, match='STARTTLS'):
             send(plain, LOGIN)
-        with pytest.raises(alerting.Failed, match='certificate verify failed'):
+        with pytest.raises(alert_channels.Failed, match='certificate verify failed'):
             send(secured, LOGIN)
-        with pytest.raises(alerting.Failed, match='Hostname mismatch'):
+        with pytest.raises(alert_channels.Failed, match='Hostname mismatch'):
             send(secured, LOGIN + '--smtp-ca ca.crt', host='localhost')
         send(secured)           # without a login, a relay needs no valid certificate
     assert not plain.logins and not secured.logins and len(secured.envelopes) == 1
@@ -153,7 +153,7 @@ def test_the_password_goes_to_a_verified_server_only(tls: ssl.SSLContext) -> Non
 def test_without_a_mail_server() -> None:
     with server() as mailbox:
         pass
-    with pytest.raises(alerting.Failed, match='127.0.0.1:'):
+    with pytest.raises(alert_channels.Failed, match='127.0.0.1:'):
         send(mailbox)
 
 
@@ -161,7 +161,8 @@ def test_sendmail_gets_the_sender(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     (tmp_path / 'sendmail').write_text('#!/bin/sh\n{ echo "$@"; /bin/cat; } > "$0.got"\n')
     (tmp_path / 'sendmail').chmod(0o755)
     monkeypatch.setenv('PATH', str(tmp_path))
-    alerting.by_mail(configured('--alert-email root --alert-from db@example.com'), print)(TEXT)
+    options = configured('--alert-email root --alert-from db@example.com')
+    alert_channels.by_mail(options, print)(TEXT)
     got = (tmp_path / 'sendmail.got').read_text()
     assert got.startswith('-t -oi -f db@example.com\n') and '\nMessage-ID:' in got
 

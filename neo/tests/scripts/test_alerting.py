@@ -5,7 +5,7 @@ from queue import SimpleQueue
 
 import pytest
 
-from ...scripts.daemon.alerting import Failed, Sender, by_command, destination
+from ...scripts.daemon.alert_channels import Failed, Sender, by_command, destination
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart S2 again.\n'
 

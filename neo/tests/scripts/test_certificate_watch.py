@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from neo.admin.alerts import LASTS, OVER, Alerts
+from neo.admin.alert_timing import LASTS, OVER, Alerts
 from neo.cluster.nodes.roles import NODE, STORAGE
 from neo.procedures.certificates import init, issue
 from neo.protocol.packets import ConditionChanged, DescribeCluster

@@ -15,14 +15,14 @@ from ...runtime.ask import ask
 from ...scripts import neoctl
 from ...setup.bundles import settings
 from ...setup.bundles.bundle import Bundle, read_bundle
-from ...setup.bundles.contents import CURRENT, NEO_CONF
+from ...setup.bundles.config_files import CURRENT, NEO_CONF
 from ...setup.bundles.release import check_step, own_release
 from ...setup.bundles.sites import read_site
 from ...setup.changes import Changes
 from ...setup.deploy import ssh, target
 from ...setup.install import restarts
 from ...setup.install.environments import Environment
-from ...setup.install.programs import PREVIOUS
+from ...setup.install.release_switch import PREVIOUS
 from .. import former
 from ..daemons import wait_for
 from ..pages import DOCS, text

@@ -13,10 +13,10 @@ from ...configuration.conf_syntax import UsageError
 from ...protocol.types import ClusterState
 from ...scripts import neoctl
 from ...setup.bundles.bundle import Bundle, read_bundle
-from ...setup.bundles.contents import CURRENT, RELEASES
+from ...setup.bundles.config_files import CURRENT, RELEASES
 from ...setup.bundles.release import PACKAGE, Release
 from ...setup.changes import Changes
-from ...setup.install import checks, configuration, programs, restarts
+from ...setup.install import checks, configuration, release_switch, restarts
 from ..cluster.test_health import described
 
 HOST = '192.0.2.1'              # nothing connects to it
@@ -151,15 +151,15 @@ def environment(directory: str, version: str) -> str:
     return directory
 
 
-def switch(version: str, constraints: str = '') -> programs.Programs:
-    wanted = programs.Programs(Release(version, version, b'', constraints), (), False)
+def switch(version: str, constraints: str = '') -> release_switch.Programs:
+    wanted = release_switch.Programs(Release(version, version, b'', constraints), (), False)
     environment(wanted.directory, version)
     wanted.switch()
     return wanted
 
 
 def version_in(link: str) -> str | None:
-    found = programs.inspect(link)
+    found = release_switch.inspect(link)
     return found and found.version
 
 
@@ -168,26 +168,26 @@ def undo_unconfirmed_switches() -> None:
     switch('2.3')
     assert '2.2' in switch('2.3.1').versions()
     assert version_in(CURRENT) == '2.3.1'
-    programs.undo_switch()
-    assert version_in(CURRENT) == '2.2' and not os.path.lexists(programs.FALLBACK)
+    release_switch.undo_switch()
+    assert version_in(CURRENT) == '2.2' and not os.path.lexists(release_switch.FALLBACK)
 
 
 def keep_the_previous_release() -> None:
     environment(CURRENT, '2.2')
     for constraints in 'ZODB==6.0', 'ZODB==6.1':
         latest = switch('2.3', constraints)
-        programs.confirm_switch()
-    programs.undo_switch()
+        release_switch.confirm_switch()
+    release_switch.undo_switch()
     assert os.path.realpath(CURRENT) == latest.directory
     latest._remove_unused()
-    assert (version_in(CURRENT), version_in(programs.PREVIOUS)) == ('2.3', '2.2')
+    assert (version_in(CURRENT), version_in(release_switch.PREVIOUS)) == ('2.3', '2.2')
     assert len([*Path(RELEASES).glob('2.*')]) == 2
 
 
 @pytest.mark.parametrize('scenario', [undo_unconfirmed_switches, keep_the_previous_release])
 def test_switches(scenario: Any) -> None:
     """Run a scenario in a mount namespace, where the directories for programs are empty."""
-    hidden = os.path.dirname(CURRENT), programs.LINKS
+    hidden = os.path.dirname(CURRENT), release_switch.LINKS
     needed = Path(sys.executable), Path(sys.executable).resolve(), PACKAGE
     if any(path.is_relative_to(directory) for path in needed for directory in hidden):
         pytest.skip('Python or NEO is in %s or %s' % hidden)

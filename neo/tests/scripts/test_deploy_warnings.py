@@ -12,7 +12,7 @@ from ...protocol.types import Backup, BackupAge
 from ...protocol.versions import NEO_2_3
 from ...runtime.daemon.statefile import StateFile
 from ...scripts import neoctl
-from ...setup.bundles.contents import CURRENT
+from ...setup.bundles.config_files import CURRENT
 from ...setup.bundles.release import order
 from ...setup.deploy import agent, ssh
 from ...setup.install.compatibility import check_downgrade

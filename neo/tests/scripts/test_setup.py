@@ -20,7 +20,7 @@ from ...configuration.conf_syntax import UsageError
 from ...scripts import neoctl
 from ...scripts.setup import nightly
 from ...setup.bundles.bundle import Bundle, read_bundle
-from ...setup.bundles.contents import NEO_CONF, PROGRAMS, SECTIONS, SYSTEMD
+from ...setup.bundles.config_files import NEO_CONF, PROGRAMS, SECTIONS, SYSTEMD
 from ...setup.bundles.layout import file_name
 from ...setup.changes import Changes
 from ...setup.install import checks

@@ -3,7 +3,7 @@ from random import Random
 from typing import Any
 
 
-from neo.cluster.balancing.disks import low_space
+from neo.cluster.balancing.nearly_full import low_space
 from neo.cluster.monitoring import health, summary
 from neo.protocol.packets import (DescribeCluster)
 from neo.simulation.rebuilds import Rebuilds

@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
+from neo.admin.alert_polling import Watch
 from neo.admin.node import Admin
-from neo.admin.watch import Watch
 from neo.cluster.monitoring import health
 from neo.cluster.monitoring.machines import machines
 from neo.master.node import Master

@@ -5,8 +5,8 @@ import pytest
 
 from neo.protocol.packets import Prune, SetPackMetadata, Truncate
 from neo.simulation.simulation import Simulation
-from neo.storage.candidates import MOST, Candidates
 from neo.storage.pack_bases import SCAN, WRITTEN
+from neo.storage.pruning_candidates import MOST, Candidates
 
 from .clusters import FEW, Neoctl, broken, disk, plant
 from .test_forcing import Order

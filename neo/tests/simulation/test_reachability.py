@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.admin.alerts import Alerts
+from neo.admin.alert_timing import Alerts
 from neo.cluster.monitoring import health
 from neo.cluster.nodes.roles import READER
 from neo.protocol.packets import AddStorages, DescribeCluster, SetPrimary

@@ -1,7 +1,7 @@
 """What is wrong with a storage: a full disk, broken data.  It says so, and serves the rest."""
 import pytest
 
-from neo.cluster.balancing.disks import low_space
+from neo.cluster.balancing.nearly_full import low_space
 from neo.cluster.nodes import events
 from neo.cluster.nodes.node import Refused
 from neo.protocol import limits

@@ -7,7 +7,7 @@ from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, Lock, Store, TableInForce, Vote,
                                   WriteTable)
 from neo.protocol.types import ClusterState, ErrorCode, RowTid, TableKey
-from neo.storage.commit.preparing import PREPARE
+from neo.storage.commit.large_transactions import PREPARE
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.storage.replication.cleanup import LEFTOVERS
 

@@ -7,7 +7,7 @@ from neo.protocol.packets import (ClusterStateChanged, FindTransactions, Load, L
                                   Settle, Store, Vote, WhatBecameOf)
 from neo.protocol.types import CHUNKS, ClusterState, ErrorCode, RowTid, Span, Unfinished
 from neo.simulation.engine.memory import MemoryEngine
-from neo.storage.commit.preparing import PREPARE
+from neo.storage.commit.large_transactions import PREPARE
 from neo.storage.engine.interface import EngineError
 
 from .script import CANDIDATE, ROWS, TTID, Error, Script, kept, metadata, record

@@ -9,7 +9,7 @@ from ....protocol.types import MAX_ID, ClusterState, ErrorCode, Imported, NodeKi
 from ...exception import OutcomeUnknown, PrimaryLost, StoreAgain, TransactionFailed, exception_for
 from ..operation import Operation, failed
 from ..reads.catching_up import CatchingUp
-from ..sites.evidence import Search
+from ..sites.in_doubt import Search
 from .states import ENDED, FINISHING, VOTED
 
 

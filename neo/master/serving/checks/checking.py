@@ -25,7 +25,7 @@ from .comparison import Comparison, RepairingComparison, Task
 from .departing_cells import Departures
 from .findings import Findings
 from .pack_exclusion import Turns
-from .reports import Order, percent
+from .progress_text import Order, percent
 from .sweep import AGAIN, ATTEMPTS, Sweep
 
 CHECK = 'check'                 # timer

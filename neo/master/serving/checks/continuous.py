@@ -14,7 +14,7 @@ from .comparison import Comparison, RepairingComparison, Task
 from .findings import Findings
 from .pack_exclusion import Turns
 from .passes import Pass
-from .reports import ago, percent
+from .progress_text import ago, percent
 from .sweep import AGAIN, ATTEMPTS, Sweep
 
 TIMER = 'continuous check'

@@ -12,8 +12,8 @@ from collections.abc import Callable, Collection
 from math import inf
 
 from ....cluster.balancing import rebuilds
-from ....cluster.balancing.disks import low_space
-from ....cluster.balancing.moves import moves_text
+from ....cluster.balancing.change_text import moves_text
+from ....cluster.balancing.nearly_full import low_space
 from ....cluster.formatting import rows_text
 from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.partition_table import PartitionTable

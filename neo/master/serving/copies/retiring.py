@@ -14,7 +14,7 @@ from collections.abc import Iterable
 
 from ....cluster.balancing import balance
 from ....cluster.balancing.balance import lacking
-from ....cluster.balancing.moves import moves_text
+from ....cluster.balancing.change_text import moves_text
 from ....cluster.formatting import rows_text
 from ....cluster.nodes.node import Node, Peer, refused
 from ....cluster.table.partition_table import PartitionTable

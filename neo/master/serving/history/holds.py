@@ -17,7 +17,7 @@ from ....protocol.limits import MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
 from ....protocol.packets import HoldHistory, Identify, OldestSnapshot
 from ....protocol.types import MAX_TID, Backup, ErrorCode, HoldKind
 from ....protocol.versions import OLDEST
-from ...backups import Backups
+from ...last_backup import Backups
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables

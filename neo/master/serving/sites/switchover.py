@@ -5,7 +5,7 @@
     pause      a table with an offer: clients finish the commits that they have begun
     grant      the next table names the last transaction.  From now on, there is no way back
     promote    the standby sees the grant, and begins the next epoch
-    follow     the old site sees that epoch (sites.py), and becomes the standby
+    follow     the old site sees that epoch (takeover.py), and becomes the standby
 """
 import logging
 

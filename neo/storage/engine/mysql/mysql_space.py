@@ -14,8 +14,8 @@ from functools import partial
 from typing import Any
 
 from ....protocol.limits import FREE_SPACE_RESERVE, SPACE_BACK, SPACE_LOW, KiB, MiB
-from ..free_space import FILE_ROW
 from ..interface import EngineError, Space
+from ..reserved_space import FILE_ROW
 from . import mysql_probe
 from .mysql_dialect import COMMENT
 from .mysql_probe import NotConnected, probe

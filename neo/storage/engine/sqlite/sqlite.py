@@ -15,9 +15,9 @@ import msgpack
 
 from ....protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from ..columns import cut, cut_sums
-from ..free_space import Reserve
 from ..guard import guard
 from ..interface import LARGE_COMMIT, EngineError
+from ..reserved_space import Reserve
 from ..sql import schema
 from .sqlite_compaction import SqliteCompaction
 from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind

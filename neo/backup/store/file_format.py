@@ -19,10 +19,10 @@ from ...disk import fsync_path
 from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
 from ...protocol.types import Encoding, Policies
+from .checksums_and_encryption import TAG, Seal, seal_of
 from .contents import UNFINISHED, Additions, Contents, NewContent
 from .entries import CHUNK, LOST, REMOVED, STARTS, STORED_BLOB, Entry
 from .errors import BackupError, Damaged
-from .seals import TAG, Seal, seal_of
 from .syncing import start_writeback
 from .workers import Workers
 

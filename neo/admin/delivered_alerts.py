@@ -3,7 +3,7 @@ delivered (docs/design/operators.md)."""
 from collections.abc import Iterable
 from typing import Protocol
 
-from ..cluster.monitoring.sent_alerts import merged
+from ..cluster.monitoring.alert_merging import merged
 from ..cluster.nodes.node import Node, Peer, handles
 from ..protocol.packets import AlertsKnown, AlertsSent
 from ..protocol.types import MAX_TIME, NodeKind, SentAlert

@@ -16,8 +16,8 @@ from socket import gethostname
 from threading import Event, Thread
 from time import sleep
 
+from ...admin.alert_polling import Watch
 from ...admin.node import Admin
-from ...admin.watch import Watch
 from ...cluster.addresses import readable
 from ...cluster.formatting import printable
 from ...configuration.options import IMPLICIT, NO_TLS, STARTTLS, UsageError

@@ -1,9 +1,9 @@
-"""Which alerts the admin nodes have delivered, so that they send each only once, and remember it
-after a restart (docs/design/operators.md)."""
+"""Whose turn it is to send an alert, and which alerts the admin nodes have delivered, so that they
+send each only once, and remember it after a restart (docs/design/operators.md)."""
 from collections.abc import Callable
 
 from ..cluster.ids import node_order
-from ..cluster.monitoring.sent_alerts import merged
+from ..cluster.monitoring.alert_merging import merged
 from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import AlertsKnown, AlertsSent
 from ..protocol.types import SentAlert

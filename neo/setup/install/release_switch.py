@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ...configuration.conf_syntax import UsageError
 from ...disk import fsync_path
-from ..bundles.contents import CURRENT, RELEASES
+from ..bundles.config_files import CURRENT, RELEASES
 from ..bundles.release import Release, check_step
 from . import checks, environments
 from .environments import DOWNLOAD_TIMEOUT, Environment, first_error

@@ -5,7 +5,7 @@ from logging import WARNING
 
 from ..cluster.monitoring.machines import machine_names
 from ..protocol.limits import MAX_SENT_ALERTS
-from .alerts import Alert, Alerts
+from .alert_timing import Alert, Alerts
 from .node import Admin
 
 INTERVAL = 5.0                  # seconds between checks of the cluster

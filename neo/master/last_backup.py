@@ -10,7 +10,7 @@ from ..cluster.table.timelines import is_removed
 from ..protocol.limits import CLOCK_TOLERANCE, FOLLOWER_LAG, MAX_NAME
 from ..protocol.packets import KeepBackup, ReportBackup
 from ..protocol.types import MAX_TID, Backup, BackupAge, ErrorCode, NodeKind
-from .imports import Imports, TimelineNote
+from .import_progress import Imports, TimelineNote
 from .members import Members
 from .notes import Notes, Record
 from .tables import Tables

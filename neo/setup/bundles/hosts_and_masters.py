@@ -1,0 +1,60 @@
+"""Which machines `neoctl init` adds to a layout or removes from it, and which run a master."""
+from pathlib import Path
+
+from ...configuration.conf_syntax import UsageError
+from .layout import MASTERS, Layout, addresses_of, file_name, is_loopback
+from .writing import deploy_command
+
+
+def add_host(layout: Layout, host: str) -> None:
+    if layout.hosts and any(map(is_loopback, [host, *layout.hosts])):
+        raise UsageError('other machines cannot reach %s: it is only for a cluster that stays on'
+                         ' one machine' % next(filter(is_loopback, [host, *layout.hosts])))
+    addresses = addresses_of(host)
+    for other in layout.hosts:
+        if file_name(other) == file_name(host):
+            raise UsageError('%s is given twice' % host)
+        if addresses & _known_addresses(other):
+            raise UsageError('%s and %s have the same address: name each machine once'
+                             % (other, host))
+    layout.hosts.append(host)
+    if len(layout.masters) < MASTERS:
+        layout.masters.append(host)
+
+
+def _known_addresses(host: str) -> set[str]:
+    try:
+        return addresses_of(host)
+    except UsageError:          # a lost machine must not prevent adding its successor
+        return set()
+
+
+def add(layout: Layout, host: str, master: bool, out: Path) -> list[str]:
+    """Add a machine or a master, and return the hosts that need a certificate."""
+    is_new = host not in layout.hosts
+    if is_new:
+        add_host(layout, host)
+    elif not master or host in layout.masters:
+        raise UsageError('%s is already in the cluster: to set it up again, run `%s`'
+                         % (host, deploy_command(out)))
+    if master and host not in layout.masters:
+        layout.masters.append(host)
+    return [host] * is_new
+
+
+def remove(layout: Layout, host: str, only_master: bool) -> None:
+    if host not in layout.hosts:
+        raise UsageError('%s is not one of the hosts, %s' % (host, ' '.join(layout.hosts)))
+    if only_master and host not in layout.masters:
+        raise UsageError('%s runs no master: the masters are on %s'
+                         % (host, ' '.join(layout.masters)))
+    if layout.masters == [host]:
+        raise UsageError('%s runs the only master: first add another with --add HOST --master'
+                         % host)
+    layout.masters = [master for master in layout.masters if master != host]
+    if only_master:
+        return
+    layout.hosts.remove(host)
+    layout.founders = [founder for founder in layout.founders if founder != host]
+    if host == layout.backup_host:
+        layout.backup_host = layout.backup = None
