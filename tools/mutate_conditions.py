@@ -411,14 +411,16 @@ def listed(root: Path, wanted: list[str]) -> list[Module]:
     return [Module(root, entry) for entry in chosen.values()]
 
 
-def main(root: Path, wanted: list[str], resume: Path | None, only_list: bool) -> int:
+def main(root: Path, wanted: list[str], resume: Path | None, only_list: bool, match: str) -> int:
     """Returns 1 if a mutant survives, and 2 if the tests fail without one.  Raises ValueError."""
     modules = listed(root, wanted)
     for module in modules:
-        if only_list:
-            print('%-44s %4d mutants' % (module.file, len(module.mutants)))
         for name in sorted(module.harmless.keys() - module.mutants.keys()):
             print('%s has no mutant %r any more: remove it from the list' % (module.file, name))
+        module.mutants = {name: line for name, line in module.mutants.items()
+                          if re.search(match, name)}
+        if only_list:
+            print('%-44s %4d mutants' % (module.file, len(module.mutants)))
     if only_list:
         return 0
     campaign = Campaign(root, modules, resume and resume.resolve())

@@ -142,6 +142,12 @@ def test_each_call_needs_a_test_unless_it_logs(tmp_path: Path) -> None:
         'unused: done.clear() -> dropped  (NOT REACHED)']
 
 
+def test_mutants_are_chosen_by_name(tmp_path: Path) -> None:
+    project(tmp_path)
+    code, printed = mutate('--match', 'age >= 7', '--conditions', tool=tmp_path / 'tools/mutate')
+    assert code == 0 and '1 mutants: 1 noticed' in printed and 'any more' not in printed
+
+
 def test_no_mutant_is_judged_by_tests_that_fail_anyway(tmp_path):
     code, printed = project(tmp_path, TESTS + '    assert False')()
     assert code == 2 and 'test_rules fails without a mutant' in printed

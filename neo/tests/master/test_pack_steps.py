@@ -1,0 +1,295 @@
+"""When exactly the primary packs and prunes, and for how long each hold counts."""
+from typing import Any
+
+import pytest
+
+from neo.master.serving.history.holds import AWAY
+from neo.master.serving.history.pruning import RETRY
+from neo.protocol import packets
+from neo.protocol.limits import PEER_TIMEOUT, PRUNED_AT_ONCE
+from neo.protocol.packets import (FindRecorded, HoldHistory, ListEmptied, MeasureGrowth,
+                                  OldestSnapshot, OrderPack, SetPolicy, SurveyPruning)
+from neo.protocol.types import MAX_TID, Cut, HoldKind
+
+from .conversation import Conversation
+from .interruptions import SHORT_WAITS
+from .timed import DAY, Timed, figure
+
+
+@pytest.mark.parametrize('command', [
+    packets.PlanHistory(0), packets.ReleaseHold('backup'), packets.SetPackGc(False),
+    packets.PlanFollowing(), packets.Takeover(False), packets.SetMaintenance('S1', 1),
+    packets.Retire(('S1',), False)], ids=lambda command: type(command).__name__)
+def test_a_command_needs_a_running_cluster(command: Any) -> None:
+    admin = Conversation().admin()
+    admin.say(command)
+    assert 'must be RUNNING' in admin.take(packets.Error)[0].message
+
+
+# -- commands -------------------------------------------------------------------------------------
+def test_a_truncation_can_go_back_exactly_to_the_pack() -> None:
+    site = Timed()
+    site.ask(site.client, OrderPack(site.first, 0))
+    site.admin.say(packets.Truncate(site.first))
+    site.answer_all(packets.FindLast)
+    assert site.tables.newest.cuts[-1].tid == site.first
+
+
+def test_no_truncation_is_needed_if_no_later_tid_was_ever_used() -> None:
+    site = Timed()
+    history = site.talk.node.cluster.history
+    site.next_term(cuts=(Cut(b'f' * 16, history, site.first, site.last, (), 0, 0),))
+    assert 'nothing to remove' in site.order(packets.Truncate(site.last)).message
+
+
+def test_commands_wait_for_an_automatic_pack() -> None:
+    site = keeping(0)
+    site.delay(packets.TableInForce)
+    site.run(1)
+    for peer, command in ((site.admin, packets.Truncate(site.last)),
+                          (site.client, OrderPack(site.commit(), 0))):
+        assert 'an automatic pack is running' in site.refusal(peer, command)
+
+
+def test_a_pack_ends_as_soon_as_its_slowest_storage_is_lost() -> None:
+    site = Timed()
+    site.delay(packets.TableInForce, site.storages[0])
+    site.client.say(OrderPack(site.last, 0))
+    site.answer_all()
+    assert not site.client.hears(OrderPack.Answer)
+    site.storages[0].leave()
+    assert site.client.hears(OrderPack.Answer)
+
+
+def test_a_pack_begins_without_any_client() -> None:
+    site = Timed()
+    site.client.say(OrderPack(site.last, 0))
+    site.client.leave()
+    site.answer_all()
+    assert site.table.last_pack.tid == site.last
+
+
+# -- automatic packs ------------------------------------------------------------------------------
+def keeping(seconds: int) -> Timed:
+    """`first` and `last` have expired.  Unless `seconds` is 0, more expires all the time."""
+    site = Timed()
+    if seconds:
+        site.jump(2 * seconds)
+        site.commit()
+    site.began = site.talk.now
+    site.order(SetPolicy('keep-history', seconds))
+    return site
+
+
+def is_held(site: Timed) -> bool:
+    return bool(figure(site.serving.automatic_packs, 'history_held'))
+
+
+@pytest.mark.parametrize('finds_nothing', [False, True])
+def test_a_pack_is_due_after_a_tenth_of_the_kept_time(finds_nothing: bool) -> None:
+    site = keeping(110)
+    if finds_nothing:
+        site.answers[MeasureGrowth] = MeasureGrowth.Answer(0, 0, 0)
+    site.run(24)
+    assert site.seconds_of(MeasureGrowth) == [1, 12, 23]
+
+
+def test_a_snapshot_at_the_pack_time_does_not_hasten_the_next_pack() -> None:
+    site = keeping(110)
+    site.answers[MeasureGrowth] = MeasureGrowth.Answer(site.last, 0, 0)
+    site.snapshots[site.client] = site.last
+    site.run(12)
+    assert site.seconds_of(MeasureGrowth) == [1, 12]
+
+
+def test_an_idle_cluster_is_not_measured_again() -> None:
+    site = keeping(0)
+    site.run(9)
+    assert site.seconds_of(MeasureGrowth) == [1]
+    assert figure(site.serving.automatic_packs, 'history_seconds') == 9
+
+
+@pytest.mark.parametrize('missing, packs', [(1, 1), (0, 2)])
+def test_growth_makes_a_pack_due_early(missing: int, packs: int) -> None:
+    site = keeping(0)
+    site.run(0)
+    tid = site.commit()
+    site.run(1)
+    site.answers[MeasureGrowth] = MeasureGrowth.Answer(tid, SHORT_WAITS.packs.least - missing, 0)
+    site.run(1)
+    assert figure(site.serving.automatic_packs, 'automatic_packs') == packs
+
+
+def test_a_snapshot_is_polled_less_and_less_often() -> None:
+    site = keeping(0)
+    site.snapshots[site.client] = 0
+    site.run(6)
+    assert site.seconds_of(OldestSnapshot) == [1, 2, 4, 6]
+
+
+@pytest.mark.parametrize('end', ['release', 'policy', 'pack'])
+def test_a_hold_is_shown_only_while_it_prevents_packs(end: str) -> None:
+    site = keeping(110)
+    site.ask(site.client, HoldHistory(HoldKind.STANDBY, 0, 7))
+    site.run(2)
+    assert is_held(site) and not site.seconds_of(MeasureGrowth)
+    if end == 'release':
+        assert site.has_logged_order(site.order(packets.ReleaseHold('00000007')).message)
+        site.run(1)
+    elif end == 'policy':
+        site.order(SetPolicy('keep-history', DAY))
+    else:
+        site.ask(site.client, OrderPack(site.commit(), 0))
+        site.run(1)
+    assert not is_held(site)
+
+
+def test_the_plan_says_which_copies_are_behind() -> None:
+    site = Timed()
+    for key, tid in enumerate([site.first, site.last]):
+        site.ask(site.client, HoldHistory(HoldKind.STANDBY, tid, key))
+    behind, complete = site.order(packets.PlanHistory(0)).copies
+    assert 'and holds packs back' in behind and 'and can hold packs back' in complete
+
+
+def test_a_slow_clock_is_noted_even_if_no_pack_is_due() -> None:
+    site = Timed()
+    site.order(SetPolicy('keep-history', DAY))
+    site.ask(site.client, OrderPack(site.last, 0))
+    site.next_term(clock=2 * DAY)
+    site.commit()
+    site.run(2)
+    site.talk.now += 2 * DAY
+    site.next_term()
+    site.jump(20)
+    site.run(3)
+    assert 'whose clock was behind' in site.serving.automatic_packs.status().text
+
+
+# -- the holds of clients -------------------------------------------------------------------------
+def with_silent_client() -> tuple[Timed, Any]:
+    """The client has joined after `last`, so a pack up to there runs after the poll's timeout."""
+    site = keeping(0)
+    silent = site.talk.client()
+    site.delay(OldestSnapshot, silent)
+    site.run(1 + PEER_TIMEOUT / 4)
+    assert site.table.last_pack.tid == site.last
+    return site, silent
+
+
+def test_a_late_answer_starts_no_second_pack() -> None:
+    site, silent = with_silent_client()
+    silent.reply(OldestSnapshot, MAX_TID, 0)
+    assert not site.tables.pending
+
+
+def test_a_silent_client_is_asked_only_once() -> None:
+    site, silent = with_silent_client()
+    silent.take(OldestSnapshot)
+    site.commit()
+    site.run(3)
+    assert is_held(site) and not silent.hears(OldestSnapshot)
+
+
+def test_a_returning_client_is_asked_at_once() -> None:
+    talk = keeping(0).talk
+    assert talk.client(cluster_id=talk.node.cluster.id).hears(OldestSnapshot)
+
+
+def test_the_hold_of_a_lost_importer_expires() -> None:
+    site = keeping(0)
+    site.ask(site.client, HoldHistory(HoldKind.IMPORT, 0, 0))
+    site.client.leave()
+    site.run(SHORT_WAITS.holds.reconnect - 1)
+    assert not site.table.packed
+    site.run(3)
+    assert site.table.packed == site.last
+
+
+@pytest.mark.parametrize('earlier, later', [([1] * AWAY, 2), (range(AWAY), None)])
+def test_a_leaving_client_prolongs_no_other_hold_needlessly(earlier: Any, later: Any) -> None:
+    site = Timed()
+    for tids in earlier, [later]:
+        for tid in tids:
+            client = site.talk.client()
+            client.say(HoldHistory(HoldKind.SNAPSHOT, tid, 0))
+            client.leave()
+        site.run(SHORT_WAITS.holds.reconnect - 1)
+    held = [hold.tid for hold in site.serving.holds.snapshots() if 'disconnected' in hold.holder]
+    assert held == ([later] if later else [])
+
+
+# -- pruning --------------------------------------------------------------------------------------
+def surveying() -> Timed:
+    site = Timed()
+    site.order(packets.SetPackMetadata(True))
+    site.client.say(OrderPack(site.last, 0))
+    site.answer_all()
+    return site
+
+
+def all_reply(site: Timed, kind: type, *fields: Any) -> Any:
+    return [storage.reply(kind, *fields) for storage in site.storages][0]
+
+
+def proposing() -> Timed:
+    """The candidates begin at tid 5, and no storage has missed a step."""
+    site = surveying()
+    all_reply(site, SurveyPruning, site.last, 5, MAX_TID, 0, 0)
+    return site
+
+
+def test_an_order_that_only_waits_prunes_nothing() -> None:
+    site = Timed()
+    site.ask(site.client, OrderPack(site.last, 0))
+    site.order(packets.SetPackMetadata(True))
+    site.ask(site.client, OrderPack(0, 0))
+    assert not site.table.pruned
+
+
+def test_a_round_is_confirmed_and_a_storage_can_ask_for_the_next() -> None:
+    site = proposing()
+    assert all_reply(site, ListEmptied, (), site.last) == ListEmptied(5, site.last, MAX_TID)
+    assert all(storage.take(packets.PrunedUpTo)[0].stop == site.last for storage in site.storages)
+    site.storages[0].say(packets.PruningWanted())
+    assert all(storage.hears(SurveyPruning) for storage in site.storages)
+
+
+def test_a_step_ends_before_the_first_tid_that_a_storage_has_not_listed() -> None:
+    site = proposing()
+    for storage, answer in zip(site.storages, [((5,), 6), ((6,), 9), ((), 9)]):
+        storage.reply(ListEmptied, *answer)
+    assert all_reply(site, FindRecorded, ()).tids == (5,)
+
+
+def test_a_step_can_be_exactly_full() -> None:
+    site, tids = proposing(), tuple(range(5, 5 + PRUNED_AT_ONCE))
+    all_reply(site, ListEmptied, tids, site.last)
+    assert all_reply(site, FindRecorded, ()).tids == tids
+
+
+def test_a_round_without_progress_is_repeated_after_a_pause() -> None:
+    site = proposing()
+    all_reply(site, ListEmptied, (), 5)
+    assert not site.storages[0].heard
+    site.run(RETRY)
+    assert site.storages[0].hears(SurveyPruning)
+
+
+def test_a_round_that_lacks_a_storage_begins_after_a_pause() -> None:
+    site = proposing()
+    all_reply(site, ListEmptied, (), site.last)
+    site.storages.pop().leave()
+    site.storages[0].say(packets.PruningWanted())
+    site.answer_all()
+    assert not site.storages[0].hears(SurveyPruning)
+    site.run(RETRY)
+    assert site.storages[0].hears(SurveyPruning)
+
+
+def test_nothing_is_pruned_after_the_end_of_the_term() -> None:
+    site = proposing()
+    all_reply(site, ListEmptied, (5,), site.last)
+    site.talk.node.begin_again('a test')
+    all_reply(site, FindRecorded, ())
+    assert not any(storage.hears(packets.Prune) for storage in site.storages)

@@ -1,0 +1,61 @@
+"""Edge cases of maintenance windows, drops and replacements."""
+from neo.master.serving.checks.departing_cells import Departures
+from neo.protocol import packets
+from neo.protocol.limits import LONGEST_MAINTENANCE, MAX_NODES
+from neo.protocol.packets import Retire, SetMaintenance
+from neo.protocol.types import Maintenance
+
+from .conversation import Desk, write_all
+from .test_interrupted_removals import Replacement
+from .test_retiring import CANCEL, DROP, Spare
+from .timed import Timed
+
+
+def test_maintenance_windows_are_logged_and_listed_by_node() -> None:
+    site = Timed()
+    assert 'nothing to change' in site.order(SetMaintenance('S1', 0)).message
+    for id in 'S2', 'S1':
+        assert site.has_logged_order(site.order(SetMaintenance(id, LONGEST_MAINTENANCE)).message)
+    assert [window.node for window in site.table.maintenance] == ['S1', 'S2']
+
+
+def test_the_number_of_maintenance_windows_is_limited() -> None:
+    site = Timed()
+    site.next_term(maintenance=tuple(Maintenance('S%d' % (number + 3), 1, 60)
+                                     for number in range(MAX_NODES - 1)))
+    site.order(SetMaintenance('S1', 60))
+    assert 'at most' in site.refusal(site.admin, SetMaintenance('S2', 60))
+
+
+def test_an_absent_storage_is_dropped_at_once() -> None:
+    desk = Desk(replicas=1)
+    desk.storages.pop().leave()
+    write_all(*desk.storages)
+    desk.order(Retire(('S2',), False))
+    assert desk.admin.last(packets.NodesChanged)[0].removed == ('S2',)
+    assert not desk.talk.node.storages.belongs('S2')
+
+
+def test_a_replacement_ends_when_the_operator_drops_the_old_storage() -> None:
+    site = Replacement()
+    site.admin.say(packets.DropStorage('S1'))
+    site.answer_all()
+    site.talk.wait(2)
+    assert not site.tables.newest.rebuild.replacements
+
+
+def test_a_cancelled_drop_removes_the_new_copies_once_they_are_not_needed() -> None:
+    """The next primary cannot know that they were never readable, so it compares the others."""
+    desk = Spare()
+    desk.order(DROP)
+    desk.change_primary()
+    desk.order(CANCEL)
+    assert 'S3' in desk.table.storages()
+    desk.compare()
+    assert desk.letters() == ['S1 UUUU', 'S2 UUUU']
+
+
+def test_the_next_primary_knows_of_a_replacement_from_the_start() -> None:
+    site = Replacement()
+    site.answer_all(packets.WriteTable)
+    assert Departures(site.tables).by_policy == {0, 1}

@@ -1,0 +1,173 @@
+"""Each step of a garbage collection takes into account what was committed before it."""
+import logging
+import pickle
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from math import inf
+from typing import Any
+
+import pytest
+from ZODB.Connection import TransactionMetaData
+from ZODB.serialize import referencesf
+from ZODB.utils import u64, z64
+
+from neo.client.collecting.collectors import Unattended
+from neo.client.collecting.job import OPAQUE, Job
+from neo.client.exception import NEOStorageError
+from neo.client.packing.collector import SHOWN
+from neo.client.packing.deletions import Change, deletion
+from neo.protocol.packets import Collect
+
+from ..client.test_unattended import MAPPING
+from ..daemons import Cluster
+from .test_pack import Application
+
+
+class Scene(Application):
+    """`garbage` was unlinked by the transaction `tid`."""
+
+    def begin(self, count: int = 1) -> None:
+        self.oids = self.add('garbage', count)
+        self.garbage = self.root['garbage']
+        self.remove('garbage')
+        self.tid = self.last()
+        self.said: list[str] = []
+
+    def last(self) -> int:
+        return u64(self.storage.lastTransaction())
+
+    def link(self) -> None:
+        self.root['linked'] = self.garbage
+        self.manager.commit()
+
+    def deleting(self) -> Change:
+        access, oid = self.storage._access, self.oids[0]
+        serial = u64(self.storage.load(oid)[1])
+        return Change(access, access.core.past, [deletion(u64(oid), serial)])
+
+    def found(self, tid: int, function: Any = referencesf) -> Any:
+        collector = Talkative(self.storage._access, self.storage._history, function,
+                              self.said.append)
+        with self.storage._access.hold(0) as collector.hold:
+            collector.find(tid)
+        return closing(collector)
+
+
+class Talkative(Unattended):
+
+    background = False
+
+    def on_progress(self, count: int) -> None:
+        self._said = -inf
+
+
+def unrecognizable(data: bytes, ballast: Any = tuple(range(100_000))) -> Any:
+    return referencesf(data)
+
+
+@pytest.fixture(scope='module')
+def shared_scene() -> Iterator[Scene]:
+    with Cluster(partitions=1) as cluster:
+        yield Scene(cluster)
+
+
+@pytest.fixture
+def scene(shared_scene: Scene) -> Scene:
+    shared_scene.manager.begin()
+    shared_scene.root.clear()
+    shared_scene.manager.commit()
+    shared_scene.pack()
+    shared_scene.begin()
+    return shared_scene
+
+
+@pytest.mark.parametrize('function, text', [(referencesf, 'records read'),
+                                            (unrecognizable, 'every record is read')])
+def test_each_stage_reports_its_progress(scene: Scene, function: Any, text: str) -> None:
+    scene.add('later')
+    with scene.found(scene.tid, function) as collector:
+        assert collector.delete() == 1 and collector.hold.tid == scene.last()
+    assert {'2 objects were scanned', '2 later revisions were scanned',
+            '1 objects were deleted'} <= set(scene.said)
+    assert text in ' '.join(scene.said) and collector._marks._file.closed
+
+
+def test_only_some_oids_are_shown(scene: Scene) -> None:
+    scene.begin(SHOWN)
+    garbage = scene.pack(dry_run=True)
+    assert (garbage.objects, len(garbage.oids)) == (SHOWN + 1, SHOWN)
+
+
+@pytest.mark.parametrize('function', [referencesf, unrecognizable])
+def test_what_an_unfinished_pack_has_deleted_comes_back(scene: Scene, function: Any) -> None:
+    scene.deleting().end()
+    with scene.found(scene.last(), function) as collector:
+        scene.link()
+        collector.bring_back()
+        assert scene.count(scene.oids) == 1 and collector.known == scene.last()
+
+
+def test_only_a_deletion_after_the_last_pack_is_unfinished(scene: Scene) -> None:
+    scene.deleting().end()
+    with scene.found(scene.tid) as collector:
+        assert collector.interrupted
+    scene.begin()
+    scene.pack()
+    with scene.found(scene.tid) as collector:
+        assert not collector.interrupted
+
+
+def test_an_object_that_is_linked_after_the_scan_is_never_deleted(scene: Scene) -> None:
+    with scene.found(scene.tid) as collector:
+        scene.link()
+        last = scene.last()
+        collector.delete()
+    assert scene.last() == last
+
+
+def test_an_object_that_is_linked_during_its_deletion_returns_at_once(scene: Scene) -> None:
+    with scene.found(scene.tid) as collector:
+        change = scene.deleting()
+        scene.link()
+        collector._end(change)
+    assert scene.count(scene.oids) == 1
+
+
+def test_nothing_continues_on_another_timeline(scene: Scene) -> None:
+    with scene.found(scene.tid) as collector:
+        collector.past = None
+        with pytest.raises(NEOStorageError, match='reverted'):
+            collector.bring_back()
+    with pytest.raises(NEOStorageError, match='reverted'):
+        Change(scene.storage._access, None, [])
+
+
+def test_a_pack_logs_each_stage(scene: Scene, caplog: Any) -> None:
+    caplog.set_level(logging.INFO, 'neo.client')
+    scene.pack()
+    for text in ('packing the history up to', '1 objects are unreferenced',
+                 '1 objects were deleted'):
+        assert text in caplog.text
+    assert caplog.text.count('storages have removed') == 2
+
+
+def work(storage: Any, reports: list[str]) -> Any:
+    return Job(storage._access, storage._history, Collect(1, True, False, 0, False),
+               lambda text, count: reports.append(text)).carry_out()
+
+
+def test_the_worker_reports_what_it_logs(scene: Scene) -> None:
+    work(scene.storage, scene.said)
+    assert '0 objects are unreferenced, 0 bytes' in scene.said
+
+
+def test_the_worker_collects_nothing_behind_a_wrapped_root() -> None:
+    with Cluster(partitions=1) as cluster:
+        storage, transaction = cluster.client(), TransactionMetaData()
+        storage.tpc_begin(transaction)
+        storage.store(z64, z64, MAPPING + pickle.dumps({'encrypted': b''}, 3), '', transaction)
+        storage.tpc_vote(transaction)
+        storage.tpc_finish(transaction)
+        storage.pack(time.time() + 1, None, gc=False)
+        assert work(storage, []).message == OPAQUE
