@@ -1,15 +1,14 @@
 """What neoctl hears from the admin node."""
 from ..cluster.addresses import readable
-from ..cluster.monitoring import wording_2_1
 from ..cluster.nodes.node import handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
                                 DescribeConflicts, DropStorage, Error, ForceStart, ForgetAdmin,
-                                Identify, KillNode, PlanFollowing, PlanHistory, PlanForcedStart,
+                                Finalize, Identify, KillNode, PlanFollowing, PlanHistory,
+                                PlanForcedStart,
                                 ReleaseHold, Retire, SetBlobStore, SetDeletion, SetClusterState,
                                 SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
                                 SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak)
 from ..protocol.types import ErrorCode, NodeKind
-from ..protocol.versions import NEO_2_2
 
 ADMIN = NodeKind.ADMIN
 
@@ -32,7 +31,7 @@ def accepted(ctl, peer, answer, context):
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
          PlanFollowing.Answer, SetPolicy.Answer, SetPackMetadata.Answer, PlanHistory.Answer,
          SetMaintenance.Answer, ReleaseHold.Answer, ForgetAdmin.Answer, Switchover.Answer,
-         Takeover.Answer, sender=ADMIN)
+         Takeover.Answer, Finalize.Answer, sender=ADMIN)
 def answered(ctl, peer, answer, context):
     ctl.answered(peer, answer)
 
@@ -41,7 +40,6 @@ def answered(ctl, peer, answer, context):
 def refused(ctl, peer, error, context):
     if peer.identified:
         ctl.may_repeat = error.error == ErrorCode.NOT_READY
-        ctl.fail(error.message, error.error == ErrorCode.VERSION if peer.version >= NEO_2_2
-                 else wording_2_1.is_unsupported(error.message))
+        ctl.fail(error.message, error.error == ErrorCode.VERSION)
     else:
         ctl.connect_failed(peer.address, error.message)

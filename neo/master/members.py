@@ -105,11 +105,6 @@ class Members:
         return {**self.storages,
                 **{fellow.peer.id: fellow.peer for fellow in self.fellows.reached()}}
 
-    def daemons(self):
-        """Return the Peers of the storages, the reachable masters and the admin nodes."""
-        return [*self.reached().values(),
-                *[peer for peer in self.joined.values() if peer.kind == NodeKind.ADMIN]]
-
     def protocols(self):
         """Return the NodeProtocol of this master, and of everyone who is connected to it."""
         peers = {**self.joined, **self.reached()}
@@ -166,6 +161,7 @@ class Members:
         id = id or self._id_for(kind, packet)
         peer.data = Joined(packet, packet.address or peer.address, self._sessions, now)
         self.joined[id] = self.of_kind[kind][id] = peer
+        self.last_heard.pop(id, None)
         if id in self.known:
             self._remember(id, peer.data)
         return id

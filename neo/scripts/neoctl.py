@@ -16,7 +16,7 @@ from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError
                                      tls_options, typed)
 from ..ctl import completion, masters, top
 from ..ctl.commands import Command, Misused, NotAvailable, add_commands, message, named, names_nodes
-from ..procedures import keep_history, sites
+from ..procedures import finalize, keep_history, sites
 from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, settings_of,
                                            tls_files)
 from ..procedures.confirmation import confirm_minutes, confirmed, is_terminal
@@ -25,7 +25,7 @@ from ..procedures.waiting import wait
 from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.packets import DescribeCluster, ForceStart, PlanFollowing, PlanForcedStart
 from ..protocol.types import ClusterState, Policies
-from ..runtime.ask import TIMEOUT, NoAnswer, Unsupported
+from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
 from ..setup.grammar import COMMANDS as SETUP_COMMANDS
 from ..setup.grammar import add_setup_commands
@@ -166,12 +166,7 @@ def truncates(options, tid, answers, tls):
 def forces(options, answers):
     """Is the start to be forced?  It is said before what is lost; raises Nothing if that is not
     meant."""
-    try:
-        losses = answers(PlanForcedStart())
-    except Unsupported as error:
-        if options.dry_run:
-            raise
-        losses = PlanForcedStart.Answer('cannot determine what will be lost: %s' % error)
+    losses = answers(PlanForcedStart())
     if options.dry_run:
         show(options, message(PlanForcedStart()), losses)
         return False
@@ -186,12 +181,7 @@ def follows(options, answers):
     and raise Nothing if the operator declines."""
     if not options.dry_run and (options.yes or not is_terminal()):
         return True
-    try:
-        plan = answers(PlanFollowing())
-    except Unsupported as error:
-        if options.dry_run:
-            raise
-        plan = PlanFollowing.Answer('cannot determine what will be removed: %s' % error, True)
+    plan = answers(PlanFollowing())
     if options.dry_run:
         show(options, message(PlanFollowing()), plan)
         return False
@@ -259,6 +249,8 @@ def run(options):
     command = options.make(options)
     if options.command in ('switchover', 'takeover'):
         return show(options, command, sites.run(options, answers))
+    if options.command == 'finalize':
+        return show(options, command, finalize.run(options, answers))
     if options.command == 'check':
         return check_all(options, command.request, answers, tls)
     if options.command == 'truncate' and not truncates(

@@ -4,7 +4,7 @@ from ..cluster.addresses import readable
 from ..cluster.nodes.discovery import TIMER, Seek
 from ..cluster.nodes.master_list import addresses_in, list_of, may_be_listed, supersedes
 from ..cluster.nodes.node import handles
-from ..cluster.table.partition_table import too_old_text, would_forget
+from ..cluster.table.cluster_version import TOO_OLD, is_too_old
 from ..protocol import limits
 from ..protocol.packets import MastersKnown, MasterListKnown
 from ..protocol.types import NO_LIST, NodeKind
@@ -125,11 +125,11 @@ class Masters:
             if peer.data is link:
                 node.close(peer)
 
-    def part_with_former(self, node):
-        """From masters that would lose what the table here says, if they led the cluster."""
+    def part_with_older(self, node):
+        """Leave the masters that would undo the finalization if they led the cluster."""
         for link in self.joined():
-            if would_forget(link.peer, node.state.table):
-                node.part(link.peer, too_old_text(link.peer, node.state.table))
+            if is_too_old(link.peer, node.state.table):
+                node.part(link.peer, TOO_OLD)
 
     def patience(self, peer):
         """Where there are others to be obeyed, a short one."""

@@ -1,7 +1,7 @@
 """The storage: its connections, and in which phase it is."""
 from ..cluster.monitoring import vitals
 from ..cluster.nodes.node import handler_table
-from ..cluster.table.partition_table import too_old_text, would_forget
+from ..cluster.table.cluster_version import TOO_OLD, is_too_old
 from ..protocol import limits
 from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
@@ -115,8 +115,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.log('%s', self.engine.description)
         self.log('storage %s of cluster %s on %s:%d', self.id or '(new)', self.cluster,
                  *self.address)
-        if self.state.is_member:
-            self.log(self.state.going_back)
         if self.engine.changed:
             self.lazily()
         self.tidy()
@@ -145,8 +143,8 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
                 link.seek.failed(self, reason)
 
     def joined(self, peer, id, session):
-        if would_forget(peer, self.state.table):
-            self.part(peer, too_old_text(peer, self.state.table))
+        if is_too_old(peer, self.state.table):
+            self.part(peer, TOO_OLD)
             return
         if self.masters.corrects(self, peer):
             self.part(peer, 'its list of masters is outdated')
@@ -197,7 +195,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         """`table` is in force."""
         former = self.writable if self.phase == ClusterState.RUNNING else frozenset()
         self.table, self.placement = table, table.placement
-        self.masters.part_with_former(self)
         self.readable = frozenset(
             row for row, storages in enumerate(table.readable) if self.id in storages)
         here = self.readable.union(table.out_of_date.get(self.id, ()))

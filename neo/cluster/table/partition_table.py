@@ -5,100 +5,16 @@ A table is a value: every change makes another one, with the next ptid.
 from ...protocol.limits import MAX_CUTS
 from ...protocol.types import (NO_PACK, NO_POLICIES, NO_REBUILD, NO_SITE, Cell, CellState, Pack,
                                Policies, Rebuild, Site, Table, TableKey)
-from ...protocol.versions import NEO_2_1, NEO_2_2
+from ...protocol.versions import OLDEST, PRESENT
 from ..ids import node_order
 from ..placement import Placement
 from .blob_settings import suspend_deletion
-from .policies import HAS_BUCKET, in_use
 
 READABLE = frozenset([CellState.UP_TO_DATE, CellState.FEEDING])
 WRITABLE = READABLE | {CellState.OUT_OF_DATE}
 STATES = {int(state): state for state in CellState}
 LETTERS = {CellState.UP_TO_DATE: 'U', CellState.OUT_OF_DATE: 'O', CellState.FEEDING: 'F',
            CellState.CORRUPTED: 'C'}
-
-
-def of_first_version(packed):
-    """The `Table` of one that was kept before packs said up to where nothing refers to what was
-    collected."""
-    *others, pack = packed
-    return Table.of_version(1, (*others, (*pack, 0)))
-
-
-FORGETS = 'this node runs an older release, and the cluster uses newer features (%s): upgrade it'
-MISPLACES = ('this cluster was created with --placement runs, which needs NEO 2.2: upgrade this'
-             ' node or client. Only a cluster created with --placement modulo serves older ones')
-PRUNES = ('packs of this cluster remove transaction metadata, on which clients older than NEO 2.2'
-          ' rely: upgrade this client, or run `neoctl set pack-metadata false` before the next'
-          ' pack')
-PRUNED = ('packs of this cluster have removed transaction metadata, on which clients older than NEO'
-          ' 2.2 rely: upgrade this client. `neoctl set pack-metadata false` no longer helps')
-NEEDS_BUCKETS = ('this cluster keeps blobs in an S3 bucket, which needs NEO 2.2: upgrade this'
-                 ' node, application or tool')
-DISPUTED = 'copies differ, or are being compared with a designated reference copy'
-MAINTAINED = 'a node is in maintenance'
-TRANSIENT = DISPUTED, MAINTAINED
-HAS_RUNS = 'the cluster was created with --placement runs'
-HAS_PRUNED = 'packs have removed transaction metadata'
-HAS_EPOCH = 'the cluster has been through a switchover or a takeover'
-HAS_LIST = 'the masters were changed by a command'
-PERMANENT = HAS_RUNS, HAS_PRUNED, HAS_EPOCH, HAS_BUCKET
-
-
-def newer_features(table):
-    """Return the features that this Table, or PartitionTable, uses and NEO 2.0 lacks.
-
-    Each description maps to the protocol version of the first release that knows the feature.
-    """
-    return {text: since for since, text, is_used in (
-        (NEO_2_1, 'pack-gc is false', not table.collects),
-        (NEO_2_1, 'a storage is drained or being dropped', table.leaving),
-        (NEO_2_1, 'the cluster was truncated', any(cut.term for cut in table.cuts)),
-        (NEO_2_1, 'the cluster is or was a standby', table.upstream),
-        (NEO_2_1, DISPUTED, table.disputes),
-        (NEO_2_2, 'a restore has not finished', table.restoring),
-        (NEO_2_2, HAS_RUNS, table.run > 1),
-        (NEO_2_2, HAS_PRUNED, table.pruned),
-        (NEO_2_2, HAS_EPOCH, table.site != NO_SITE),
-        (NEO_2_2, HAS_LIST, table.listed),
-        (NEO_2_2, MAINTAINED, table.maintenance),
-        *[(NEO_2_2, text, True) for text in in_use(Policies.of(table.policies))],
-    ) if is_used}
-
-
-def would_forget(peer, table):
-    """Is `peer` a node of an older release, which does not know all of what this Table, or
-    PartitionTable, says?  None says nothing.  It may forget disputes and maintenance: they end by
-    themselves, and do not keep an upgrade waiting."""
-    return table is not None and bool(_unknown_to(peer, table))
-
-
-def _unknown_to(peer, table):
-    return [feature for feature, since in newer_features(table).items()
-            if since > peer.version and feature not in TRANSIENT]
-
-
-def would_misplace(peer, table):
-    """Return whether `peer` is too old to find the objects by this table, or Placement."""
-    return table is not None and table.run > 1 and peer.version < NEO_2_2
-
-
-def lacks_buckets(peer, table):
-    """Return whether this Table, or PartitionTable, has a bucket, and `peer` is too old for it."""
-    return (table is not None and peer.version < NEO_2_2
-            and bool(Policies.of(table.policies).blobs.buckets))
-
-
-def too_old_text(peer, table):
-    """Return why a node that `would_forget` a part of this table is refused."""
-    return MISPLACES if table.run > 1 else FORGETS % '; '.join(_unknown_to(peer, table))
-
-
-def why_misreads(client, table):
-    """Return why this client would take a pruned history for a complete one, or None."""
-    if table is None or client.version >= NEO_2_2:
-        return None
-    return PRUNED if table.pruned else PRUNES if Policies.of(table.policies).prunes else None
 
 
 def read_only_text(table):
@@ -127,8 +43,8 @@ class PartitionTable:
     def __init__(self, term, ptid, replicas, rows, masters=(), cuts=(), packed=0,
                  last_pack=NO_PACK, leaving=(), collects=True, disputes=(), drained=(),
                  upstream=None, restoring=False, run=1, policies=NO_POLICIES, pruned=0,
-                 rebuild=NO_REBUILD, maintenance=(), site=NO_SITE, listed=()):
-        self.term, self.ptid, self.replicas = term, ptid, replicas
+                 rebuild=NO_REBUILD, maintenance=(), site=NO_SITE, listed=(), version=OLDEST):
+        self.term, self.ptid, self.replicas, self.version = term, ptid, replicas, version
         self.masters = tuple(sorted(masters, key=node_order))
         self.cuts, self.listed = tuple(cuts), tuple(listed)
         self.packed, self.last_pack = packed, last_pack
@@ -221,10 +137,6 @@ class PartitionTable:
         """The same cells, as the first table of the primary of `term`."""
         return self._changed(term=term)
 
-    def placed(self, run, policies=NO_POLICIES):
-        """Return the first table of a new cluster, with this run length and these policies."""
-        return self.amended(run=run, policies=policies)
-
     def amended(self, **changes):
         """Return this table, which was not sent yet, with other fields but the same ptid."""
         return PartitionTable(**_fields_of(self, **changes))
@@ -290,6 +202,10 @@ class PartitionTable:
     def suspending_deletion(self, reason):
         """Return this very table, with deletion in buckets suspended."""
         return self.amended(policies=suspend_deletion(self.policies, reason))
+
+    def finalized(self):
+        """Return the next table, with the cluster version of this release."""
+        return self._changed(version=PRESENT)
 
     def with_pruned(self, tid):
         """Return the next table, in which emptied transactions up to `tid` may lack metadata."""

@@ -3,7 +3,7 @@ import logging
 
 from ...cluster.nodes.node import Peer, Refused, handles, refused
 from ...cluster.nodes.quorum import grants_term
-from ...cluster.table.partition_table import too_old_text, would_forget
+from ...cluster.table.cluster_version import TOO_OLD, is_too_old
 from ...protocol.packets import (Canvass, ChangeMasters, ClusterStateChanged, CompareMasters,
                                  ConfirmTerm, DescribeMaster, MasterListKnown, RequestTerm,
                                  SetPrimary, TableInForce, TakeOver, WriteTable)
@@ -126,8 +126,8 @@ def confirm_term(master: MasterWithServing, peer: Peer, packet: ConfirmTerm,
 def request_term(master: MasterWithServing, peer: Peer, packet: RequestTerm,
                  request_id: int) -> None:
     state = master.state
-    if would_forget(peer, state.table):
-        raise Refused(ErrorCode.VERSION, too_old_text(peer, state.table))
+    if is_too_old(peer, state.table):
+        raise Refused(ErrorCode.VERSION, TOO_OLD)
     granted = grants_term(packet, state.term, state.candidate)
     if granted:
         members = master.members
@@ -224,5 +224,6 @@ def take_over(master: MasterWithServing, peer: Peer, packet: TakeOver, request_i
     if why := master.fellows.why_not_lead(master.tables.newest):
         raise Refused(ErrorCode.NOT_READY, why)
     master.answer(peer, request_id, TakeOver.Answer())
+    master.members.last_heard.clear()   # they may have returned to the primary, but not yet here
     master.log('%s hands over to this master', master.members.describe(peer.id))
     master.stand()

@@ -15,7 +15,7 @@ from typing import Any
 
 from ...cluster.nodes.node import Node
 from ...cluster.nodes.quorum import all_of
-from ...cluster.table.partition_table import MISPLACES, would_misplace
+from ...cluster.table.cluster_version import TOO_OLD, is_too_old
 from ...cluster.table.timelines import LEFT_OUT, is_left_out
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged
@@ -56,11 +56,7 @@ class Recovery:
             if table is not None:
                 tables.write(table, lambda: self._verification.begin([], [], states))
             return
-        too_old = [peer for peer in members.daemons() if would_misplace(peer, tables.newest)]
-        if too_old:                     # they have joined before the table was known
-            for peer in too_old:
-                if peer.connection in node.peers:
-                    node.part(peer, MISPLACES)
+        if self._part_with_older():
             self.consider()
             return
         if members.part_with_misnamed():
@@ -77,6 +73,14 @@ class Recovery:
             self._candidate.withdraw()
         else:
             self._recover(term, states)
+
+    def _part_with_older(self) -> bool:
+        """Disconnect a node that is too old, but joined before the table was known."""
+        for peer in *self._members.reached().values(), *self._members.admins.values():
+            if is_too_old(peer, self._tables.newest):
+                self._node.part(peer, TOO_OLD)
+                return True
+        return False
 
     def _force(self, term: int, states: dict[str, Any], is_question: bool) -> None:
         """Continue a forced start, if it is possible, once all connected nodes grant the term."""

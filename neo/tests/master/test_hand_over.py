@@ -3,16 +3,14 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.nodes import events
 from neo.master.leading.hand_over import HOLD
-from neo.protocol.limits import CANVASS_DELAY_MAX, STOP_GRACE
+from neo.protocol.limits import ABSENT_GRACE, CANVASS_DELAY_MAX, STOP_GRACE
 from neo.protocol.packets import (Canvass, Error, Finish, HoldFinish, RequestTerm, SetPrimary,
-                                  Settle, TakeOver, WriteTable)
-from neo.protocol.types import ErrorCode
-from neo.protocol.versions import NEO_2_0
+                                  Settle, TableInForce, TakeOver, WriteTable)
+from neo.protocol.types import ErrorCode, Member, TableKey
 
 from .conversation import begin, finish, grant, lock, running, table, write_all
-from .test_masters import MEMBERS, SECOND, THIRD, Masters, Store, canvassed
+from .test_masters import IDENTITIES, MEMBERS, SECOND, THIRD, Masters, Store, canvassed
 
 
 def primary() -> tuple[Any, ...]:
@@ -105,6 +103,27 @@ def test_it_does_not_stand_again() -> None:
     assert not any(party.hears(Canvass) or party.hears(RequestTerm) for party in storages)
 
 
+def test_the_successor_waits_for_a_storage_that_has_only_returned_to_the_primary() -> None:
+    talk = Masters(Store())
+    storage, restarted = talk.two_storages()
+    caller = talk.caller(SECOND)
+    members = (*MEMBERS, *[
+        Member('M%d' % number, identity, '', None, False) for number, identity
+        in enumerate([talk.node.state.identity, *IDENTITIES.values()], 1)])
+    known = table('S1', 'S2', term=5)._replace(masters=('M1', 'M2', 'M3'))
+    assert talk.asks_for_term(caller, 5)
+    caller.say(WriteTable(b'c' * 16, b'h' * 16, 2, known, members))
+    caller.say(TableInForce(TableKey(5, known.ptid)))
+    restarted.leave()
+    for _ in range(int(2 * ABSENT_GRACE) + 1):
+        talk.wait(.5)
+        talk.all_are_alive()
+    caller.say(TakeOver())
+    for party in storage, *talk.fellows.values():
+        grant(party, known, members)
+    assert 'waiting for S2' in talk.node.reason and not storage.hears(WriteTable)
+
+
 def test_patience_is_bounded() -> None:
     talk, _, second, _ = primary()
     talk.client()
@@ -134,10 +153,9 @@ def test_who_can_not_lead_is_refused_before_anything_is_done() -> None:
     admin = talk.admin()
     admin.say(SetPrimary('M2', True))
     assert admin.take(Error)[0].message.endswith(' has no vote: start it with --state')
-    talk.step(events.Speaks(third.connection, NEO_2_0))
+    third.leave()
     second.leave()
-    for id, why in {'M9': 'there is no master M9', 'M2': 'is down',
-                    'M3': 'runs an older release: upgrade it first'}.items():
+    for id, why in {'M9': 'there is no master M9', 'M2': 'is down'}.items():
         admin.say(SetPrimary(id, True))
         assert why in admin.take(Error)[0].message
     admin.say(SetPrimary('M1', False))
@@ -156,15 +174,6 @@ def test_nobody_new_is_let_in() -> None:
     assert stop(talk)
     refusal = talk.client().take(Error)[0]
     assert (refusal.error, refusal.message) == (ErrorCode.NOT_READY, 'another master takes over')
-
-
-def test_who_does_not_know_of_it_is_not_asked() -> None:
-    talk, _, second, third = primary()
-    client = talk.client()
-    for party in client, second:
-        talk.step(events.Speaks(party.connection, NEO_2_0))
-    assert stop(talk)
-    assert not client.hears(HoldFinish) and not second.hears(TakeOver) and third.hears(TakeOver)
 
 
 @pytest.mark.parametrize('storages', [1, 2])

@@ -45,7 +45,7 @@ def test_replicas_need_storages():
 
 
 @pytest.mark.parametrize('autostart', [0, 2])
-def test_a_wait_for_neoctl_start_is_sent_as_a_flag_and_in_the_words_of_2_1(autostart):
+def test_a_wait_for_neoctl_start_is_sent_as_a_flag_and_in_words(autostart):
     talk = Conversation(partitions=2, autostart=autostart)
     early = talk.client()
     grant(talk.storage())
@@ -213,6 +213,21 @@ def test_who_was_silent_before_it_was_lost_is_waited_for_the_shorter():
     assert write(first) and write(second)
 
 
+def test_an_earlier_absence_does_not_shorten_the_wait_for_a_slow_answer():
+    talk = Conversation()
+    names = 'S1', 'S2', 'S3'
+    before = talk.known(3, names, table=table(*names))
+    before.leave()
+    talk.wait(ABSENT_GRACE)
+    third = talk.storage(identity=before.identity, id='S3', cluster_id=b'c' * 16,
+                         history=b'h' * 16, term=3)
+    first, second = [talk.known(i, names, table=table(*names)) for i in (1, 2)]
+    assert not first.hears(WriteTable)
+    grant(third, table(*names))
+    assert write(first) and write(second) and write(third)
+    assert first.hears(Settle)
+
+
 def test_half_of_the_voters_is_not_enough():
     talk = Conversation()
     first = talk.known(1)
@@ -333,7 +348,7 @@ def test_a_storage_that_tells_of_rows_that_do_not_exist():
     assert talk.node.phase == RUNNING and talk.node.serving.checking.doubtful == {1}
 
 
-def test_a_node_of_the_former_release_has_forgotten_which_copies_are_right():
+def test_a_table_that_2_0_has_stored_lacks_which_copies_are_right():
     talk = Conversation()
     full = table('S1', 'S2')._replace(disputes=(Dispute(1, 'S2', 0, 9),))
     talk.known(1, table=table('S1', 'S2'))

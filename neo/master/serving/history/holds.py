@@ -8,7 +8,7 @@ from contextlib import suppress
 from math import inf
 from typing import Any, NamedTuple
 
-from ....cluster.ids import standby_key, tid_at
+from ....cluster.ids import standby_key
 from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import READER
@@ -16,6 +16,7 @@ from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
 from ....protocol.packets import HoldHistory, Identify, OldestSnapshot
 from ....protocol.types import MAX_TID, Backup, ErrorCode, HoldKind
+from ....protocol.versions import OLDEST
 from ...backups import Backups
 from ...members import Members
 from ...notes import Notes
@@ -91,30 +92,35 @@ class Holds:
                     if key in self._unheard and (key, copy.tid) != former
                     and self.now() < copy.time + kept + self._limits.standby], default='')
 
+    def not_upgraded(self) -> tuple[list[int], list[int]]:
+        """Return the keys of the backup directories, and of the standbys, that still hold packs
+        back and need the formats of the previous release."""
+        table, limits = self._tables.in_force, self._limits
+        since = self.now() - (POLICIES[KEEP_HISTORY].of(table.policies) or 0)
+        upstream = standby_key(table.upstream.cluster_id) if table.follows else None
+        standbys = self._standbys.not_upgraded(since - limits.standby)
+        return (self._directories.not_upgraded(since - limits.backup),
+                [key for key in standbys if key != upstream])
+
     def _last_backup(self) -> Backup | None:
         last = self._backups.last
         return last if last and (last.tid, int(last.time)) != self._notes.get(RELEASED) else None
 
-    def of_clients(self) -> list[Hold]:
-        """Return the holds of importers and of older clients, which no `poll` changes."""
-        return [*[Hold('the import by ' + self._members.describe(peer.id), 0)
-                  for peer in self._importers],
-                *[self._of_client(peer) for peer in self._members.clients.values()
-                  if not peer.knows(OldestSnapshot)]]
+    def of_importers(self) -> list[Hold]:
+        """Return the holds of importers, which no `poll` changes."""
+        return [Hold('the import by ' + self._members.describe(peer.id), 0)
+                for peer in self._importers]
 
     def snapshots(self) -> list[Hold]:
-        """Return the holds of all other clients, as of the last `poll` or their disconnection."""
+        """Return the holds of all clients, as of the last `poll` or their disconnection."""
         overdue = self.now() - self._limits.snapshot
         away = [hold for hold in self._away if hold.until > self.now()]
         connected = [self._of_client(peer) for peer in self._members.clients.values()
-                     if peer.knows(OldestSnapshot) and self._asked.get(peer, inf) > overdue]
+                     if self._asked.get(peer, inf) > overdue]
         return away + connected
 
     def _of_client(self, peer: Peer) -> Hold:
         name = self._members.describe(peer.id)
-        if not peer.knows(OldestSnapshot):
-            return Hold('%s, a client older than NEO 2.2' % name,
-                        tid_at(max(0.0, self.now() - self._limits.older_client)))
         return self._snapshots.get(peer) or Hold('a snapshot of ' + name, 0)
 
     def for_copies(self) -> int:
@@ -139,9 +145,8 @@ class Holds:
 
     def _ask(self, clients: Iterable[Peer], wanted: int, done: Callable[..., None]) -> 'Asking':
         question = OldestSnapshot(wanted, int(self._limits.snapshot))
-        asking = Asking(self._node, {
-            peer: question for peer in clients
-            if peer.knows(question) and peer not in self._asked}, done, self._answered)
+        questions = {peer: question for peer in clients if peer not in self._asked}
+        asking = Asking(self._node, questions, done, self._answered)
         self._asked.update(dict.fromkeys(asking.waiting, self.now()))
         return asking
 
@@ -182,7 +187,7 @@ class Holds:
         if policies.keep_history is not None or key in self._standbys.by_key:
             self._standbys.remove(key)      # so that the new hold is noted before this term ends
             with suppress(Refused):
-                self._hold_for_standby(key, last)
+                self._hold_for_standby(key, last, OLDEST)
 
     def has_standbys(self) -> bool:
         return bool(self._standbys.by_key)
@@ -213,7 +218,7 @@ class Holds:
             self._snapshots[peer] = before._replace(
                 tid=MAX_TID if tid is None else min(tid, before.tid))
         elif packet.kind == HoldKind.STANDBY:
-            self._hold_for_standby(packet.key, tid)
+            self._hold_for_standby(packet.key, tid, packet.version)
         elif tid is None:
             (self._running if packet.kind == HoldKind.BACKUP else self._importers).pop(peer, None)
         elif packet.kind == HoldKind.BACKUP:
@@ -228,7 +233,8 @@ class Holds:
         """Hold the history for the directory in which this client has completed a backup."""
         key = self._writing_to.get(peer)
         if key:     # beyond the limit, it only counts as the last backup
-            self._directories.put(key, Progress(backup.tid, min(backup.time, self.now())))
+            progress = Progress(backup.tid, min(backup.time, self.now()))
+            self._directories.put(key, progress, peer.version)
 
     def release(self, holder: str) -> str:
         """End the hold of a retired copy, and return its description.  Raises Refused."""
@@ -254,11 +260,13 @@ class Holds:
             return before
         return Progress(tid, self.now())
 
-    def _hold_for_standby(self, key: int, tid: int | None) -> None:
+    def _hold_for_standby(self, key: int, tid: int | None, version: int) -> None:
         self._unheard.discard(key)
         if tid is None:
             self._standbys.remove(key)
-        elif not self._standbys.put(key, self._advanced(self._standbys.by_key.get(key), tid)):
+            return
+        progress = self._advanced(self._standbys.by_key.get(key), tid)
+        if not self._standbys.put(key, progress, version):
             raise refused('the history is already held for %d standbys, which is the limit',
                           MAX_STANDBYS)
 
