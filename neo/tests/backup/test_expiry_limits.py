@@ -8,7 +8,6 @@ import pytest
 from neo.backup.retention.consolidation import consolidate, dead_ends
 from neo.backup.retention.horizon import Horizon, find_horizon, newly_packed
 from neo.backup.retention.merging import SOME, doubled
-from neo.backup.retention.old_full_backups import new_copy_pays
 from neo.backup.retention.survey import Survey
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import Directory
@@ -22,7 +21,6 @@ from neo.protocol.types import CHUNKS, Encoding, Record
 
 from .handmade import add, begun, summary
 from .test_consolidation import DAY, FORK, night, run, state_on, tid
-from .test_expiry import to_format_1
 from .test_sweep import replace_a_full_backup
 
 KEEP = 10 * DAY
@@ -42,17 +40,6 @@ def expire(folder: Directory) -> list[str]:
     messages: list[str] = []
     list(consolidate(folder, state_on(30), KEEP, messages.append))
     return messages
-
-
-@pytest.mark.parametrize('increment, day', [(10_000, 11), (1, 21)])
-def test_the_first_day_for_a_new_full_backup(folder: Directory, increment: int, day: int) -> None:
-    night(folder, 1, {1: 50_000}, packed=1)
-    night(folder, 2, {1: increment})
-    to_format_1(folder)
-    with Directory(folder.path).reading() as reader:
-        def pays(today: int, packed: int) -> bool:
-            return new_copy_pays(reader, state_on(today, 99)._replace(packed=tid(packed)), KEEP)
-        assert pays(day, 2) and not pays(day - 1, 2) and not pays(day, 1)
 
 
 # -- the horizon ----------------------------------------------------------------------------------

@@ -144,6 +144,14 @@ def test_a_hold_is_shown_only_while_it_prevents_packs(end: str) -> None:
     assert not is_held(site)
 
 
+def test_a_hold_with_no_transaction_below_it_is_shown() -> None:
+    site = keeping(0)
+    site.ask(site.client, HoldHistory(HoldKind.STANDBY, site.first - 1, 7))
+    site.answers[MeasureGrowth] = MeasureGrowth.Answer(0, 0, 0)
+    site.run(1)
+    assert is_held(site)
+
+
 def test_the_plan_says_which_copies_are_behind() -> None:
     site = Timed()
     for key, tid in enumerate([site.first, site.last]):

@@ -155,3 +155,18 @@ def test_commits_after_an_outage_wait_only_until_the_standby_reports(is_relayed:
     else:
         site.watcher.say(hold)
     assert site.storages[0].hears(packets.Lock)
+
+
+def test_a_site_that_a_report_has_fenced_can_take_over_again() -> None:
+    site = Active()
+    assert not site.order(Takeover(False)).changes
+    cluster = site.talk.node.cluster
+    site.differences = {
+        'site': Site(1, OTHER_TIMELINE, False, 1, None),
+        'upstream': Upstream(cluster.name, cluster.id, cluster.history, site.last, OTHER_TIMELINE)}
+    site.relay()
+    site.answer_all()
+    site.relay()
+    assert site.watcher.last(packets.RelaySite.Answer)[0].follow
+    assert site.order(Takeover(True)).changes and site.table.read_only
+    assert site.order(Takeover(False)).changes and not site.table.read_only
