@@ -10,17 +10,18 @@ from typing import Any
 import pytest
 from ZODB.Connection import TransactionMetaData
 from ZODB.serialize import referencesf
-from ZODB.utils import u64, z64
+from ZODB.utils import p64, u64, z64
 
 from neo.client.collecting.collectors import Unattended
 from neo.client.collecting.job import OPAQUE, Job
 from neo.client.exception import NEOStorageError
 from neo.client.packing.collector import SHOWN
 from neo.client.packing.deletions import Change, deletion
+from neo.client.packing.pack import Packer
 from neo.protocol.packets import Collect
 
 from ..client.test_unattended import MAPPING
-from ..daemons import Cluster
+from ..daemons import Cluster, wait_for
 from .test_pack import Application
 
 
@@ -88,8 +89,8 @@ def test_each_stage_reports_its_progress(scene: Scene, function: Any, text: str)
     scene.add('later')
     with scene.found(scene.tid, function) as collector:
         assert collector.delete() == 1 and collector.hold.tid == scene.last()
-    assert {'2 objects were scanned', '2 later revisions were scanned',
-            '1 objects were deleted'} <= set(scene.said)
+    assert '2 objects were scanned' in scene.said[:2]
+    assert {'2 later revisions were scanned', '1 objects were deleted'} <= set(scene.said)
     assert text in ' '.join(scene.said) and collector._marks._file.closed
 
 
@@ -134,6 +135,13 @@ def test_an_object_that_is_linked_during_its_deletion_returns_at_once(scene: Sce
     assert scene.count(scene.oids) == 1
 
 
+def test_a_deletion_skips_what_was_written_meanwhile(scene: Scene) -> None:
+    access, oid = scene.storage._access, scene.oids[0]
+    serial = u64(scene.storage.load(oid)[1])
+    change = Change(access, access.core.past, [deletion(0, serial), deletion(u64(oid), serial)])
+    assert change.end()[1] == [u64(oid)]
+
+
 def test_nothing_continues_on_another_timeline(scene: Scene) -> None:
     with scene.found(scene.tid) as collector:
         collector.past = None
@@ -150,6 +158,50 @@ def test_a_pack_logs_each_stage(scene: Scene, caplog: Any) -> None:
                  '1 objects were deleted'):
         assert text in caplog.text
     assert caplog.text.count('storages have removed') == 2
+
+
+def test_a_pack_without_collection_restores_what_another_has_deleted(scene: Scene) -> None:
+    scene.deleting().end()
+    scene.pack(gc=False)
+    assert scene.count(scene.oids) == 1
+
+
+def test_a_pack_restores_what_is_linked_just_after_its_scan(scene: Scene) -> None:
+    def log(level: int, message: str) -> None:
+        if 'are unreferenced' in message:
+            scene.remove('linked')
+            scene.deleting().end()
+            scene.link()
+        elif 'storages have removed' in message:
+            counts.append(scene.count(scene.oids))
+    counts: list[int] = []
+    scene.link()
+    Packer(scene.storage._access, scene.storage._history, log).run(
+        time.time() + 1, referencesf, True, False)
+    assert counts[0] == 1
+
+
+def test_the_cache_forgets_packed_revisions(scene: Scene) -> None:
+    assert scene.storage.loadBefore(z64, p64(scene.tid))
+    scene.pack(gc=False)
+    scene.storage.sync()
+    assert scene.storage.loadBefore(z64, p64(scene.tid)) is None
+
+
+def test_all_comes_back_if_garbage_is_kept_after_its_deletion() -> None:
+    def log(level: int, message: str) -> None:
+        scene.said.append(message)
+        if 'were deleted' in message:
+            packer.keep_garbage(wait=False)
+            wait_for(lambda: not scene.storage._history.table().collects, 'the new table')
+    with Cluster(partitions=1) as cluster:
+        scene = Scene(cluster)
+        scene.begin()
+        packer = Packer(scene.storage._access, scene.storage._history, log)
+        for dry_run, text in [(False, 'were restored'), (False, 'kept (pack-gc false)'),
+                              (True, 'would keep them')]:
+            packer.run(time.time() + 1, referencesf, True, dry_run)
+            assert scene.count(scene.oids) == 1 and text in ' '.join(scene.said)
 
 
 def work(storage: Any, reports: list[str]) -> Any:
