@@ -6,6 +6,7 @@ from typing import Any, Protocol
 from ZODB.POSException import ReadOnlyError
 
 from ..client.exception import NEOStorageError
+from ..cluster.nodes.roles import FOLLOWER
 from ..ctl.node import Ctl
 from ..protocol.limits import UPSTREAM_TIMEOUT
 from ..protocol.packets import Lock
@@ -38,7 +39,7 @@ class Site(Inventory):
             serving = process.node.serving
             found = serving and serving.transactions.by_ttid.get(packet.ttid)
             table = process.node.tables.in_force
-            if found and found.client.data.name.startswith('F') != table.follows:
+            if found and found.client.data.name.startswith(FOLLOWER + 'F') != table.follows:
                 self.world.violation('site %s commits for the wrong client' % self.name)
             if found and not table.follows:
                 self.on_commit(self, table)
@@ -156,7 +157,7 @@ class SimulatedHost:
     @staticmethod
     def _core_of(sim: Any) -> Callable[..., Core]:
         return lambda machine, rnd: Core(rnd, CLUSTER, sim.masters, 0, UPSTREAM_TIMEOUT,
-                                         sim.amounts, machine.name)
+                                         sim.amounts, FOLLOWER + machine.name)
 
     def start(self) -> None:
         if self._thread is None:
