@@ -12,13 +12,15 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.serialize import referencesf
 from ZODB.utils import p64, u64, z64
 
-from neo.client.collecting.collectors import Unattended
+from neo.client.collecting import candidates
+from neo.client.collecting.collectors import Sparing, Unattended
 from neo.client.collecting.job import OPAQUE, Job
-from neo.client.exception import NEOStorageError
+from neo.client.exception import NEOStorageError, TransactionFailed
 from neo.client.packing.collector import SHOWN
-from neo.client.packing.deletions import Change, deletion
+from neo.client.packing.deletions import Change, deletion, return_of
 from neo.client.packing.pack import Packer
 from neo.protocol.packets import Collect
+from neo.protocol.types import CHUNKS, Candidates, Encoding
 
 from ..client.test_unattended import MAPPING
 from ..daemons import Cluster, wait_for
@@ -42,10 +44,9 @@ class Scene(Application):
         self.root['linked'] = self.garbage
         self.manager.commit()
 
-    def deleting(self) -> Change:
-        access, oid = self.storage._access, self.oids[0]
-        serial = u64(self.storage.load(oid)[1])
-        return Change(access, access.core.past, [deletion(u64(oid), serial)])
+    def deleting(self, kind: type[Change] = Change) -> Change:
+        access, serial = self.storage._access, u64(self.storage.load(self.oids[0])[1])
+        return kind(access, access.core.past, [deletion(u64(oid), serial) for oid in self.oids])
 
     def found(self, tid: int, function: Any = referencesf) -> Any:
         collector = Talkative(self.storage._access, self.storage._history, function,
@@ -89,7 +90,7 @@ def test_each_stage_reports_its_progress(scene: Scene, function: Any, text: str)
     scene.add('later')
     with scene.found(scene.tid, function) as collector:
         assert collector.delete() == 1 and collector.hold.tid == scene.last()
-    assert '2 objects were scanned' in scene.said[:2]
+    assert scene.said[function is unrecognizable] == '2 objects were scanned'
     assert {'2 later revisions were scanned', '1 objects were deleted'} <= set(scene.said)
     assert text in ' '.join(scene.said) and collector._marks._file.closed
 
@@ -102,11 +103,12 @@ def test_only_some_oids_are_shown(scene: Scene) -> None:
 
 @pytest.mark.parametrize('function', [referencesf, unrecognizable])
 def test_what_an_unfinished_pack_has_deleted_comes_back(scene: Scene, function: Any) -> None:
+    scene.begin(2)
     scene.deleting().end()
     with scene.found(scene.last(), function) as collector:
         scene.link()
         collector.bring_back()
-        assert scene.count(scene.oids) == 1 and collector.known == scene.last()
+        assert scene.count(scene.oids) == 2 and collector.known == scene.last()
 
 
 def test_only_a_deletion_after_the_last_pack_is_unfinished(scene: Scene) -> None:
@@ -140,6 +142,22 @@ def test_a_deletion_skips_what_was_written_meanwhile(scene: Scene) -> None:
     serial = u64(scene.storage.load(oid)[1])
     change = Change(access, access.core.past, [deletion(0, serial), deletion(u64(oid), serial)])
     assert change.end()[1] == [u64(oid)]
+
+
+class FailingOnce(Change):
+
+    has_failed = False
+
+    def _finish(self) -> Any:
+        if not self.has_failed:
+            self.has_failed = True
+            raise TransactionFailed('a storage was lost')
+        return super()._finish()
+
+
+def test_a_failed_deletion_releases_its_locks_and_is_repeated(scene: Scene) -> None:
+    scene.deleting(FailingOnce).end()
+    assert not scene.count(scene.oids)
 
 
 def test_nothing_continues_on_another_timeline(scene: Scene) -> None:
@@ -202,6 +220,31 @@ def test_all_comes_back_if_garbage_is_kept_after_its_deletion() -> None:
                               (True, 'would keep them')]:
             packer.run(time.time() + 1, referencesf, True, dry_run)
             assert scene.count(scene.oids) == 1 and text in ' '.join(scene.said)
+
+
+def sparing(scene: Scene, ripe: list[bytes]) -> Sparing:
+    storage = scene.storage
+    with closing(Sparing(storage._access, storage._history, referencesf, print)) as collector:
+        collector.on_progress = print
+        collector.ripe = Candidates(1, b'', scene.last(), candidates.encode(map(u64, ripe))[0])
+        with storage._access.hold(0) as collector.hold:
+            collector.find(scene.last())
+        return collector
+
+
+def test_a_ripe_object_stays_if_a_spared_one_refers_to_it(scene: Scene) -> None:
+    scene.begin(2)
+    assert sparing(scene, scene.oids).objects == 2
+    assert sparing(scene, scene.oids[1:]).objects == 0
+
+
+def test_the_lowest_chunk_is_neither_spared_nor_counted_as_an_object(scene: Scene) -> None:
+    access = scene.storage._access
+    Change(access, access.core.past, [return_of(CHUNKS, 0, Encoding.CHUNK, b'data')]).end()
+    collector = sparing(scene, [])
+    assert (collector.spared, collector.objects) == (1, 0)
+    scene.pack(gc=False)
+    assert not scene.has(p64(CHUNKS))
 
 
 def work(storage: Any, reports: list[str]) -> Any:

@@ -1,0 +1,54 @@
+"""The bookkeeping of a pack in an SQL database."""
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from neo.protocol.checksum import NO_DATA
+from neo.protocol.limits import KiB
+from neo.protocol.types import Encoding, Pack
+from neo.storage.engine.sql.schema import INLINE
+from neo.storage.engine.sql.sql_packs import OBJECTS, Special
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+
+from .samples import UNPARTITIONED, add, pack_changes, record
+from .test_packs import COLLECTED, tids, write
+
+PACK = Pack(30, 9000, 9000)
+
+
+@pytest.fixture
+def engine(tmp_path: Path) -> Iterator[Any]:
+    with closing(SqliteEngine(str(tmp_path / 'data.sqlite'))) as engine:
+        yield engine
+
+
+@pytest.mark.parametrize('size, large_rows', [(INLINE, 0), (INLINE + 1, 1)])
+def test_an_undo_takes_over_the_data(engine: Any, size: int, large_rows: int) -> None:
+    write(engine, 1, (10, bytes(size)), (20, b'undone'), (30, 10))
+    engine.commit()
+    assert set(engine.pack((0, 0), PACK, UNPARTITIONED, (0,), 100).tids) == {10, 20}
+    assert engine._execute('SELECT count(*) FROM large', ()).fetchone() == (large_rows,)
+    assert engine._space.turn >= 2 * size + 2 * KiB
+
+
+def test_pruning_needs_space_for_the_log(engine: Any) -> None:
+    engine.commit()
+    engine.prune(list(range(1, 101)))
+    assert engine._space.turn >= 100 * KiB
+
+
+def test_many_revisions_that_stay_do_not_hide_the_next_object(engine: Any) -> None:
+    write(engine, 1, (10, b'a'), (40, COLLECTED))
+    write(engine, 2, (11, b'a'), (41, COLLECTED))
+    later = range(50, 60 + 2 * OBJECTS)
+    add(engine, 9999, later[-1], records=[record(1, tid=tid) for tid in later])
+    pack_changes(engine, PACK, PACK, amount=3)
+    assert tids(engine, 2) == [41]
+
+
+def test_a_deletion_lets_a_pack_remove_the_current_revision() -> None:
+    special = Special([(1, 10, Encoding.PLAIN, NO_DATA, None, None)], PACK)
+    assert special.touches_current(1) and not special.touches_current(2)
