@@ -243,8 +243,9 @@ def test_the_lowest_chunk_is_neither_spared_nor_counted_as_an_object(scene: Scen
     Change(access, access.core.past, [return_of(CHUNKS, 0, Encoding.CHUNK, b'data')]).end()
     collector = sparing(scene, [])
     assert (collector.spared, collector.objects) == (1, 0)
-    scene.pack(gc=False)
-    assert not scene.has(p64(CHUNKS))
+    Packer(access, scene.storage._history, lambda level, text: scene.said.append(text)).run(
+        time.time() + 1, None, False, False)
+    assert 'pack: 1 blob chunks were deleted' in scene.said
 
 
 def work(storage: Any, reports: list[str]) -> Any:
