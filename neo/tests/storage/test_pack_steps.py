@@ -321,7 +321,7 @@ def test_a_waiting_step_ends_with_its_term(pruned: Script) -> None:
 
 
 @pytest.mark.parametrize('is_corrupt', [False, True])
-def test_a_round_returns_to_what_was_kept_in_doubt(pruned: Script, is_corrupt: bool) -> None:
+def test_a_round_returns_to_what_was_kept_in_doubt(pruned: Any, is_corrupt: bool) -> None:
     if is_corrupt:
         pruned.engine.failures = 1
     else:
