@@ -170,3 +170,9 @@ def test_a_site_that_a_report_has_fenced_can_take_over_again() -> None:
     assert site.watcher.last(packets.RelaySite.Answer)[0].follow
     assert site.order(Takeover(True)).changes and site.table.read_only
     assert site.order(Takeover(False)).changes and not site.table.read_only
+
+
+def test_a_takeover_between_equal_versions_does_not_warn_of_them() -> None:
+    site = Standby()
+    site.relay()
+    assert 'finalized' not in site.order(Takeover(True)).message
