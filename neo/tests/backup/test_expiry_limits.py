@@ -12,7 +12,7 @@ from neo.backup.retention.survey import Survey
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK, STORED, STORED_BLOB, Entry
-from neo.backup.store.files import Hole
+from neo.backup.store.file_format import Hole
 from neo.client.blobs.record import wrap
 from neo.cluster.ids import tid_text
 from neo.cluster.table.facts import Facts
