@@ -1,13 +1,14 @@
 """Copies of rows are compared, and what is wrong is made anew, step by step."""
 import pytest
 
+from neo.master.serving.checks.sweep import ATTEMPTS
 from neo.master.serving.checks.verdict import verdict
 from neo.protocol.packets import (Check, Digest, DigestRows, DropStorage, Error, Fill, Filled,
                                   OrderPack, PackProgress, TableTaken)
 from neo.protocol.types import MAX_TID, CheckedRow, ErrorCode, RecordPosition
 
 from .checked import BROKEN, GOOD, OTHER, Checked, digest
-from .conversation import Conversation, write_all
+from .conversation import Conversation, begin, finish, lock, write_all
 
 IN = 5, 6                       # tids that were copied, some of those compared
 
@@ -273,6 +274,23 @@ def test_a_check_waits_for_the_end_of_a_pack():
         storage.say(PackProgress(desk.table.last_pack, 1000, 0))
     assert desk.storages[0].hears(Digest)       # at once: the next pack may be about to begin
     assert desk.answer(GOOD, GOOD).start == (0, None)
+
+
+def test_a_postponed_comparison_resumes_at_the_end_of_a_pack() -> None:
+    desk = packing()
+    checking = desk.talk.node.serving.checking
+    finish(desk.client, begin(desk.client), desk.storages, oids=(0, 1))
+    for storage in desk.storages:
+        lock(storage)
+    desk.check((1, 'S2'), first=desk.told + 1)      # above the pack, so it does not wait
+    write_all(*desk.storages)
+    for _ in range(ATTEMPTS):
+        for number, storage in enumerate(desk.storages):
+            storage.say(Error(ErrorCode.NOT_READY, 'busy'), desk.asked(number)[1])
+    for storage in desk.storages:
+        assert not checking.is_comparing(1)
+        storage.say(PackProgress(desk.table.last_pack, 1000, 0))
+    assert checking.is_comparing(1)
 
 
 def test_a_pack_waits_for_one_step_and_the_check_continues_after_it():

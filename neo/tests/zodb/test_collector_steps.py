@@ -1,6 +1,7 @@
 """Each step of a garbage collection takes into account what was committed before it."""
 import logging
 import pickle
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -15,7 +16,8 @@ from ZODB.utils import p64, u64, z64
 from neo.client.collecting import candidates
 from neo.client.collecting.collectors import Sparing, Unattended
 from neo.client.collecting.job import OPAQUE, Job
-from neo.client.exception import NEOStorageError, TransactionFailed
+from neo.client.core.primary_requests import PackRequest
+from neo.client.exception import BrokenData, NEOStorageError, TransactionFailed
 from neo.client.packing.collector import SHOWN
 from neo.client.packing.deletions import Change, deletion, return_of
 from neo.client.packing.pack import Packer
@@ -160,6 +162,34 @@ def test_a_failed_deletion_releases_its_locks_and_is_repeated(scene: Scene) -> N
     assert not scene.count(scene.oids)
 
 
+def test_an_interrupted_collection_leaves_no_transaction_open(scene: Scene) -> None:
+    def interrupt(count: int) -> None:
+        if core.transactions:           # the second deletion begins before the first one ends
+            raise InterruptedError
+    core = scene.storage._access.core
+    scene.begin(2)
+    with scene.found(scene.tid) as collector:
+        collector.deleted_at_once, collector.on_progress = 1, interrupt
+        with pytest.raises(InterruptedError):
+            collector.delete()
+    assert not core.transactions
+
+
+def test_a_deletion_reaches_zodb_while_the_background_thread_is_busy(scene: Scene) -> None:
+    access, is_busy, may_continue = scene.storage._access, threading.Event(), threading.Event()
+
+    def chore() -> None:
+        is_busy.set()
+        may_continue.wait()
+    access.later(chore)
+    try:
+        is_busy.wait()
+        tid, _ = scene.deleting().end()
+        assert scene.last() == tid
+    finally:
+        may_continue.set()
+
+
 def test_nothing_continues_on_another_timeline(scene: Scene) -> None:
     with scene.found(scene.tid) as collector:
         collector.past = None
@@ -167,6 +197,7 @@ def test_nothing_continues_on_another_timeline(scene: Scene) -> None:
             collector.bring_back()
     with pytest.raises(NEOStorageError, match='reverted'):
         Change(scene.storage._access, None, [])
+    assert not scene.storage._access.core.transactions
 
 
 def test_a_pack_logs_each_stage(scene: Scene, caplog: Any) -> None:
@@ -176,6 +207,37 @@ def test_a_pack_logs_each_stage(scene: Scene, caplog: Any) -> None:
                  '1 objects were deleted'):
         assert text in caplog.text
     assert caplog.text.count('storages have removed') == 2
+
+
+class SetAfterOneTimeout(threading.Event):
+
+    def wait(self, timeout: float | None = None) -> bool:
+        was_set = self.is_set()
+        self.set()
+        return was_set
+
+
+def test_a_long_pack_logs_the_progress_of_the_storages() -> None:
+    said, request = [], PackRequest(1, 0)
+    request.part, request.removed = .25, 7
+    Packer(None, None, lambda level, text: said.append(text))._report(request, SetAfterOneTimeout())
+    assert said == ['pack: storages are 25 % done, and have removed 7 revisions']
+
+
+class FindingCorruptMetadata(Packer):
+
+    def _has_deleted(self, start: int, stop: int) -> bool:
+        raise BrokenData('corrupt metadata')
+
+
+def test_a_pack_logs_that_it_cannot_look_for_unfinished_deletions(scene: Scene) -> None:
+    history = scene.storage._history
+    collected = history.table().last_pack.collected
+    FindingCorruptMetadata(scene.storage._access, history,
+                           lambda level, text: scene.said.append(text))._pack_revisions(scene.tid)
+    assert scene.said[0].endswith('cannot be restored now: corrupt metadata')
+    pack = history.table().last_pack
+    assert (pack.tid, pack.collected) == (scene.tid, collected)
 
 
 def test_a_pack_without_collection_restores_what_another_has_deleted(scene: Scene) -> None:
