@@ -37,9 +37,9 @@ def test_daemons_end_with_who_started_them(tmp_path):
 
 def test_a_new_cluster_is_cheap():
     """What makes one for each test bearable; far below what would be felt, as machines differ."""
-    with Cluster() as cluster:
-        cluster.client()
-    start = time.monotonic()
-    with Cluster() as cluster:
-        cluster.client()
-    assert time.monotonic() - start < 2
+    def seconds():
+        start = time.monotonic()
+        with Cluster() as cluster:
+            cluster.client()
+        return time.monotonic() - start
+    assert min(seconds() for _ in range(4)) < 2

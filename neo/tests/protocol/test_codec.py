@@ -63,6 +63,7 @@ def test_a_field_more_or_less_is_refused(cls):
     check()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('cls', [cls for cls in PACKETS if cls.fields],
                          ids=lambda cls: cls.__qualname__)
 def test_wrong_fields_are_refused_or_of_the_right_type(cls):

@@ -34,7 +34,8 @@ def test_20_seeds(first):
     assert first > 1 or counts['finalized amid faults'] + counts['finalized after faults']
 
 
-@pytest.mark.parametrize('seed', range(501, 505))
+@pytest.mark.parametrize('seed', [
+    501, 502, *[pytest.param(seed, marks=pytest.mark.long) for seed in (503, 504)]])
 def test_seeds_on_mariadb(mariadb, seed):
     """The same with real databases, which costs most of the time."""
     used = {}

@@ -233,7 +233,8 @@ def test_an_import_that_has_ended_before_there_are_no_oids_for_a_blob(cluster, t
     """The same."""
     (tmp_path / 'blob').write_bytes(b'blob')
     blob = ForeignBlob(partial(open, tmp_path / 'blob', 'rb'))
-    storage, known = cluster.client(wait_timeout=1), []
+    cluster.client()            # the start may take longer than the next client waits
+    storage, known = cluster.client(wait_timeout=2), []
 
     def batches():
         yield [(10, ' ', b'', b'', b'', [(7, b'data', None)])]

@@ -60,8 +60,8 @@ def test_is_connected_follows_the_cluster(cluster):
 
 
 def test_calls_without_a_cluster_end(cluster):
-    storage = cluster.client(wait_timeout=1)
-    tid = commit(storage, (z64, z64, b'data'))
+    tid = commit(cluster.client(), (z64, z64, b'data'))
+    storage = cluster.client(wait_timeout=2)
     cluster.kill()
     with soon(15):
         with pytest.raises(TransientError) as caught:
