@@ -2,15 +2,12 @@
 import re
 from typing import NamedTuple
 
-from ..cluster.monitoring import certificate_expiry, health, summary
+from ..cluster.monitoring import certificate_expiry, health
 from ..cluster.monitoring.machines import machine_names
-from ..cluster.table.partition_table import PartitionTable
 from ..protocol.limits import MAX_NAME
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeInfo, NodeKind
 from .alert_text import DOWN, located
-
-LAGS = 600.0                    # seconds after which an incomplete copy is a problem
 
 # Numbers, including a unit that changes with their magnitude.
 FIGURES = re.compile(r'\d[\d.,:-]*( (bytes|[KMGT]iB)\b)?')
@@ -26,34 +23,6 @@ CERTIFICATE = 'application certificate'         # a subject, whose kind is the c
 class Problem(NamedTuple):
     text: str
     needs_check: bool = False           # damage that a restart forgets until it is read again
-
-
-class Lags:
-    """Finds running storages that make no progress, or whose copies have been missing for long.
-    Rebalancing may take as long as it needs."""
-
-    def __init__(self) -> None:
-        # By storage: its progress and since when; since when partitions are short of its copies.
-        self._progress_at: dict[str, tuple[tuple[int, int | None], float]] = {}
-        self._missed: dict[str, float] = {}
-
-    def check(self, now: float, description: DescribeCluster.Answer) -> dict[Key, str]:
-        progress_at, missed, found = {}, {}, {}
-        silenced = health.in_maintenance(description)
-        for storage in summary.filling(description):
-            if storage['state'] != 'RUNNING' or storage['id'] in silenced:
-                continue
-            id, progress = storage['id'], (storage['rows'], storage['bytes'])
-            before, since = self._progress_at.get(id, (progress, now))
-            progress_at[id] = progress, since if progress == before else now
-            table = PartitionTable.unpack(description.table)
-            if any(len(table.readable[partition]) <= table.replicas
-                   for partition in table.out_of_date[id]):
-                missed[id] = self._missed.get(id, now)
-            if now - min(progress_at[id][1], missed.get(id, now)) >= LAGS:
-                found[id, 'lags'] = '%s lags: it has not caught up within %d min' % (id, LAGS / 60)
-        self._progress_at, self._missed = progress_at, missed
-        return found
 
 
 def subjects(description: DescribeCluster.Answer) -> dict[str, NodeInfo]:

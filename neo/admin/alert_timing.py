@@ -14,8 +14,9 @@ from ..cluster.table.policies import BLOB_GRACE, CHECK_EVERY, POLICIES
 from ..protocol.limits import MAX_NAME
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import MAX_TIME, NodeInfo, NodeState, SentAlert
-from .alert_problems import FULL, NEARLY_FULL, UNREACHABLE, Key, Lags, Problem, problems, subjects
+from .alert_problems import FULL, NEARLY_FULL, UNREACHABLE, Key, Problem, problems, subjects
 from .alert_text import DOWN, Change, compose, located
+from .lagging_storages import Lags
 
 LASTS = 30.0                    # seconds until a problem is reported
 CONFIRMED = 5.0                 # ... if the primary has already observed it for a while

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from ..cluster.formatting import json_text, printable
 from ..cluster.monitoring import health, summary
 from ..cluster.monitoring.machines import Machine, machine_names, machines
+from ..cluster.monitoring.may_stop import why_not_stop
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeKind, NodeState
 from . import alert_problems, prometheus
@@ -61,7 +62,7 @@ def may_stop(description: DescribeCluster.Answer, activity: Activity,
         id = summary.id_of(name, description)
     except summary.Nothing as problem:
         return plain(str(problem))
-    return plain(health.why_not_stop(description, id), '%s can be stopped' % id)
+    return plain(why_not_stop(description, id), '%s can be stopped' % id)
 
 
 def status(description: DescribeCluster.Answer, activity: Activity,

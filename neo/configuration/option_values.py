@@ -4,7 +4,7 @@ from collections.abc import Callable
 from configparser import ConfigParser
 
 from ..cluster.addresses import parse
-from ..cluster.table.policies import UNITS, months_advice, seconds_in
+from ..cluster.durations import UNITS, months_advice, seconds_in
 from ..protocol import limits
 
 MASTER_PORT, ADMIN_PORT, PAGE_PORT = 10000, 9999, 9998

@@ -1,7 +1,8 @@
 """What neoctl waits for after a command is accepted, judged from descriptions of the cluster."""
 from typing import Any
 
-from ..cluster.monitoring import health, summary
+from ..cluster.monitoring import summary
+from ..cluster.monitoring.may_stop import why_not_stop
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeState
@@ -87,7 +88,7 @@ class FreeToStop(Awaited):
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         if description.primary == self.id:
             return 'waiting for another master to take over'
-        return health.why_not_stop(description, self.id)
+        return why_not_stop(description, self.id)
 
 
 class Primary(Awaited):

@@ -4,10 +4,11 @@ import re
 from collections.abc import Collection
 from configparser import ConfigParser
 
+from ..cluster.durations import period_text
 from ..cluster.ids import LETTERS
 from ..cluster.monitoring import health, summary
+from ..cluster.monitoring.may_stop import why_not_stop
 from ..cluster.nodes.roles import NODES
-from ..cluster.table.policies import period_text
 from ..protocol.limits import MAINTENANCE, MAX_NAME, TOP_ROWS
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, Finalize,
                                 ForceStart, ForgetAdmin, KillNode, ReleaseHold, Retire,
@@ -191,7 +192,7 @@ def verdict(answer):
 
 def _may_stop(options):
     def why_not(answer):
-        return health.why_not_stop(answer, options.node)
+        return why_not_stop(answer, options.node)
     return Command(DescribeCluster(),
                    lambda answer: [why_not(answer) or '%s can be stopped' % options.node],
                    lambda answer: {'may_stop': why_not(answer) is None, 'reason': why_not(answer)},

@@ -3,7 +3,8 @@ import argparse
 from collections.abc import Callable
 from typing import Any
 
-from ..cluster.table.policies import BLOB_GRACE, LONGEST, months_advice, period_text, seconds_in
+from ..cluster.durations import months_advice, period_text, seconds_in
+from ..cluster.table.policies import BLOB_GRACE, LONGEST
 from ..protocol.packets import SetDeletion
 from .policies import add_duration
 

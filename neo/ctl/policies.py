@@ -3,10 +3,10 @@ import argparse
 from collections.abc import Callable
 from typing import Any
 
+from ..cluster.durations import ambiguity, period_text, period_words, seconds_in
 from ..cluster.monitoring.summary import Data
 from ..cluster.table.policies import (BLOB_GRACE, CHECK_EVERY, COLLECT_EVERY, KEEP_HISTORY,
-                                      POLICIES, REBUILD_AFTER, ambiguity, period_text, period_words,
-                                      seconds_in)
+                                      POLICIES, REBUILD_AFTER)
 from ..protocol.limits import LONGEST_MAINTENANCE
 
 HELP = {

@@ -2,9 +2,9 @@
 import sys
 from argparse import Namespace
 
+from ..cluster.durations import period_words
 from ..cluster.formatting import printable
 from ..cluster.monitoring.summary import Nothing
-from ..cluster.table.policies import period_words
 
 
 def is_terminal() -> bool:

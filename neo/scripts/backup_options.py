@@ -6,8 +6,8 @@ import sys
 from .. import __version__
 from ..backup.store.branches import Span
 from ..backup.store.checksums_and_encryption import read_key
+from ..cluster.durations import months_advice, period_words, seconds_in
 from ..cluster.table.blob_settings import parse_endpoint, parse_url
-from ..cluster.table.policies import months_advice, period_words, seconds_in
 from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_options,
                                             check_config, complete_client,
                                             complete_from_environment, compression, credentials,

@@ -6,10 +6,10 @@ from contextlib import closing
 
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.deletion import pins
+from ...cluster.durations import period_words
 from ...cluster.ids import time_of
 from ...cluster.nodes.roles import may_send_commands
 from ...cluster.table.blob_settings import pin_of
-from ...cluster.table.policies import period_words
 from ...migrate.progress import Progress
 from ...protocol.packets import DescribeSite, FinishSeeding
 from ...protocol.types import NO_POLICIES, Upstream

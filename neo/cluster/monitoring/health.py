@@ -1,12 +1,10 @@
-"""Health checks for monitoring, and whether a node can safely be stopped for maintenance."""
+"""The status of a cluster for monitoring, its problems, and the recommended actions."""
 from collections.abc import Collection
 
 from ...protocol.limits import FOLLOWER_LAG
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach, Rebuild
 from ..formatting import rows_text
-from ..ids import node_order
-from ..nodes.quorum import agree, half, majority
 from ..table.partition_table import PartitionTable
 from ..table.policies import REBUILD_AFTER, REPLACES
 from .machines import machines
@@ -60,8 +58,8 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> list
     """Return `(subject, text)` of each problem; the subject is a node id or a keyword.  While the
     cluster is not serving, nothing else is known for certain.  Unless it `silences` them, this
     includes the problems of nodes in maintenance."""
-    if not _serves(description):
-        return [(SERVES, _why_not(description))]
+    if not is_serving(description):
+        return [(SERVES, why_not_serving(description))]
     found = summary(description)
     wrong = [(node.id, DOWN % node.id) for node in _down(description)]
     wrong += [(id, '%s: %s' % (id, text)) for id, text in found['trouble'].items()]
@@ -142,7 +140,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     """Return the recommended actions, one sentence each."""
     if description.primary is None:
         return ['Start the masters, or find out why they are unreachable.']
-    if not _serves(description):
+    if not is_serving(description):
         return ['Start the missing nodes. Only if they are permanently lost, run `neoctl start'
                 ' --force`.']
     found = summary(description)
@@ -220,40 +218,11 @@ def _replacements(found: Data) -> int:
     return len(found['policies'][REBUILD_AFTER]['figures'].get(REPLACES, ()))
 
 
-def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
-    nodes = {info.id: info for info in description.nodes}
-    if id not in nodes and description.primary is None:
-        return _why_not(description)
-    if id not in nodes:
-        return 'there is no node %s' % id
-    if nodes[id].kind not in (MASTER, STORAGE) or nodes[id].state != NodeState.RUNNING:
-        return None
-    if not _serves(description):
-        return _why_not(description)
-    table = PartitionTable.unpack(description.table)
-    running = {other for other, info in nodes.items() if info.state == NodeState.RUNNING}
-    left = running - {id}
-    alone = [partition for partition, cells in enumerate(table.readable)
-             if id in cells and all(partition in nodes[other].broken for other in left & {*cells})]
-    if alone:
-        return '%s has the only readable copy of %s' % (id, rows_text(alone))
-    if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
-        return '%s is the only running master' % id
-    voters = table.voters()
-    # Another primary has to be elected; the same one goes on with half of them.
-    quorum = majority(voters) if id == description.primary else half(voters)
-    if id in voters and not agree(left, quorum):
-        missing = sorted({*voters} - running, key=node_order)
-        return 'without %s, fewer than %d of %d voters would be running%s' % (
-            id, quorum[1], len(voters), ': %s is down' % ', '.join(missing) if missing else '')
-    return None
-
-
-def _serves(description: DescribeCluster.Answer) -> bool:
+def is_serving(description: DescribeCluster.Answer) -> bool:
     return bool(description.state == ClusterState.RUNNING and not description.reason
                 and may_lose(description))
 
 
-def _why_not(description: DescribeCluster.Answer) -> str:
+def why_not_serving(description: DescribeCluster.Answer) -> str:
     return 'the cluster is %s%s' % (ClusterState(description.state).name,
                                     description.reason and ': ' + description.reason)

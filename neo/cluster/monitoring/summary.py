@@ -10,6 +10,7 @@ from ...protocol.types import (MAX_TIME, NO_BUCKETS, CellState, ClusterState, No
                                Table)
 from ..addresses import readable
 from ..balancing import balance, topology
+from ..durations import period_text
 from ..formatting import duration
 from ..ids import moment, node_order, utc
 from ..placement import Placement
@@ -17,7 +18,7 @@ from ..table.blob_settings import bucket_of, store_text, url_of
 from ..table.cluster_version import CURRENT, RELEASES, is_finalized
 from ..table.facts import packed_so_far
 from ..table.partition_table import PartitionTable
-from ..table.policies import BLOB_GRACE, MAINTENANCE_LEFT, POLICIES, period_text
+from ..table.policies import BLOB_GRACE, MAINTENANCE_LEFT, POLICIES
 from ..table.sites import role_of
 
 Data = dict[str, Any]

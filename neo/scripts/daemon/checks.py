@@ -4,12 +4,12 @@ import os
 import socket
 from contextlib import ExitStack
 
-from ...cluster.addresses import is_wildcard, readable
+from ...cluster.addresses import readable
 from ...configuration import advertising
 from ...configuration.options import MASTER, UsageError
 from ...runtime.network.host_addresses import resolve
 from ...runtime.network.listening import ListenError, listen
-from ...runtime.security.tls import EVERYWHERE, ONLY
+from ...runtime.security.tls import EVERYWHERE
 
 
 def check_surroundings(options):
@@ -56,21 +56,6 @@ def collide(one, other):
     except (OSError, UnicodeError):
         return False                    # who listens there says so
     return not hosts.isdisjoint({*others, *EVERYWHERE}) or not others.isdisjoint(EVERYWHERE)
-
-
-def exposed(options):
-    """A warning if who needs no certificate can connect from elsewhere, or None."""
-    if options.insecure or options.secret_file is not None or (
-            options.ca is not None and options.tls in (None, ONLY)):
-        return None
-    if advertising.is_private(options):
-        return None
-    where = options.bind if is_wildcard(options.bind[0]) else advertising.address_of(options)
-    how = ('Set ca, cert and key, or secret-file' if options.ca is None else
-           'Once all nodes and clients connect with TLS, remove `tls = %s`' % options.tls)
-    return ('anyone can connect to %s without a certificate, and read and change all data. %s. If'
-            ' only trusted machines can reach this node, set `insecure = yes`'
-            % (readable(where).removesuffix(':0'), how))
 
 
 def check_writable(source, path):

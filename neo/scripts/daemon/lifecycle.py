@@ -22,7 +22,8 @@ from ...storage.engine.interface import EngineError
 from ..arguments import keep_private
 from . import metrics, renamed_host, standby
 from .certificate_watch import CertificateWatch
-from .checks import check_http, check_surroundings, exposed
+from .checks import check_http, check_surroundings
+from .insecure_warning import exposed
 
 
 def run_daemon(daemon, description, arguments, check, make, listen=metrics.listen,

@@ -1,5 +1,5 @@
 """The metrics and health checks that a daemon serves on --http.  They are computed on request,
-without contacting other nodes."""
+without contacting other nodes.  The rules of the health checks are in readiness.py."""
 from argparse import Namespace
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -11,9 +11,10 @@ from ...admin.web import METRICS, NOT_FOUND, OK, plain
 from ...cluster.addresses import readable
 from ...cluster.nodes.node import Node
 from ...configuration.advertising import address_of
-from ...protocol.types import ClusterState, NodeKind
+from ...protocol.types import NodeKind
 from ...runtime.daemon.loop import Loop
 from ...runtime.network.http import Answer, Page
+from .readiness import why_not_ready, why_not_up_to_date
 
 if TYPE_CHECKING:               # a daemon loads only its own role
     from ...master.node import Master
@@ -46,32 +47,6 @@ def answer(node: Node, path: str, query: dict[str, str]) -> Answer:
         return Answer(*plain(why_not_ready(node) or why_not_up_to_date(cast('Storage', node))))
     return Answer('available paths: /metrics, /live, /ready%s; the status page is on an admin'
                   ' node\n' % (', /up-to-date' if is_storage else ''), status=NOT_FOUND)
-
-
-def why_not_ready(node: Node) -> str | None:
-    """Return why the node is not ready, or None if it serves clients or follows a primary."""
-    if node.phase == ClusterState.RUNNING:
-        return None
-    if node.kind == NodeKind.STORAGE:
-        return 'this storage is not serving: ' + (
-            'it has no primary master' if cast('Storage', node).master is None
-            else 'it is waiting for the cluster')
-    master = cast('Master', node)
-    if master.voter.primary is not None:
-        return None
-    return 'the cluster is %s%s' % (ClusterState(node.phase).name,
-                                    master.reason and ': ' + master.reason)
-
-
-def why_not_up_to_date(node: 'Storage') -> str | None:
-    """Return why this serving storage does not yet make up for another one that stops, or None."""
-    behind = len(node.table.out_of_date.get(node.id, ()))
-    if behind:
-        return 'this storage is catching up: %d of its %d partitions are out of date' % (
-            behind, behind + len(node.readable))
-    if not node.readable:       # it may stand in for a lost one, whose copies are still missing
-        return 'this storage has no partitions: see `neoctl print summary`'
-    return None
 
 
 # -- metrics --------------------------------------------------------------------------------------

@@ -8,6 +8,7 @@ from hashlib import sha256
 from typing import Any
 
 from ...cluster.monitoring import health, summary
+from ...cluster.monitoring.may_stop import why_not_stop
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.advertising import address_of
 from ...configuration.conf_syntax import UsageError
@@ -90,7 +91,7 @@ def obstacle(description: Description, nodes: list[NodeInfo], may_pause: bool) -
     # The primary comes last: those that remain must be able to elect its successor.
     for node in sorted(nodes, key=lambda node: node.id == description.primary):
         if node.kind not in accepted:
-            if why := health.why_not_stop(remaining, node.id):
+            if why := why_not_stop(remaining, node.id):
                 return why
             remaining.nodes = tuple(other._replace(state=NodeState.DOWN) if other.id == node.id
                                     else other for other in remaining.nodes)

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from neo.admin.alert_polling import TIMER, Watch
-from neo.admin.alert_problems import LAGS
 from neo.admin.alert_timing import LASTS, MOST_OVER, OVER, RELEARNED, SERVES, Alert, Alerts
+from neo.admin.lagging_storages import LAGS
 from neo.admin.node import Admin
 from neo.cluster.formatting import MARK, size_text
 from neo.cluster.monitoring.alert_merging import merged

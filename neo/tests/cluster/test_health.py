@@ -5,6 +5,7 @@ import pytest
 
 from neo.cluster.ids import tid_at
 from neo.cluster.monitoring import health
+from neo.cluster.monitoring.may_stop import why_not_stop
 from neo.protocol.packets import DescribeCluster
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, NodeInfo, NodeKind,
                                 NodeState, Table)
@@ -52,7 +53,7 @@ def described(rows: str = 'S1 S2,S2 S3,S3 S1', masters: str = 'M1 M2 M3', down: 
         'state': ClusterState.RECOVERING, 'reason': 'waiting for S3'}),
 ])
 def test_who_can_be_stopped(id: str, why: str | None, options: dict[str, Any]) -> None:
-    found = health.why_not_stop(described(**options), id)
+    found = why_not_stop(described(**options), id)
     assert found is None if why is None else found is not None and why in found
 
 

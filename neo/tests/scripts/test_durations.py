@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from neo.cluster.table.policies import period_words, seconds_in
+from neo.cluster.durations import period_words, seconds_in
 from neo.scripts import neobackup, neoctl
 
 from ..daemons import Cluster

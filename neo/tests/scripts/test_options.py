@@ -17,6 +17,7 @@ from neo.runtime.daemon.statefile import StateFile
 from neo.runtime.network.listening import ListenError
 from neo.scripts import neoadmin, neomaster, neostorage
 from neo.scripts.daemon import checks
+from neo.scripts.daemon.insecure_warning import exposed
 from neo.scripts.daemon.lifecycle import protection_of
 from neo.storage import engine
 from neo.storage.engine.interface import EngineError
@@ -538,7 +539,7 @@ def test_what_is_worth_knowing(tmp_path):
     (['-b', 'no-such-host.invalid'], False)])
 def test_who_can_be_reached_without_tls_is_warned(arguments, is_exposed):
     given = parsed(STORAGE, *BASE, *arguments)
-    assert bool(checks.exposed(given)) == (protection_of(given) == Protection.OPEN) == is_exposed
+    assert bool(exposed(given)) == (protection_of(given) == Protection.OPEN) == is_exposed
 
 
 # -- help -----------------------------------------------------------------------------------------

@@ -13,7 +13,7 @@ from ...exception import ClusterRefused
 from ..operation import Operation
 from . import moving
 from .moving import Mover
-from .state import SiteState, are_related, is_survivor
+from .state import SiteState, are_related
 from .watch import Address, Watch
 
 TIMER = 'sites'
@@ -319,3 +319,13 @@ class WhenWritable(Operation):
             self.succeed(client)
         else:
             client.stall_write(self)
+
+
+def is_survivor(one: SiteState, other: SiteState) -> bool:
+    """Return whether `one` is the working site, and the unrelated `other` looks like a new cluster
+    that replaces the lost site and is not a standby yet."""
+    if one.role != SiteRole.ACTIVE or other.site.epoch or one.cluster_id == other.cluster_id:
+        return False
+    if one.is_empty != other.is_empty:
+        return other.is_empty
+    return one.site.epoch > 0

@@ -40,16 +40,6 @@ def are_related(one: SiteState, other: SiteState) -> bool:
     return any(named) and (named[0] or not one.follows) and (named[1] or not other.follows)
 
 
-def is_survivor(one: SiteState, other: SiteState) -> bool:
-    """Return whether `one` is the working site, and the unrelated `other` looks like a new cluster
-    that replaces the lost site and is not a standby yet."""
-    if one.role != SiteRole.ACTIVE or other.site.epoch or one.cluster_id == other.cluster_id:
-        return False
-    if one.is_empty != other.is_empty:
-        return other.is_empty
-    return one.site.epoch > 0
-
-
 def continues(old: SiteState, new: SiteState, tid: int) -> bool:
     """Return whether `new` has the history of `old` up to `tid`, provided that its last transaction
     is not lower.  In doubt the answer is False, which only costs the cache."""

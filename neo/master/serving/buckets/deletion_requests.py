@@ -1,9 +1,10 @@
 """What operators, workers and standbys request about deletion in buckets."""
+from ....cluster.durations import period_text, period_words
 from ....cluster.formatting import printable
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.blob_settings import pin_of
-from ....cluster.table.policies import LONGEST, period_text, period_words
+from ....cluster.table.policies import LONGEST
 from ....protocol.limits import MAX_NAME, MAX_STANDBYS
 from ....protocol.packets import CommitRound, PinStandby, SetDeletion
 from ....protocol.types import BlobSettings, ClusterState, NodeKind

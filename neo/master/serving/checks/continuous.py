@@ -1,9 +1,10 @@
 """The policy `check-every`: one pass over all copies in each period (docs/design/policies.md)."""
 import logging
 
+from ....cluster.durations import period_words
 from ....cluster.formatting import duration, rows_text
 from ....cluster.nodes.node import Node
-from ....cluster.table.policies import CHECK_EVERY, POLICIES, period_words
+from ....cluster.table.policies import CHECK_EVERY, POLICIES
 from ....protocol.types import MAX_ID, ClusterState, Figure, PolicyStatus, RecordPosition
 from ...members import Members
 from ...notes import Notes

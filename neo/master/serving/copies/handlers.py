@@ -2,10 +2,10 @@
 from collections.abc import Iterable
 
 from ....cluster.balancing import balance
+from ....cluster.durations import period_words
 from ....cluster.ids import node_order, utc
 from ....cluster.monitoring.machines import nodes_at
 from ....cluster.nodes.node import Peer, handles, refused
-from ....cluster.table.policies import period_words
 from ....protocol.limits import LONGEST_MAINTENANCE, MAX_NODES
 from ....protocol.packets import FillProgress, Filled, Retire, SetMaintenance
 from ....protocol.types import Maintenance, NodeInfo, NodeKind, as_reason

@@ -14,10 +14,11 @@ from math import inf
 from ....cluster.balancing import rebuilds
 from ....cluster.balancing.change_text import moves_text
 from ....cluster.balancing.nearly_full import low_space
+from ....cluster.durations import period_words
 from ....cluster.formatting import rows_text
 from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.partition_table import PartitionTable
-from ....cluster.table.policies import POLICIES, REBUILD_AFTER, period_words
+from ....cluster.table.policies import POLICIES, REBUILD_AFTER
 from ....protocol.limits import SPACE_BACK
 from ....protocol.types import ClusterState, PolicyStatus
 from ...members import Members

@@ -8,11 +8,12 @@
 from collections.abc import Callable
 from typing import Any
 
+from ....cluster.durations import period_words
 from ....cluster.formatting import duration
 from ....cluster.ids import tid_at, tid_text, time_of, utc
 from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node, Peer
-from ....cluster.table.policies import KEEP_HISTORY, POLICIES, period_words
+from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import PackCadence
 from ....protocol.packets import MeasureGrowth, PlanHistory
 from ....protocol.types import MAX_ID, Figure, PolicyStatus

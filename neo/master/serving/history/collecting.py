@@ -4,12 +4,13 @@ import logging
 from math import inf
 from typing import Any
 
+from ....cluster.durations import period_words
 from ....cluster.formatting import printable, size_text
 from ....cluster.ids import utc
 from ....cluster.nodes.context import Context
 from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.collecting import WORKER, nothing_removed, obstacle
-from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES, period_words
+from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES
 from ....protocol.limits import MAX_MESSAGE, CollectLimits
 from ....protocol.packets import Collect, CollectProgress, Error, Finish, OrderPack, StopCollecting
 from ....protocol.types import (CHUNKS, MAX_ID, MAX_TIME, ClusterState, Collected, Figure, Outcome,

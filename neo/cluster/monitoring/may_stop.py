@@ -1,0 +1,37 @@
+"""Whether a node can safely be stopped: `neoctl may-stop`, /may-stop and rolling restarts."""
+from ...protocol.packets import DescribeCluster
+from ...protocol.types import NodeState
+from ..formatting import rows_text
+from ..ids import node_order
+from ..nodes.quorum import agree, half, majority
+from ..table.partition_table import PartitionTable
+from .health import MASTER, STORAGE, is_serving, why_not_serving
+
+
+def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
+    nodes = {info.id: info for info in description.nodes}
+    if id not in nodes and description.primary is None:
+        return why_not_serving(description)
+    if id not in nodes:
+        return 'there is no node %s' % id
+    if nodes[id].kind not in (MASTER, STORAGE) or nodes[id].state != NodeState.RUNNING:
+        return None
+    if not is_serving(description):
+        return why_not_serving(description)
+    table = PartitionTable.unpack(description.table)
+    running = {other for other, info in nodes.items() if info.state == NodeState.RUNNING}
+    left = running - {id}
+    alone = [partition for partition, cells in enumerate(table.readable)
+             if id in cells and all(partition in nodes[other].broken for other in left & {*cells})]
+    if alone:
+        return '%s has the only readable copy of %s' % (id, rows_text(alone))
+    if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
+        return '%s is the only running master' % id
+    voters = table.voters()
+    # Another primary has to be elected; the same one goes on with half of them.
+    quorum = majority(voters) if id == description.primary else half(voters)
+    if id in voters and not agree(left, quorum):
+        missing = sorted({*voters} - running, key=node_order)
+        return 'without %s, fewer than %d of %d voters would be running%s' % (
+            id, quorum[1], len(voters), ': %s is down' % ', '.join(missing) if missing else '')
+    return None
