@@ -16,7 +16,7 @@ from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage
                                 SetPolicy, SetPrimary, SetReplicas, Shrink, Switchover, Takeover,
                                 Truncate, Tweak)
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
-from . import awaited, blobs, deletion, policies, show
+from . import awaited, blob_deletion, blobs, policies, show
 from .tids import tid, tid_to_keep
 
 DIGITS = 9                      # of a number: of a row, or of copies
@@ -335,7 +335,7 @@ def add_commands(parser, parent):
     _add_sites(commands, add)
     buckets = group('blobs', 'move, check and delete blobs in S3 buckets')
     blobs.add_commands(buckets, add, number)
-    deletion.add_commands(buckets, add, message)
+    blob_deletion.add_commands(buckets, add, message)
     _add_cert(group('cert', 'create, revoke and list TLS certificates. Needs no cluster'))
     add(commands, 'flush_log', _flush_log)      # known, so that the refusal says why
     add(commands, 'stop', lambda options: order(ClusterState.STOPPING),
@@ -418,7 +418,7 @@ def _add_set(what, add):
             _add_care(sub, 'only show what would be lost')
         policies.add_value(sub, name)
     blobs.add_set(what, add)
-    deletion.add_set(what, add, message)
+    blob_deletion.add_set(what, add, message)
 
 
 def _add_changes(commands, add):

@@ -10,7 +10,7 @@ from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
 from ZODB.utils import p64, u64
 
 from .marks import has_placeholders
-from .missing_files import Mentions, MissingFiles
+from .missing_blobs import Mentions, MissingFiles
 from .sides import NO_BLOB_DIR, Highest, MigrationError, Side, StorageSide, not_in_order
 
 _OID = struct.Struct('>Q26xQ')          # of the header of a record: its oid, the length of its data

@@ -26,7 +26,7 @@ from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
 from ..protocol.limits import MAX_OBJECT, MiB
 from .marks import has_placeholders
-from .missing_files import MissingFiles
+from .missing_blobs import MissingFiles
 
 # Transactions that are written together, where the source is after them, and their checksum.
 Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))

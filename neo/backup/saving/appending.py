@@ -16,7 +16,7 @@ from ...protocol.limits import MiB
 from ...protocol.types import CHUNKS, NO_POLICIES, StoredMetadata
 from ..source.downloads import Downloads, Vanished
 from ..source.holes import Holes
-from ..source.pace import Pace, PaceBeside
+from ..source.pauses import Pace, PaceBeside
 from ..source.source import Source, State
 from ..store.branches import Branch
 from ..store.directory import Directory

@@ -15,7 +15,7 @@ from ..store.contents import Additions
 from ..store.entries import LOST, REFERENCED, STORED_BLOB, Entry
 from ..store.errors import BackupError
 from ..store.file_format import CHECKPOINT
-from .pace import Cancelled
+from .pauses import Cancelled
 
 AT_ONCE = 16                    # downloads
 WINDOW = 16 * MiB               # bytes of one object that `BucketClient.read` has in memory

@@ -11,7 +11,7 @@ from ...cluster.ids import tid_text, time_of
 from ...migrate.progress import Progress
 from ...protocol.checksum import checksum
 from ...protocol.types import CHUNKS
-from ..source.pace import Pace
+from ..source.pauses import Pace
 from ..source.source import Source
 from ..store.branches import Branch
 from ..store.directory import Directory

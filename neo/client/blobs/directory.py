@@ -148,7 +148,7 @@ class BlobDir:
 
     # -- blobs --------------------------------------------------------------------------------
     def place(self, directory, oid, tid):
-        """Where the file of this blob belongs; `directory` is an id (core/lineage.py)."""
+        """Where the file of this blob belongs; `directory` is an id (core/blob_timelines.py)."""
         return os.path.join(self.path, directory.hex(), '%03x' % (oid % FOLDERS),
                             '%016x.%016x.blob' % (oid, tid))
 

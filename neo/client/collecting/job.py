@@ -13,8 +13,9 @@ from ..packing.collector import ROOT
 from ..packing.pack import Packer
 from ..reading.reads import stored
 from ..session.log import LOGGER
-from . import candidates, records
+from . import candidates
 from .collectors import Chunks, Sparing, Unattended
+from .unreadable_references import Opaque, check_root, references
 
 OPAQUE = ('only the application can read references, so only old revisions are removed. Call'
           ' db.pack() in the application instead, and run `neoctl set collect-every never`')
@@ -43,8 +44,8 @@ class Job(Packer):
                 return self._carry_out(self._history.table().packed)
         except NoRoot:
             return nothing_removed(Outcome.IMPOSSIBLE, NO_ROOT)
-        except (NEOStorageError, records.Opaque) as error:
-            if isinstance(error.__cause__ or error, records.Opaque):
+        except (NEOStorageError, Opaque) as error:
+            if isinstance(error.__cause__ or error, Opaque):
                 LOGGER.warning('%s', error)
                 return nothing_removed(Outcome.IMPOSSIBLE, OPAQUE)
             return nothing_removed(Outcome.FAILED, str(error))
@@ -102,7 +103,7 @@ class Job(Packer):
         return Chunks(access, history, say)
 
     def _object_collector(self, access: Any, history: Any, say: Any) -> Sparing:
-        return Sparing(access, history, records.references, say)
+        return Sparing(access, history, references, say)
 
     def _check_root(self) -> None:
         try:
@@ -110,9 +111,9 @@ class Job(Packer):
         except (NoObject, NoRevision):
             raise NoRoot from None
         try:
-            records.check_root(self._history.decode(*record, ROOT, tid))
-        except records.Opaque as error:
-            raise records.Opaque('cannot read the root object: %s' % error) from None
+            check_root(self._history.decode(*record, ROOT, tid))
+        except Opaque as error:
+            raise Opaque('cannot read the root object: %s' % error) from None
 
     # -- progress ---------------------------------------------------------------------------------
     def _said(self, level: int, message: str) -> None:

@@ -23,7 +23,7 @@ from .commit.finish import Finishing
 from .commit.import_batch import Import
 from .commit.states import FINISHING, VOTED
 from .holds import HoldRequest
-from .metrics import BackupReport
+from .metrics_and_slow_log import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
 from .primary_requests import (ConnectionCheck, HeldInvalidations, PackRequest, PromotionCheck,

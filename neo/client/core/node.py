@@ -10,9 +10,9 @@ Each part keeps its own state, and receives the client with each call:
     invalidations.py                the order in which ZODB learns of commits
     primary_requests.py             packs, syncs and other requests to the primary
     holds.py                        the history that automatic packs must keep
-    metrics.py                      reports of activity, backups, conflicts and slow operations
+    metrics_and_slow_log.py         reports of activity, backups, conflicts and slow operations
     sites/                          which of two listed sites is used
-    lineage.py                      the timeline under which each blob file is cached
+    blob_timelines.py               the timeline under which each blob file is cached
     inherited_state.py              what a client takes over from the one that it replaces
 
 No part imports the client: each declares what it needs of it as a Protocol.
@@ -31,8 +31,10 @@ from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..exception import ReadOnlyError
-from . import certificate, holds, id_blocks, links, metrics, primary, primary_requests
-from .commit import finish, idle, outages, promises, retry, transactions
+from . import (certificate_renewal, holds, id_blocks, links,
+               metrics_and_slow_log, primary, primary_requests)
+from .blob_timelines import Lineage
+from .commit import finish, idle_timeout, outages, promises, retry, transactions
 from .commit.finish import Finishing, Outcomes
 from .commit.import_batch import Batching, ImportQueue
 from .commit.promises import Promises
@@ -40,8 +42,8 @@ from .commit.transactions import Transaction
 from .commit.write_routing import Routing
 from .inherited_state import legacy_of
 from .invalidations import Invalidations
-from .lineage import Lineage
 from .links import Links
+from .metrics_and_slow_log import Activity, ConflictReports, Slow
 from .operation import Operation
 from .reads import catching_up
 from .reads.cache import Cache
@@ -63,8 +65,9 @@ class ClientNode(Node):
     the client chooses among those, and `cluster` names the one in use."""
 
     kind = NodeKind.CLIENT
-    handlers = handler_table(primary, promises, transactions, finish, idle, primary_requests,
-                             holds, metrics, discovery, certificate)
+    handlers = handler_table(primary, promises, transactions, finish, idle_timeout,
+                             primary_requests, holds, metrics_and_slow_log, discovery,
+                             certificate_renewal)
     certificate_for = None      # returns the Certificate for a new connection to an address
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
@@ -114,8 +117,8 @@ class ClientNode(Node):
             Links(topology), Operations(), Outcomes(), ImportQueue())
         self.promises = Promises()
         self.restoring = Batching()
-        self.activity, self.slow = metrics.Activity(), metrics.Slow(slow_after)
-        self.conflicts = metrics.ConflictReports()
+        self.activity, self.slow = Activity(), Slow(slow_after)
+        self.conflicts = ConflictReports()
         self.holds = holds.Holds()
         self.keeping = None             # the last KeepGarbage
         self.replaces = False           # … another one, and ZODB has not been told of that yet
@@ -366,7 +369,7 @@ class ClientNode(Node):
         if oldest > self.taken and not (self.promises.open and is_paused(table)):
             self.taken = oldest
             self.send(self.primary, TableTaken(oldest))
-        idle.report_undos(self, table)
+        idle_timeout.report_undos(self, table)
 
     # -- transactions -------------------------------------------------------------------------
     def can_begin(self):

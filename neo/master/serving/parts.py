@@ -9,8 +9,8 @@ from ..leading.election import settle_voters
 from ..leading.still_primary import Confirmation
 from ..past_cells import BEFORE_ALL
 from .buckets.blob_deletion import BlobDeletion
+from .checks.check_every import ContinuousCheck
 from .checks.checking import CHECK, Checking
-from .checks.continuous import ContinuousCheck
 from .checks.departing_cells import Departures
 from .checks.findings import MEND, Findings
 from .checks.pack_exclusion import Turns

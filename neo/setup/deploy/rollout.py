@@ -18,8 +18,8 @@ from ..bundles.layout import Site
 from ..bundles.release import Release, own_release
 from ..changes import locked
 from ..install import restarts
-from ..install.compatibility import is_after_2_2
 from ..install.machine import STOP_TIMEOUT, Mode
+from ..install.upgrade_and_downgrade import is_after_2_2
 from . import target
 from .ssh import Connection, Unreachable
 

@@ -20,12 +20,12 @@ from ..bundles.release import order
 from ..changes import Changes, check_identity, identity, is_owner, read_json, write_file
 from . import checks, release_switch, restarts
 from .checks import USER
-from .compatibility import check_downgrade, check_upgrade, is_after_2_2
 from .configuration import Configuration, options_of
 from .joining import Joining
 from .peers import Peers
 from .release_switch import Programs
 from .services import JOBS, RUNNING, UNKNOWN, Supervisor, call, must, service_manager
+from .upgrade_and_downgrade import check_downgrade, check_upgrade, is_after_2_2
 
 RECORD, NEOCTL_CONF = ETC + '/installed.json', ETC + '/neoctl.conf'
 MARKER = 'cluster.json'         # in the data directory, which may outlive /etc

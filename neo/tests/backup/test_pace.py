@@ -3,7 +3,7 @@ from random import Random
 
 import pytest
 
-from ...backup.source.pace import MOST, Pace
+from ...backup.source.pauses import MOST, Pace
 
 
 class Site:

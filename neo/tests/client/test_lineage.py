@@ -1,7 +1,7 @@
 """Under which timeline the file of a blob is cached."""
 from typing import Any
 
-from neo.client.core.lineage import Lineage
+from neo.client.core.blob_timelines import Lineage
 from neo.protocol.types import Cut
 
 PARIS, LYON, FIRST, PROMOTED, TRUNCATED = b'paris', b'lyon', b'first', b'promoted', b'truncated'

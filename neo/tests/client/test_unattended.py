@@ -12,7 +12,7 @@ from persistent.wref import WeakRef
 from ZODB.serialize import referencesf
 
 from neo.client.collecting import candidates
-from neo.client.collecting.records import Opaque, check_root, references
+from neo.client.collecting.unreadable_references import Opaque, check_root, references
 from neo.client.packing.fingerprint import fingerprint
 from neo.protocol.limits import MAX_CANDIDATES
 

@@ -8,7 +8,7 @@ from ...configuration.conf_syntax import UsageError
 from ...local.process import Process
 from ...protocol.types import NodeKind
 from ...protocol.versions import NEO_2_2
-from ...setup.install.compatibility import check_upgrade
+from ...setup.install.upgrade_and_downgrade import check_upgrade
 from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, Releases
 from .copies import wait_complete

@@ -15,7 +15,7 @@ from ...scripts import neoctl
 from ...setup.bundles.config_files import CURRENT
 from ...setup.bundles.release import order
 from ...setup.deploy import agent, ssh
-from ...setup.install.compatibility import check_downgrade
+from ...setup.install.upgrade_and_downgrade import check_downgrade
 from ..cluster.test_health import described
 from .test_deploy import HOSTS, choose
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from neo.admin.node import Admin
-from neo.client.collecting.records import Opaque
+from neo.client.collecting.unreadable_references import Opaque
 from neo.ctl.node import Ctl
 from neo.protocol.packets import SetPackGc, SetPolicy
 from neo.protocol.types import MAX_ID, HoldKind, PolicyStatus

@@ -11,7 +11,7 @@ from ZODB.blob import Blob
 from ZODB.utils import u64
 
 from ...client.collecting.collectors import Chunks, Sparing
-from ...client.collecting.records import references
+from ...client.collecting.unreadable_references import references
 from ..daemons import Cluster
 from ..process.copies import stop, wait_complete
 

@@ -15,7 +15,7 @@ from ....protocol.types import Ballot, Imported, Metadata, NodeKind, ObjectSeria
 from ...exception import (ClusterUnavailable, NEOStorageError, PrimaryLost, ReadOnlyError,
                           StoreAgain, TransactionFailed)
 from ..id_blocks import Allocator
-from ..metrics import Metered
+from ..metrics_and_slow_log import Metered
 from ..operation import DONE, Operation, failed, succeeded
 from ..reads.loads import keep
 from ..sites.state import OTHER_SITE

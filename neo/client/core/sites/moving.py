@@ -4,10 +4,10 @@ from typing import Protocol
 
 from ....cluster.nodes import discovery
 from ....cluster.nodes.node import Peer
+from ..blob_timelines import Lineage
 from ..commit.finish import Outcomes
 from ..commit.promises import Promises
 from ..id_blocks import Allocator
-from ..lineage import Lineage
 from ..primary_requests import KeepGarbage, Requester
 from .state import SiteState, continues
 from .watch import Watch, Watcher
