@@ -229,6 +229,8 @@ def test_greenlets_that_go_on_in_a_child(cluster: Cluster, tmp_path: Path) -> No
 def test_a_process_that_is_killed(cluster: Cluster, tmp_path: Path,
                                   monkeypatch: pytest.MonkeyPatch) -> None:
     """It writes all the time."""
+    with opened(cluster, tmp_path) as storage:
+        load_all(storage)
     for name, value in dict(LOOK=.001, SHARE=-1, LATEST=0, COST=1, PAUSE=0).items():
         monkeypatch.setattr(cache_file, name, value)
     path, new = tmp_path / 'zope-test-1.cache', tmp_path / 'zope-test-1.cache.new'
@@ -236,8 +238,8 @@ def test_a_process_that_is_killed(cluster: Cluster, tmp_path: Path,
         def work() -> None:
             with opened(cluster, tmp_path) as storage:
                 while True:
-                    storage._access.core.cache.clear()
-                    load_all(storage)
+                    storage._access.core.cache.added += 1       # changed, but never empty
+                    storage.sync()
         new.unlink(missing_ok=True)
         child, reading = in_child(work)
         wait_for(lambda: path.exists() and new.exists(), 'it writes again', interval=.0002)
@@ -248,7 +250,7 @@ def test_a_process_that_is_killed(cluster: Cluster, tmp_path: Path,
             assert len(list(read(file))) > 0
     monkeypatch.undo()
     with opened(cluster, tmp_path) as storage:
-        assert load_all(storage) < OBJECTS
+        assert load_all(storage) == 0
 
 
 def complaint(cluster: Cluster, folder: Any, caplog: pytest.LogCaptureFixture) -> str:
