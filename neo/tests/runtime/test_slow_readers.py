@@ -108,7 +108,7 @@ def test_it_is_not_looked_at_again_and_again(monkeypatch):
         assert not events_of(node, events.Closed)
 
 
-def test_close_comes_after_what_was_sent():
+def test_close_comes_after_what_was_sent(monkeypatch):
     class Parting(Echo):
         def load(self, connection, packet, request_id):
             super().load(connection, packet, request_id)
@@ -116,7 +116,8 @@ def test_close_comes_after_what_was_sent():
 
     node = Parting()
     with running(node) as (address, loop, status):
-        with Peer(address) as peer:
+        with Peer(address) as peer, monkeypatch.context() as patch:
+            patch.setattr(limits, 'CLOSE_GRACE', 60.)
             peer.send(Load(32 << 20, 1), 1)
             (answer, _id), = peer.packets()
             assert len(answer.data) == 32 << 20

@@ -5,6 +5,7 @@ import random
 import sys
 import threading
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -126,8 +127,9 @@ def test_who_was_interrupted_as_it_left_the_lock(server):
     assert left
 
 
-def test_what_has_ended_before_the_node_was_lost(client):
+def test_what_has_ended_before_the_node_was_lost(waiting_client):
     """Who waits for it is told how, though it finds the node lost."""
+    client = waiting_client
     core, results = client.node, []
     load(client, 1)
     threads, errors = in_threads(
@@ -135,6 +137,8 @@ def test_what_has_ended_before_the_node_was_lost(client):
     until(lambda: core.asked)
 
     def fail():
+        with Peer(core.address) as peer:
+            peer.ask(Load(1, 1))
         # The thread has heard the answer come, and waits for its turn.
         until(lambda: sys._current_frames()[threads[0].ident].f_code.co_name == '_do')
         core._end(core.asked.popitem()[1], 'the result')
@@ -227,14 +231,15 @@ def test_interrupts_at_any_moment(server, alarm, kind):
     stopping = threading.Event()
     threads, errors = in_threads(2, work)
     for _ in range(300):
-        try:
-            alarm(strike, 1e-5 + rnd.random() * 1e-3)
-            for _ in range(20):
-                load(client, 5)
-                client.call(lambda: None)
-                client.take_in()
-        except (kind, Lost, ConnectionError):
-            alarm(lambda: None, 0)
+        with suppress(kind, Lost, ConnectionError):
+            try:
+                alarm(strike, 1e-5 + rnd.random() * 1e-3)
+                for _ in range(20):
+                    load(client, 5)
+                    client.call(lambda: None)
+                    client.take_in()
+            finally:
+                alarm(None)             # it may still strike here
         if client.lost:
             replace_lost()
     stopping.set()
@@ -295,6 +300,7 @@ def test_a_finalizer_in_a_call(client):
                 results.append('refused')
 
     results: list[object] = []
+    gc.collect(0)                       # no automatic collection is due before ours
     Garbage()
     client.call(gc.collect)
     assert results == ['refused']

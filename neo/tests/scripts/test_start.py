@@ -14,16 +14,16 @@ BEGIN = 'import sys; from neo.scripts.start import %s as main; sys.exit(main())'
 
 @pytest.mark.parametrize('command', ['neoctl', 'neomigrate', 'neomaster'])
 def test_ctrl_c_while_it_is_loaded(command: str) -> None:
-    """-X importtime tells how far that is."""
+    """-X importtime tells how far that is.  A small pipe keeps it from getting much further."""
     with subprocess.Popen(
             [sys.executable, '-X', 'importtime', '-c', BEGIN % command, '-c', 'test'],
-            stderr=subprocess.PIPE, text=True) as process:
+            stderr=subprocess.PIPE, bufsize=0, pipesize=4096) as process:
         assert process.stderr is not None
         for line in process.stderr:
-            if line.endswith(' argparse\n'):    # the first one that each of them needs
+            if line.endswith(b' argparse\n'):   # the first one that each of them needs
                 process.send_signal(signal.SIGINT)
                 break
-        rest = process.stderr.read()
+        rest = process.stderr.read().decode()
     assert process.returncode in (-signal.SIGINT, 130)
     assert 'Traceback' not in rest and 'KeyboardInterrupt' not in rest
 
