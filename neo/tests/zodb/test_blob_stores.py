@@ -1,6 +1,5 @@
 """Storing blobs: files that vanish or change, full disks, links and aborts."""
 import os
-import threading
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +10,9 @@ from ZODB.blob import Blob
 from ZODB.Connection import TransactionMetaData
 from ZODB.utils import z64
 
+from ...client.blobs.transfer import _store_chunk
 from ...client.exception import NEOStorageError
+from ..alarms import before_line
 from ..daemons import Cluster
 from ..full_disk import SmallDisk
 from .blob_calls import LARGE, files, read
@@ -89,23 +90,11 @@ def test_a_link(cluster: Cluster, tmp_path: Path) -> None:
 
 
 def test_a_file_that_changes(cluster: Cluster, tmp_path: Path) -> None:
-    path, ended = tmp_path / 'file', threading.Event()
-    path.write_bytes(LARGE * 10)
-
-    def change() -> None:
-        with open(path, 'ab') as file:
-            begun.set()
-            while not ended.is_set():
-                file.write(b'more')
-                file.flush()
-    begun, writer = threading.Event(), threading.Thread(target=change)
-    writer.start()
-    begun.wait()
-    try:
-        refused(cluster.client(), path, 'changed while it was being stored')
-    finally:
-        ended.set()
-        writer.join()
+    storage, path = cluster.client(), tmp_path / 'file'
+    path.write_bytes(LARGE)
+    with open(path, 'ab', 0) as file, before_line(
+            1, _store_chunk.__code__.__eq__, lambda: file.write(b'more')):
+        refused(storage, path, 'changed while it was being stored')
 
 
 def test_an_abort_leaves_nothing(cluster: Cluster, tmp_path: Path) -> None:

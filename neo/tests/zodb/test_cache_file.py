@@ -84,7 +84,9 @@ def test_a_restart(cluster: Cluster, tmp_path: Path) -> None:
         assert storage.loadBefore(p64(8), p64(storage._access.core.last_tid + 1))[0] == b'7'
 
 
-def test_it_is_configured(cluster: Cluster, tmp_path: Path) -> None:
+def test_it_is_configured(cluster: Cluster, tmp_path: Path,
+                          monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cache_file, 'OPENING', 30)
     text = '''%%import neo.client
         <NEOStorage>
             master_nodes %s
@@ -102,8 +104,9 @@ def test_each_process_has_a_file(cluster: Cluster, tmp_path: Path) -> None:
     """… a child too, and a second storage."""
     with opened(cluster, tmp_path) as storage, opened(cluster, tmp_path) as other:
         def work() -> int:
-            missed = load_all(storage)
+            storage.cache_statistics()
             wait_for(storage._cache_file._loaded.is_set, 'the cache of the child is loaded')
+            missed = load_all(storage)
             storage.close()
             return missed
         assert load_all(storage) == load_all(other) == OBJECTS
@@ -210,8 +213,8 @@ def replaced(new, path):
     replace(new, path)
 os.replace = replaced
 for oid in range(2, 12):
-    storage.load(p64(oid))
     before = len(written)
+    storage.load(p64(oid))
     while len(written) == before:       # as a greenlet does that
         time.sleep(.001)
 print(sorted(set(written)), flush=True)

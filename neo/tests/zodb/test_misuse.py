@@ -156,6 +156,7 @@ class OneObject(TransactionMetaData):
 
 
 def test_a_transaction_that_can_not_be_served_ends_in_time(cluster):
+    cluster.client()            # the start may take longer than the next client waits
     storage = cluster.client(wait_timeout=2)
     oid = storage.new_oid()
     serial = commit(storage, (oid, z64, b'1'))

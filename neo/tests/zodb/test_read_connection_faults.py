@@ -92,8 +92,9 @@ def test_a_load_waits_for_a_frozen_storage_once(cluster: Cluster, impatient: Ask
 
 def test_the_wait_is_shorter_than_the_wait_timeout(cluster: Cluster, monkeypatch: Any) -> None:
     monkeypatch.setattr(limits, 'READ_PATIENCE', 60)
-    asker = asker_of(cluster, wait_timeout=2).connect()
-    with frozen(reader_of(cluster.storages[0])), soon(2):
+    fill(cluster.client())      # the start may take longer than the next client waits
+    asker = Asker(cluster.client(wait_timeout=4)).connect()
+    with frozen(reader_of(cluster.storages[0])), soon(4):
         assert not asker.reads()
 
 

@@ -22,7 +22,7 @@ from ..alarms import before_line
 from ..daemons import Cluster, wait_for
 from ..forks import fork
 from .calls import commit, held_up, in_child, result, soon, switching_often
-from .reading import Asker, data_of, fill, relayed, sockets
+from .reading import Asker, data_of, fill, reader_of, relayed, sockets
 
 LARGE = 1000                    # an oid
 
@@ -31,6 +31,8 @@ LARGE = 1000                    # an oid
 def filled() -> Iterator[Cluster]:
     with Cluster(storages=2) as cluster:
         fill(cluster.client())
+        for daemon in cluster.storages:
+            reader_of(daemon)           # waits until it has started
         yield cluster
 
 
