@@ -59,6 +59,7 @@ def test_a_storage_on_all_ipv6_addresses(network: Any) -> None:
     with Cluster(admin=True, start=False, network=network) as cluster:
         cluster.storages[0].start('--bind', '[::]', '--advertise', host)
         cluster.start()
+        cluster.wait_running()
         ZODB.DB(cluster.client()).close()
         port = cluster.storages[0].address.removeprefix('[::]:')
         assert host + ':' + port in cluster.ctl('print', 'node', 'storage')[0]

@@ -1,4 +1,5 @@
 """What is wrong harms only who sends it: one clear line, and the cluster goes on."""
+import errno
 import random
 import socket
 import sqlite3
@@ -15,11 +16,13 @@ from ...protocol.types import NodeKind
 from ...protocol.versions import VERSIONS, preamble
 from ..daemons import Cluster, wait_for
 from ..engine.test_broken import break_page
+from .copies import incomplete
 
 
 @pytest.fixture(scope='module')
 def cluster():
     with Cluster(storages=2, admin=True) as cluster:
+        cluster.wait_running()
         check_it_goes_on(cluster)
         yield cluster
 
@@ -79,6 +82,8 @@ def test_bytes(cluster, target, bad):
                 pass
         except ConnectionError:
             pass
+        except OSError as error:        # it was reset before the shutdown
+            assert error.errno == errno.ENOTCONN
     # One line about it, beside that it has come and gone.
     assert daemon.log().count('\n') - lines <= 3, daemon.log()
 
@@ -196,7 +201,10 @@ def test_a_damaged_database_takes_no_copies():
         storage.stop()
         break_page(database, 'obj', 0)
         storage.start()
-        wait_for(lambda: '2 running' in cluster.ctl('print', 'summary')[0], 'it is back')
+
+        def is_told():
+            return 'its database is damaged, so replication has stalled' in cluster.ctl(
+                'print', 'summary')[0]
+        wait_for(lambda: not incomplete(cluster) or is_told(), 'its copy can be checked')
         cluster.ctl('check', ':')
-        wait_for(lambda: 'its database is damaged, so replication has stalled' in cluster.ctl(
-            'print', 'summary')[0], 'it is told')
+        wait_for(is_told, 'it is told')

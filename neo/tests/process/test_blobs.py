@@ -36,8 +36,9 @@ def check_blob(storage):
 
 
 def main():
-    """A client process that commits it."""
+    """A client process that uploads it, and never finishes the commit."""
     masters, name = sys.argv[1:]
+    Storage.tpc_finish = lambda *args: signal.pause()
     commit_blob(Storage(masters, name))
 
 

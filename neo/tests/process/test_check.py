@@ -11,6 +11,7 @@ from neo.protocol.types import MAX_ID
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..daemons import Cluster, wait_for
+from .copies import wait_complete
 
 DAMAGE = {
     'lost': 'DELETE FROM obj WHERE oid > 10 AND oid % 3 = 0',
@@ -63,7 +64,7 @@ def test_check(kind):
                 assert connection.execute(statement).rowcount > 0
             connection.commit()
         cluster.start()
-        cluster.wait_running()
+        wait_complete(cluster)
         said, status = cluster.ctl('check', ':')
         assert status == 0 and said.startswith('partitions 0-11: comparing the copies')
         cluster.wait_log(cluster.master, 'the check of 12 partitions has finished')
@@ -87,7 +88,7 @@ def test_check_every_repairs_without_a_command():
             connection.execute('DELETE FROM trans WHERE tid = (SELECT MIN(tid) FROM trans)')
             connection.execute('UPDATE obj SET checksum = zeroblob(16) WHERE oid = 13')
         cluster.start()
-        cluster.wait_running()
+        wait_complete(cluster)
         ptid = cluster.describe().table.ptid
         assert cluster.ctl('set', 'check-every', '1s')[1] == 0
         cluster.wait_log(cluster.master, 'records were repaired in partition')

@@ -44,6 +44,7 @@ def test_blob_chunks_and_garbage_go_by_themselves(tmp_path: Path) -> None:
             with db.transaction() as connection, connection.root()['file'].open('w') as file:
                 file.write(b'new')
                 del connection.root()['folder']
+            cluster.wait_running()
             ctl('set', 'keep-history', '0', '-y')
             cluster.wait_log(cluster.master, '3 unreferenced blob chunks were removed')
             assert len(db.storage) == 4

@@ -104,6 +104,7 @@ def test_a_pack_that_is_to_spare_more_than_the_history_keeps_garbage(
             page = connection.root()['page'] = PersistentMapping()
         with db.transaction() as connection:
             del connection.root()['page']
+        cluster.wait_running()
         cluster.ask(SetPolicy('keep-history', 0))
         wait_for(lambda: cluster.describe().table.last_pack.tid == u64(db.lastTransaction()),
                  'a pack')

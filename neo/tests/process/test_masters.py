@@ -86,6 +86,7 @@ def test_nodes_that_know_one_master(tmp_path):
             daemon.arguments += ['--masters', port]
             cluster.start([daemon])
             complete(cluster)
+        wait_complete(cluster)
         former = primary(cluster)
         cluster.kill(only)
         cluster.kill(former)

@@ -49,6 +49,7 @@ def test_old_peers_connect(version: int, way: str) -> None:
             said, status = cluster.ctl('print', 'cluster')
             assert status and way in said
             for daemon in cluster.master, cluster.admin:
+                cluster.wait_log(daemon, way)
                 assert daemon.runs and daemon.log().count(way) == 1, daemon.log()
 
 

@@ -187,6 +187,7 @@ def test_a_partition_that_has_moved_is_omitted() -> None:
     with site_with(storages=2, replicas=1, admin=True) as site:
         connection = site.connect()
         assert site.read(connection) == ALL
+        site.cluster.wait_running()
         for order in ('set', 'replicas', '0'), ('drain', site.link.id):
             assert site.cluster.ctl(*order)[1] == 0
         wait_for(lambda: site.read(connection) == [], 'the partitions are withdrawn')
