@@ -22,27 +22,12 @@ from . import databases
 LIMIT = 120         # seconds that nothing here should take
 POLL = 0.01
 YEAR = 366 * 86400
-# neomigrate, which waits before its fifth batch until `ended` closes its input.
-HELD = """
-import sys
-from neo.migrate import migration
-from neo.scripts.neomigrate import main
-
-def held(*arguments, batches=migration.batches):
-    for number, batch in enumerate(batches(*arguments), 1):
-        if number == 5:
-            sys.stdin.read()
-        yield batch
-migration.batches = held
-sys.exit(main())
-"""
 
 
-def command(*arguments, held=False):
-    program = ['-c', HELD] if held else ['-m', 'neo.scripts.neomigrate']
+def command(*arguments):
     return subprocess.Popen(
-        [sys.executable, *program, *map(str, arguments)], stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE, text=True, stdin=subprocess.PIPE if held else subprocess.DEVNULL)
+        [sys.executable, '-m', 'neo.scripts.neomigrate', *map(str, arguments)],
+        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, stdin=subprocess.DEVNULL)
 
 
 def ended(process):
@@ -154,7 +139,7 @@ def wait_for_progress(cluster, process):
 
 def test_interrupted_and_resumed(files, cluster):
     source = files / 'many.fs'
-    process = command(*into(cluster, source), held=True)
+    process = command(*into(cluster, source))
     wait_for_progress(cluster, process)
     process.send_signal(signal.SIGINT)
     status, output, errors = ended(process)
@@ -171,7 +156,7 @@ def test_interrupted_and_resumed(files, cluster):
 
 def test_killed_and_resumed(files, cluster):
     source = files / 'many.fs'
-    process = command(*into(cluster, source), held=True)
+    process = command(*into(cluster, source))
     wait_for_progress(cluster, process)
     process.kill()
     ended(process)
@@ -184,7 +169,7 @@ def test_killed_and_resumed(files, cluster):
 def test_cluster_killed_meanwhile(files, cluster, name):
     """It waits for the cluster, and goes on."""
     source = files / 'many.fs'
-    process = command(*into(cluster, source), held=True)
+    process = command(*into(cluster, source))
     wait_for_progress(cluster, process)
     cluster.restart(*[daemon for daemon in cluster.daemons if daemon.name == name])
     status, output, errors = ended(process)

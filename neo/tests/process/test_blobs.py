@@ -35,11 +35,16 @@ def check_blob(storage):
         assert not file.read()
 
 
+class Unfinishing(Storage):
+
+    def tpc_finish(self, *arguments):
+        signal.pause()
+
+
 def main():
     """A client process that uploads it, and never finishes the commit."""
     masters, name = sys.argv[1:]
-    Storage.tpc_finish = lambda *args: signal.pause()
-    commit_blob(Storage(masters, name))
+    commit_blob(Unfinishing(masters, name))
 
 
 def size(cluster):

@@ -15,7 +15,6 @@ from neo.protocol.versions import preamble
 from neo.runtime.driver import Driver
 from neo.runtime.network.connection import Connection
 from neo.runtime.slices import Slices
-from neo.runtime.system import clock
 
 from .peer import until
 from .toys import Echo, Records, running
@@ -29,6 +28,7 @@ class Worker(Echo):
         self.works = works
         self.cost = cost
         self.given = []             # (name, amount)
+        self.spent = 0.0
 
     def starting(self):
         for name in self.works:
@@ -45,6 +45,7 @@ class Worker(Echo):
         began = time.perf_counter()
         while time.perf_counter() < began + amount * self.cost:
             pass
+        self.spent += time.perf_counter() - began
         self.works[name] -= amount
         if self.works[name] <= 0:
             self.no_slices(name)
@@ -149,13 +150,8 @@ def test_an_idle_loop_works_till_nothing_is_left():
     assert not node.background and node.committed == len(node.given)
 
 
-def test_its_share_under_load_and_no_more(monkeypatch):
-    """Only slices and requests advance the clock."""
-    def spent():
-        return node.cost * sum(amount for _name, amount in node.given)
-
-    node, began, asked = Worker({'work': 10 ** 9}), clock.now(), 0
-    monkeypatch.setattr(clock, 'now', lambda: began + spent() + asked * 1e-3)
+def test_its_share_under_load_and_no_more():
+    node = Worker({'work': 10 ** 9})
     driver = Driver(Records())
     driver.node = node
     ours, theirs = socket.socketpair()
@@ -165,12 +161,13 @@ def test_its_share_under_load_and_no_more(monkeypatch):
         theirs.sendall(preamble())
         driver.turn(driver.poll(0))
         node.starting()
-        while clock.now() - began < 1:
+        began, asked = time.perf_counter(), 0
+        while time.perf_counter() - began < 1:
             theirs.sendall(encode(Ping(), 1))
             theirs.recv(1000)               # what was answered before
             asked += 1
             driver.turn(driver.poll(0))
-        share = spent() / (clock.now() - began)
+        share = node.spent / (time.perf_counter() - began)
         driver.close()
     assert len(node.given) > 5 and asked > 100
     assert limits.SLICE_SHARE / 2 < share < limits.SLICE_SHARE * 2
