@@ -1,9 +1,11 @@
 """Older releases, as the history of this repository has them: their processes beside today's."""
 import os
 import subprocess
+import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
+from unittest import SkipTest
 
 from ..local.process import ROOT, Child
 from ..protocol.versions import NEO_2_2
@@ -40,6 +42,8 @@ class Releases:
         self._folder = tempfile.TemporaryDirectory(prefix='neo-former-')
 
     def _former(self, version: int) -> type[Child]:
+        if version == NEO_2_0 and sys.version_info >= (3, 14):
+            raise SkipTest('NEO 2.0 needs Python 3.13 or older')
         root = Path(self._folder.name, str(version))
         if not root.exists():
             unpack(version, root, 'neo')

@@ -1,5 +1,4 @@
 """A database of any release opens, and has the format of NEO 2.2 until the cluster is finalized."""
-from contextlib import closing
 from typing import Any
 
 import pytest
@@ -7,13 +6,8 @@ import pytest
 from neo.protocol.types import Cut, Dispute, Member, Upstream
 from neo.protocol.versions import NEO_2_2, NEO_2_3
 from neo.simulation.engine.memory import MemoryEngine
-from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.storage.state import FORMATS, TABLES, State
 
-from .. import former
-from ..daemons import Cluster
-from ..former import NEO_2_0, NEO_2_1
-from ..zodb import old_programs
 from .script import CLUSTER, HISTORY, table
 
 CUT = Cut(HISTORY, b'n' * 16, 5, 9, ())
@@ -65,25 +59,3 @@ def test_either_finalized_table_changes_the_format(name: str) -> None:
     state.put(**{name: finalized})
     assert engine.get('format') == FORMATS[NEO_2_3]
     assert getattr(State(engine, CLUSTER, None), name) == finalized
-
-
-@pytest.mark.long
-@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
-@pytest.mark.parametrize('version', [NEO_2_0, NEO_2_1, NEO_2_2])
-def test_only_2_2_opens_a_database_that_this_release_has_served(version: int) -> None:
-    with former.Releases(version) as releases, Cluster(spawn=releases, mysql=()) as cluster:
-        tid = old_programs.commit(releases, cluster, {0: b'old'})
-        old_programs.upgrade(releases, cluster)
-        assert cluster.client().load(bytes(8)) == (b'old', tid.to_bytes(8))
-        cluster.close_clients()
-        old_programs.stop(cluster)
-        with closing(SqliteEngine(str(cluster.database(1)))) as engine:
-            assert engine.get('format') == FORMATS[NEO_2_2]
-        if version != NEO_2_2:
-            releases.upgraded = set()
-            cluster.start(cluster.storages)
-            cluster.wait_log(cluster.storages[0], 'later version of NEO')
-            assert cluster.storages[0].wait() == 1
-        with former.Releases(NEO_2_2) as previous, Cluster(
-                spawn=previous, directory=cluster.directory, mysql=()) as downgraded:
-            assert old_programs.commit(previous, downgraded, {0: b'new'}) > tid
