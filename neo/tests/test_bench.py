@@ -84,7 +84,9 @@ def test_with_tls():
 def test_against_another_checkout():
     """This one again, by another way."""
     name = BENCH.parents[1].name
-    assert figures('--against', BENCH.parents[1], '--peers', '--', 'replicas') == {'replicas': {
+    found = figures('--against', BENCH.parents[1], '--peers', '--', 'replicas', 'connections')
+    assert 'NEO, TLS of ' + name in found.pop('connections')
+    assert found == {'replicas': {
         'NEO', 'NEO, 2 copies', 'NEO of ' + name, 'NEO, 2 copies of ' + name}}
 
 

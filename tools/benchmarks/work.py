@@ -70,7 +70,7 @@ def open_storage(peer, address, **options):
         if 'not ahead' in peer:
             options['read_ahead'] = False
         from neo.client.Storage import Storage
-        if peer == 'NEO, TLS':
+        if peer.startswith('NEO, TLS'):
             options.update(certificates())
         return Storage(master_nodes=address, name='bench', **options)
     if peer == 'FileStorage':
@@ -381,7 +381,7 @@ class Work:
         the master has closed it, after it has taken the certificate, if there is one."""
         host, _, port = self.address.split()[0].rpartition(':')
         context = None
-        if self.peer == 'NEO, TLS':
+        if self.peer.startswith('NEO, TLS'):
             given = certificates()
             context = ssl.create_default_context(cafile=given['ca'])
             context.load_cert_chain(given['cert'], given['key'])
