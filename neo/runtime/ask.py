@@ -44,6 +44,11 @@ def _run(node, certificates):
         raise KeyboardInterrupt(node.doubt() and 'interrupted' + node.doubt()) from None
     finally:
         driver.close()
+    return succeeded(node)
+
+
+def succeeded(node):
+    """Return a Ctl that has exited, or raise its failure."""
     if node.failure is not None:
         raise (Unsupported if node.unsupported else NotReady if node.may_repeat
                else NoAnswer)(node.failure)

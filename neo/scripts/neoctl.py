@@ -5,6 +5,7 @@ import os
 import sys
 from contextlib import redirect_stderr
 from difflib import get_close_matches
+from functools import partial
 
 from .. import __version__
 from ..cluster.formatting import json_text, printable
@@ -213,7 +214,7 @@ def show(options, command, answer):
             print(printable(line))
 
 
-def run(options):
+def run(options, admins=Admins):
     """Give the exit status; None is 0."""
     if options.command == 'watch' and getattr(options, 'json', False):
         raise Misused('watch: --json is not supported; use `print summary --json`')
@@ -225,7 +226,7 @@ def run(options):
     if options.check_config:
         admin_addresses(options)
         return check_config('neoctl', settings_of(options), tls, {'admin': BIND[ADMIN]})
-    answers = Admins(admin_addresses(options), options.timeout, admin_protection(options))
+    answers = admins(admin_addresses(options), options.timeout, admin_protection(options))
     options.wait_timeout = options.timeout or WAIT_TIMEOUT
     options.timeout = options.timeout or TIMEOUT
     if options.command == 'pack':
@@ -309,7 +310,8 @@ def main(arguments=None):
     return status
 
 
-def execute(arguments):
+def execute(arguments, admins=Admins):
+    """Return the exit status.  `admins` makes the callable that sends requests."""
     grammar = parser()
     options = grammar.parse_args(arguments)
     if options.completion is not None:
@@ -322,7 +324,7 @@ def execute(arguments):
         options.command = None          # it is not run
     try:
         status = {'cert': certify, **dict.fromkeys(SETUP_COMMANDS, set_up)}.get(
-            options.command, run)(options)
+            options.command, partial(run, admins=admins))(options)
         sys.stdout.flush()
         return status or 0
     except (NotAvailable, UsageError, *ProtectionError, Nothing, NoAnswer) as e:
