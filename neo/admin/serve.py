@@ -2,7 +2,7 @@
 from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import IN_DOUBT, Refused, handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
-                                DescribeConflicts, DescribeIds, DropStorage, Error, Finalize,
+                                DescribeConflicts, DescribeIds, Drill, DropStorage, Error, Finalize,
                                 ForceStart, ForgetAdmin, KillNode, PlanFollowing, PlanForcedStart,
                                 PlanHistory, ReleaseHold, Retire, SetBlobStore, SetClusterState,
                                 SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
@@ -79,7 +79,7 @@ def describe(admin, peer, packet, request_id):
         admin.ask(admin.primary, DescribeIds(), Description(peer, request_id))
 
 
-@handles(SetBlobStore, SetDeletion,
+@handles(SetBlobStore, SetDeletion, Drill,
          SetClusterState, ForceStart, AddStorages, Tweak, DropStorage, SetReplicas, KillNode, Check,
          Retire, Truncate, Shrink, SetPackGc, SetPrimary, PlanForcedStart, DescribeConflicts,
          PlanFollowing, SetPolicy, SetPackMetadata, PlanHistory, SetMaintenance, ReleaseHold,

@@ -162,8 +162,8 @@ OPTIONS = [
            ' changed', None, [MASTER, STORAGE], in_file=False),
     Option('backup-max-age', None, period, 'warn if there is no backup, or the last one is older'
            ' than this, such as `26h`', 'TIME', [ADMIN], default='no limit'),
-    Option('upstream-cluster', None, cluster_name, 'name of the upstream cluster; `neoctl set'
-           ' cluster STARTING_BACKUP` makes this cluster its standby', 'NAME', [ADMIN]),
+    Option('upstream-cluster', None, cluster_name, 'name of the upstream cluster; `neoctl'
+           ' standby` makes this cluster its standby', 'NAME', [ADMIN]),
     Option('upstream-masters', None, parse_list, 'addresses of the upstream masters',
            '"HOST:PORT …"',
            [ADMIN]),

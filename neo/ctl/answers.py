@@ -2,7 +2,7 @@
 from ..cluster.addresses import readable
 from ..cluster.nodes.node import handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
-                                DescribeConflicts, DropStorage, Error, Finalize, ForceStart,
+                                DescribeConflicts, Drill, DropStorage, Error, Finalize, ForceStart,
                                 ForgetAdmin, Identify, KillNode, PlanFollowing, PlanForcedStart,
                                 PlanHistory, ReleaseHold, Retire, SetBlobStore, SetClusterState,
                                 SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
@@ -31,7 +31,7 @@ def accepted(ctl, peer, answer, context):
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
          PlanFollowing.Answer, SetPolicy.Answer, SetPackMetadata.Answer, PlanHistory.Answer,
          SetMaintenance.Answer, ReleaseHold.Answer, ForgetAdmin.Answer, Switchover.Answer,
-         Takeover.Answer, Finalize.Answer, sender=ADMIN)
+         Takeover.Answer, Drill.Answer, Finalize.Answer, sender=ADMIN)
 def answered(ctl, peer, answer, context):
     ctl.answered(peer, answer)
 

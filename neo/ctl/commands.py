@@ -10,7 +10,7 @@ from ..cluster.monitoring import health, summary
 from ..cluster.monitoring.may_stop import why_not_stop
 from ..cluster.nodes.roles import NODES
 from ..protocol.limits import MAINTENANCE, MAX_NAME, TOP_ROWS
-from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, Finalize,
+from ..protocol.packets import (AddStorages, Check, DescribeCluster, Drill, DropStorage, Finalize,
                                 ForceStart, ForgetAdmin, KillNode, ReleaseHold, Retire,
                                 SetClusterState, SetMaintenance, SetPackGc, SetPackMetadata,
                                 SetPolicy, SetPrimary, SetReplicas, Shrink, Switchover, Takeover,
@@ -23,7 +23,7 @@ DIGITS = 9                      # of a number: of a row, or of copies
 MOST_DAYS = 10000               # with which the time of a pack is one at all
 CERTIFICATES = 'certificates'   # the folder of `neoctl cert`
 AUTHORITY_LIFETIME, LIFETIME, MOST_LIFETIME = 20 * 365, 2 * 365, 36500   # days of a certificate
-STATES = 'RUNNING|STOPPING|STARTING_BACKUP|STOPPING_BACKUP'      # that can be set
+STATES = 'RUNNING|STOPPING'     # that can be set; only the reference names those of a standby
 BOOLEANS = ConfigParser.BOOLEAN_STATES
 KINDS = [kind.name.lower() for kind in LETTERS]
 # That a command may name; all others are about storages.
@@ -160,7 +160,7 @@ def _start(options):
 
 def _set_cluster(options):
     if options.state != ClusterState.STARTING_BACKUP and (options.dry_run or options.yes):
-        raise Misused('set cluster: -n and -y are for STARTING_BACKUP')
+        raise Misused('set cluster: -n and -y are only for becoming a standby')
     return order(options.state)
 
 
@@ -397,10 +397,9 @@ def _add_top(commands, add):
 
 
 def _add_set(what, add):
-    sub = add(what, 'cluster', _set_cluster, 'start (RUNNING) or stop (STOPPING) the cluster; make'
-              ' it a standby of another one (STARTING_BACKUP), or promote it (STOPPING_BACKUP)')
+    sub = add(what, 'cluster', _set_cluster, 'start (RUNNING) or stop (STOPPING) the cluster')
     sub.add_argument('state', type=cluster_state, metavar=STATES)
-    _add_care(sub, 'only show what STARTING_BACKUP would remove')
+    _add_care(sub, 'only show what becoming a standby would remove')
     sub = add(what, 'primary', _set_primary, 'make this master the primary. No commit fails')
     sub.add_argument('node', type=node, metavar='NODE')
     sub = add(what, 'replicas', _set_replicas, 'the number of extra copies of each partition; run'
@@ -489,6 +488,16 @@ def _add_changes(commands, add):
 
 
 def _add_sites(commands, add):
+    sub = add(commands, 'standby', _set_cluster, 'make this cluster a read-only standby of the'
+              ' other site. Asks for confirmation on a terminal before it removes transactions')
+    sub.set_defaults(state=ClusterState.STARTING_BACKUP)
+    _add_care(sub, 'only show what would be removed')
+    sub = add(commands, 'drill', lambda options: message(Drill(options.end, options.dry_run)),
+              'let this standby accept writes for a trial, while the other site stays active. Asks'
+              ' for confirmation on a terminal')
+    sub.add_argument('--end', action='store_true', help="save the drill's commits in `rescue-dir`,"
+                     ' remove them, and replicate again')
+    _add_care(sub, 'only show what would happen')
     sub = add(commands, 'switchover', lambda options: message(Switchover(options.dry_run, None)),
               'swap the roles of the active site and its standby, on either of them. Nothing is'
               ' lost, and writes pause for a few seconds. Asks for confirmation on a terminal')
@@ -496,6 +505,8 @@ def _add_sites(commands, add):
     sub = add(commands, 'takeover', lambda options: message(Takeover(options.dry_run)),
               'make this cluster the active site because the other one is lost, and fence that one.'
               ' Asks for confirmation on a terminal')
+    sub.add_argument('--force', action='store_true',
+                     help='take over even if the first copy is empty or incomplete')
     _add_care(sub, 'only show what this cluster has and lacks')
 
 

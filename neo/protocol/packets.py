@@ -1160,6 +1160,7 @@ class Follow:
         appointed: Bool
         last_tid: Tid               # visible or not; no transaction is finishing
         dry_run: Default(Bool, False)   # the operator waits for PlanFollowing
+        ends_drill: New(Bool, False, since=4)   # the operator gives up the commits of a drill
 
 
 @request(code=94, route='client -> master', writes=True)
@@ -1179,6 +1180,7 @@ class SetUpstream:
     pruned: Default(Tid, 0)         # transactions up to this tid were not all copied
     site: Default(Optional(Site), None)     # that of the upstream, when replication starts
     automatic: Default(Bool, False)     # a fenced cluster starts it without an operator
+    upstream_last: New(Tid, 0, since=4)     # when replication starts
 
     class Answer:
         pass
@@ -1198,7 +1200,21 @@ class FinishSeeding:
 
 @request(code=357, route='ctl -> admin, admin -> master')
 class Takeover:
-    """Make this cluster the active site in a higher epoch, whatever the other site does."""
+    """Make this cluster the active site in a higher epoch, whatever the other site does.  With
+    `needs_copy`, a standby refuses until it has completed its first copy."""
+    dry_run: Bool
+    needs_copy: New(Bool, False, since=4)
+
+    class Answer:
+        message: Text
+        changes: Bool
+
+
+@request(code=590, since=4, route='ctl -> admin, admin -> master')
+class Drill:
+    """Let a standby accept writes in the same site epoch.  If it `ends` the drill: save and remove
+    these commits, and replicate again."""
+    ends: Bool
     dry_run: Bool
 
     class Answer:

@@ -674,6 +674,7 @@ class Follow(_Packet):
         appointed: bool
         last_tid: int
         dry_run: bool = ...
+        ends_drill: bool = ...
 
 class SetUpstream(_Packet):
     upstream: Upstream
@@ -686,6 +687,7 @@ class SetUpstream(_Packet):
     pruned: int = ...
     site: Site | None = ...
     automatic: bool = ...
+    upstream_last: int = ...
     class Answer(_Packet): ...
 
 class FinishSeeding(_Packet):
@@ -695,6 +697,14 @@ class FinishSeeding(_Packet):
     class Answer(_Packet): ...
 
 class Takeover(_Packet):
+    dry_run: bool
+    needs_copy: bool = ...
+    class Answer(_Packet):
+        message: str
+        changes: bool
+
+class Drill(_Packet):
+    ends: bool
     dry_run: bool
     class Answer(_Packet):
         message: str

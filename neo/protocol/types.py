@@ -324,7 +324,7 @@ is a request to its upstream.  `obstacle` says why it cannot take part in a swit
                     policies=Policies, lag=Optional(Lag), watches=Optional(Uuid),
                     saw_offer=Optional(Uuid), attempt=Optional(Attempt), obstacle=Text,
                     version=New(Version, OLDEST, since=4))
-SiteStatus = Struct('SiteStatus', """Why a cluster is fenced (`problem`), its last switchover, and
+SiteStatus = Struct('SiteStatus', """A fence or a drill (`problem`), the last switchover, and
 a recent report of the `other` site.""",
                     problem=Text, attempt=Optional(Attempt), other=Optional(SiteReport))
 Figure = Struct('Figure', """A number for monitoring, which may concern one `node`.""",

@@ -248,7 +248,7 @@ def run(options, admins=Admins):
             return 0
         named(options, description)
     command = options.make(options)
-    if options.command in ('switchover', 'takeover'):
+    if options.command in ('drill', 'switchover', 'takeover'):
         return show(options, command, sites.run(options, answers))
     if options.command == 'finalize':
         return show(options, command, finalize.run(options, answers))

@@ -27,7 +27,7 @@ from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, C
                                 ReportTakeover, Retire, SetBlobStore, SetClusterState, SetDeletion,
                                 SetPackGc, SetPackMetadata, SetPolicy, SetPrimary, SetReplicas,
                                 Store, TableChanged, TableTaken, TakeOids, TakeTtids, Truncate,
-                                Tweak, Unlock, Vote, WhatBecameOf, Finalize)
+                                Tweak, Unlock, Vote, WhatBecameOf, Finalize, Drill)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
                               Encoding, Metadata, NodeKind, Record)
 from ..protocol.versions import OLDEST, VERSIONS, preamble
@@ -485,7 +485,7 @@ class Liar:
             packet.oids = self._given(packet.oids)
             packet.imposed = tuple(txn._replace(tid=self._near(txn.tid), oids=self._given(txn.oids))
                                    for txn in packet.imposed)
-        elif kind is Finalize:
+        elif kind in (Drill, Finalize):
             packet.dry_run = True
         elif kind is SetPackGc:
             packet.collects = True

@@ -1,6 +1,7 @@
 """The standby's replication loop.  Each round starts from what both primaries report, so it can be
 interrupted anywhere and resumed by another admin node."""
 import logging
+from collections import deque
 from collections.abc import Callable
 from contextlib import closing, suppress
 from itertools import islice
@@ -33,9 +34,11 @@ COUNTING = 1.0                  # … two counts of the transactions that are mi
 SKIPPING = 10.0                 # … two checks of the oids that the upstream has allocated
 COUNTED = 10_000                # at once
 TRANSIENT = 3                     # consecutive transient failures that are not reported
-RESYNC = ('To replicate from scratch, back up this cluster, empty it while it is not a standby'
-              ' (`neoctl truncate 0x0`), then repeat STARTING_BACKUP')
-ELSEWHERE = 'STARTING_BACKUP is for the site that will become the standby'
+SHOWN = 5                       # commits of a drill that its end describes
+RESYNC = ('To replicate from scratch, back up this cluster, then run `neoctl drill` if it is a'
+          ' standby, `neoctl truncate 0x0` and `neoctl standby`')
+ELSEWHERE = '`neoctl standby` is for the site that will become the standby'
+KEEP = 'To keep what it has lost, run `neoctl takeover` here'
 
 
 class Host(Protocol):
@@ -120,11 +123,12 @@ class Follower:
             return
         began, there = self._host.now(), self._upstream_state()
         if there.table.follows and there.table.upstream.cluster_id == here.cluster_id:
-            raise RequestRefused('cluster %s is a standby of this one: run STOPPING_BACKUP there'
-                                 ' first' % self._there.name)
+            raise RequestRefused('cluster %s is a standby of this one: %s' % (
+                self._there.name, 'to swap the roles, run `neoctl switchover`'
+                if not here.table.follows else 'choose the active site with `neoctl takeover`'))
         if not here.table.follows:
             self._problem = ''
-            self._start(here, there, answer.dry_run)
+            self._start(here, there, answer.dry_run, ends_drill=answer.ends_drill)
         elif self._agree(here, there) and self._apply_pack(here, there):
             self._hold(here, here.last)
             self._skip_oids(here, there)
@@ -209,16 +213,19 @@ class Follower:
             return False
         return True
 
-    def _start(self, here: State, there: State, dry_run: bool, automatic: bool = False) -> None:
+    def _start(self, here: State, there: State, dry_run: bool, automatic: bool = False,
+               ends_drill: bool = False) -> None:
         name = self._there.name
         if there.cluster_id == here.cluster_id:
             raise RequestRefused('`upstream-masters` points to this cluster itself')
         self._check_version(here, there)
-        if here.last and not there.last:
+        former = here.table.upstream
+        began_empty = ends_drill and (former.cluster_id, former.whole) == (there.cluster_id, 0)
+        if here.last and not there.last and not began_empty:
             raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
                                  % (name, ELSEWHERE))
         fork = self._last_in_both(shared(here, there))
-        if here.last and not fork:
+        if here.last and not fork and not began_empty:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
                                  ' %s' % (name, RESYNC))
         packed = has_own_collection(here, there, fork) or is_packed_beyond(self._here, here, fork)
@@ -228,12 +235,13 @@ class Follower:
         if here.last and (why := _why_not_below(here, there)):
             raise RequestRefused('cluster %s %s. %s: run it there, or run `neoctl takeover` there'
                                  ' first' % (name, why, ELSEWHERE))
-        if fork < here.last and not ours.fenced and took_over_last(here, there):
+        if ends_drill and took_over_last(there, here):
+            raise RequestRefused('the drill is in cluster %s, not in this one' % name)
+        if fork < here.last and not (ours.fenced or ends_drill) and took_over_last(here, there):
             raise RequestRefused(
                 'this cluster has taken over from cluster %s, and has the only copy of the'
-                ' later commits. %s: run it there. If this was a trial%s' % (
-                    name, ELSEWHERE, ': ' + resync if packed else
-                    ', remove them first: neoctl truncate %#018x' % fork))
+                ' later commits. %s: run it there. If this was a drill%s' % (
+                    name, ELSEWHERE, ': ' + resync if packed else ', run `neoctl drill --end`'))
         if packed:
             raise RequestRefused(resync)
         text = ('the cluster would become a read-only standby of cluster %s' if dry_run
@@ -241,8 +249,7 @@ class Follower:
         if fork < here.last and automatic:
             raise RequestRefused(
                 'only this cluster has %s. To save them in `rescue-dir`, remove them, and follow'
-                ' cluster %s: neoctl set cluster STARTING_BACKUP'
-                % (self._own(fork, here.last), name))
+                ' cluster %s: neoctl standby' % (self._own(fork, here.last), name))
         if fork < here.last and dry_run:
             text += ('. Only this cluster has %s: they would be saved in `rescue-dir`, and removed'
                      % self._own(fork, here.last))
@@ -250,12 +257,15 @@ class Follower:
             if self._report()[1].last != here.last:
                 raise RequestRefused('applications are committing to this cluster: stop them first')
             text += '. ' + self._keep(fork, here.last)
+            self._check_timeline(there)     # the upstream may have been lost meanwhile
         if here.table.version > there.table.version:
             text += ('. This cluster is finalized, and refuses applications of NEO %s: upgrade and'
                      ' finalize cluster %s before you rely on a failover' % (PREVIOUS, name))
+        if fork < here.last and ends_drill:
+            text += '. The newest: ' + self._newest(fork, here.last)
         self._set(here, Upstream(name, there.cluster_id, there.history, None, None),
                   fork if fork < here.last else None, message=text, dry_run=dry_run,
-                  site=theirs, automatic=automatic)
+                  site=theirs, automatic=automatic, upstream_last=there.last)
 
     def _check_version(self, here: State, there: State) -> None:
         if here.table.version < there.table.version:
@@ -278,6 +288,13 @@ class Follower:
                 count, 's' * (count != 1), tid_text(fork), tid_text(last))
         return self._counted[1]
 
+    def _newest(self, fork: int, last: int) -> str:
+        """Describe the last of these local transactions, newest first."""
+        newest = deque(self._here.transactions(fork, last), SHOWN)
+        return '; '.join('%s by "%.20s": "%.40s"' % (
+            tid_text(metadata.tid), metadata.user.decode(errors='replace'),
+            metadata.description.decode(errors='replace')) for metadata in reversed(newest))
+
     def _keep(self, fork: int, last: int) -> str:
         return 'Only this cluster had %s: removed, and saved in %s' % (
             self._own(fork, last), self._host.keep(fork, last))
@@ -286,9 +303,8 @@ class Follower:
         """Check that the upstream has this transaction.  A database restored from an old copy has
         the same timeline, but lacks its end."""
         if tid and not may_be_in_both(self._here, self._there, tid):
-            raise RequestRefused('cluster %s has lost transaction %s, which this one has. To keep'
-                                 ' it, promote this cluster with STOPPING_BACKUP. %s' % (
-                                     self._there.name, tid_text(tid), RESYNC))
+            raise RequestRefused('cluster %s has lost transaction %s, which this one has. %s. %s'
+                                 % (self._there.name, tid_text(tid), KEEP, RESYNC))
 
     def _agree(self, here: State, there: State) -> bool:
         """Return whether the upstream has everything that is here.  If not, take one step to fix
@@ -406,8 +422,7 @@ class Follower:
             self._check_timeline(there)
             raise RequestRefused(
                 'cluster %s has another revision of object %#x than this one: it has lost'
-                ' transactions. To keep them, promote this cluster with STOPPING_BACKUP. %s' % (
-                    self._there.name, error.args[0], RESYNC)) from None
+                ' transactions. %s. %s' % (self._there.name, error.args[0], KEEP, RESYNC)) from None
         self._host.log(logging.INFO, '%d objects were deleted or replaced in cluster %s meanwhile'
                        % (count, self._there.name))
         self._reconciled = key

@@ -2,10 +2,14 @@
 import os
 import shutil
 import tempfile
+from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
+from hashlib import file_digest
+from itertools import zip_longest
 from typing import Any
 
+from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
 
@@ -26,6 +30,7 @@ def rescue(storage: Storage, after: int, last: int, directory: str) -> str:
         made = tempfile.mkdtemp(prefix=name + '-', suffix='.part', dir=directory)
         try:
             _write(storage, after, last, made)
+            verify(storage, after, last, made)
             path = made.removesuffix('.part')
             os.rename(made, path)
             fsync_path(directory)
@@ -52,6 +57,31 @@ def _write(storage: Storage, after: int, last: int, directory: str) -> None:
     for parent, _, names in os.walk(directory):
         for name in *names, '':
             fsync_path(os.path.join(parent, name))
+
+
+def verify(storage: Storage, after: int, last: int, directory: str) -> None:
+    """Raise NEOStorageError unless `directory` has the records and blobs of these transactions."""
+    with closing(FileStorage(os.path.join(directory, 'Data.fs'), read_only=True,
+                             blob_dir=os.path.join(directory, 'blobs'))) as file:
+        pairs = zip_longest(_contents(storage, after, last), _contents(file, after, last))
+        if any(original != saved for original, saved in pairs):
+            raise NEOStorageError('the saved copy differs from the cluster')
+
+
+def _contents(storage: Any, after: int, last: int) -> Iterator[Any]:
+    for transaction in storage.iterator(p64(after + 1), p64(last)):
+        yield transaction.tid
+        for record in transaction:
+            if record.data:
+                yield record.oid, record.data, _blob_digest(storage, record)
+
+
+def _blob_digest(storage: Any, record: Any) -> bytes | None:
+    try:
+        with storage.openCommittedBlobFile(record.oid, record.tid) as file:
+            return file_digest(file, 'sha256').digest()
+    except (POSKeyError, MissingObject):
+        return None
 
 
 def _save_long_metadata(past: Past, directory: str) -> None:

@@ -46,8 +46,8 @@ class Seeding(ClusterRestore):
                               ' of the cluster that it will follow' % name)
         if upstream is not None:
             raise BackupError(
-                '%s is a standby of cluster %s already. To seed it again, run `neoctl set cluster'
-                ' STOPPING_BACKUP` and `neoctl truncate 0x0` there' % (name, upstream.cluster))
+                '%s is a standby of cluster %s already. To seed it again, run `neoctl drill`'
+                ' and `neoctl truncate 0x0` there' % (name, upstream.cluster))
         if self.destination.ask(DescribeSite()).report.watches not in (
                 None, self.upstream.cluster_id):
             raise BackupError(

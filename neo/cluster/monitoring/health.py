@@ -186,7 +186,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
                       'Make a backup, and find out why the last one failed or did not run.')
     if _is_behind(found):
         result.append('Check the upstream cluster and the network link to it. If it is permanently'
-                      ' lost, run `neoctl set cluster STOPPING_BACKUP`.')
+                      ' lost, run `neoctl takeover`.')
     if not down and found['filling']:
         result.append('Wait until all partitions are up to date before you stop another node.')
     return result

@@ -14,7 +14,7 @@ IMPORTING = 'an import or a restore has not finished'       # the `obstacle` of 
 
 class SiteRole(Enum):
     ACTIVE = 'active'           # accepts writes, and attracts the applications that list both sites
-    TRIAL = 'trial'             # promoted by STOPPING_BACKUP: accepts writes, and attracts nobody
+    TRIAL = 'trial'             # promoted for a drill: accepts writes, and attracts nobody
     STANDBY = 'standby'
     FENCED = 'fenced'           # read-only, but does not replicate the other site yet
 

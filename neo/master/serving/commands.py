@@ -47,8 +47,8 @@ def set_cluster_state(master: MasterWithServing, peer: Peer, packet: SetClusterS
         master.status.check_runs()
         master.serving.standby.stop(peer, request_id)
     else:
-        raise refused('the state of the cluster can be set to RUNNING, STOPPING, STARTING_BACKUP or'
-                      ' STOPPING_BACKUP, not to %s', state.name)
+        raise refused('the state of the cluster can be set to RUNNING or STOPPING, not to %s',
+                      state.name)
 
 
 def start(master: MasterWithServing, peer: Peer, packet: SetClusterState, request_id: int) -> None:

@@ -102,9 +102,9 @@ class Serving:
                                  self.last_copies, self.commands)
         self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations)
         self.standby = Standby(node, members, tables, transactions, self.packing,
-                                   self.truncation, self.commands, self.holds)
+                                   self.truncation, self.commands, self.holds, master.notes)
         self.sites = Sites(node, master.cluster.id, tables, transactions, self.standby,
-                           self.commands, self.holds,
+                           self.commands, self.holds, master.notes,
                            lambda: master.handle_late(finish, transactions.take_parked()))
         self.switching = Switching(node, master.cluster.name, members, tables, transactions,
                                    self.packing, self.holds, self.standby, self.sites)

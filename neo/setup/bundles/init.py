@@ -222,7 +222,7 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     written = [*overview(layout, out), *(overview(*other) if other else ()), '']
     if other and options.other_site:
         return [*written, '1. Run: %s; %s' % (deploy_command(other.out), deploy_command(out)),
-                '2. On the site that is still empty, run: neoctl set cluster STARTING_BACKUP',
+                '2. On the site that is still empty, run: neoctl standby',
                 '3. Install %s again, and restart the applications.' % bundle_path(out, None)]
     return [*written, *advice(layout)[:-1] * bool(options.remove),
             'Next, run `%s`, and install %s again.' % (deploy_command(out), bundle_path(out, None))]

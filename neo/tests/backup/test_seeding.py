@@ -17,6 +17,7 @@ from neo.cluster.table.blob_settings import pin_of
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.packets import DescribeSite, Truncate
 
+from ..advice import advised
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
 from .sites import Site, address, contents, fails, references, run, succeeds
@@ -66,7 +67,11 @@ def test_a_seeded_standby_follows_from_the_end_of_the_backup(site: Site, lyon: C
     check_same(site, lyon)
     with pytest.raises(ReadOnlyError):
         Site(lyon, site.directory).commit({1: b'refused'})
-    assert 'already' in fails('--restore', site.folder, *address(lyon), '--standby')
+    said = fails('--restore', site.folder, *address(lyon), '--standby')
+    assert lyon.ctl(*advised(said, 'To seed it again, run `neoctl drill`'))[1] == 0
+    assert lyon.ctl(*advised(said, 'run `neoctl drill` and `neoctl truncate 0x0`'))[1] == 0
+    words = advised(seed(site, lyon), 'standby of cluster %s. `neoctl print summary`')
+    wait_for(lambda: '0 transactions behind' in lyon.ctl(*words)[0], 'it catches up')
     site.commit({1: b'three'}, {3: b'last'})
     site.pack()
     check_same(site, lyon)

@@ -178,7 +178,6 @@ def test_to_runs_and_other_partitions_and_back(tmp_path: Path) -> None:
         operator.compare_last_tids()
         operator.run()
         with application.running(new) as db:
-            operator.run()
             pause = application.times[stopped] - application.times[stopped - 1]
             print('no commit for %.2f s' % pause)
             assert pause < 15
@@ -194,7 +193,6 @@ def test_to_runs_and_other_partitions_and_back(tmp_path: Path) -> None:
 
         operator.compare_last_tids()
         assert history(old) == history(new)
-        operator.run()
         operator.run()
         with application.running(old) as db:
             application.check(db)

@@ -21,6 +21,7 @@ from neo.scripts import neoadmin, neobackup, neoctl
 from neo.standby.connection import Site as SiteConnection
 
 from .. import pages
+from ..advice import advised
 from ..daemons import Cluster, wait_for
 from .test_tls import files
 from .test_truncate import on_a_terminal
@@ -180,8 +181,18 @@ def test_there_and_back(tmp_path: Path) -> None:
         assert [it.read_bytes() for it in kept.rglob('*.blob')] == [b'only in lyon']
         assert [it.read_bytes() for it in kept.glob('*.description')] == [b'x' * 70_000]
         lyon.wait_for(paris)
+        certificate = ['--%s=%s' % it for it in files(lyon.folder, 'node').items()]
+        status, asked = on_a_terminal(lyon.cluster, b'no\n', *certificate, 'drill')
+        assert status == 1 and 'would accept writes' in asked
         next_command()                  # a drill
-        assert 'Only' not in next_command() and not commands
+        with lyon.open().transaction('a real order') as connection:
+            connection.root()['drill'] = Blob(b'of the drill')
+        status, asked = on_a_terminal(lyon.cluster, b'no\n', *certificate, 'drill', '--end')
+        assert status == 1 and 'a real order' in asked and 'nothing was changed' in asked
+        words = advised(next_command(), 'where `neoctl print rescued`')
+        assert 'a real order' in lyon.ctl('-f', str(lyon.folder / 'neo.conf'), *words)[0]
+        assert b'of the drill' in [it.read_bytes() for it in lyon.folder.rglob('*.blob')]
+        assert not commands
         lyon.wait_for(paris)
         assert content(first) == content(second) == {**wanted, 'back': b'back'}
         assert not [site for site in (paris, lyon) if 'Traceback' in site.cluster.admin.log()]

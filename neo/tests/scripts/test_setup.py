@@ -156,7 +156,7 @@ def test_two_sites(init: Init) -> None:
         said = init('--other-site', *other.split(), status=1)
         assert expected in said and said.count('\n') == 1 and all_files() == before
 
-    assert 'STARTING_BACKUP' in init('--other-site', 'lyon')
+    assert 'neoctl standby' in init('--other-site', 'lyon')
     init('--add', HOSTS[4], '--out', 'lyon')
     admin, first = configured(HOSTS[0], 'admin'), bundle(HOSTS[0]).files
     assert admin.upstream_masters == [(HOSTS[2], 10000), (HOSTS[4], 10000)]

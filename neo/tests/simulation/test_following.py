@@ -218,7 +218,7 @@ def test_who_has_taken_over_does_not_go_back_by_a_slip(sites: TwoSites) -> None:
     sites.run_for(2)
     assert 'later transactions' not in b.order(STOP)
     write(b)
-    assert (b.ask(START)[1] or '').endswith('neoctl truncate %#018x' % a.tids[-1])
+    assert (b.ask(START)[1] or '').endswith('`neoctl drill --end`')
     assert described(b).last_tid == b.tids[-1]
     b.order(Truncate(a.tids[-1]))
     b.order(START)
@@ -252,7 +252,7 @@ def test_a_collection_during_a_trial_is_not_undone_by_a_truncation(sites: TwoSit
     write(b)
     b.collected = b.tids[-1]
     b.sim.wait(b.do(b.pack(a.tids[-1])))
-    assert 'If this was a trial: this cluster was packed after' in (b.ask(START)[1] or '')
+    assert 'If this was a drill: this cluster was packed after' in (b.ask(START)[1] or '')
     b.order(Truncate(a.tids[-1]))
     assert 'this cluster was packed after' in (b.ask(START)[1] or '')
     b.order(Truncate(0))

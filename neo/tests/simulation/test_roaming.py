@@ -232,7 +232,7 @@ def test_a_fallback_ends_when_the_standby_becomes_a_trial(sites: TwoSites) -> No
     call(sites, roamer, 'sync')
     sites.b.order(STOP)
     error = call(sites, roamer, 'sync')
-    assert type(error) is ClusterUnavailable and 'promoted without `neoctl takeover`' in str(error)
+    assert type(error) is ClusterUnavailable and 'drill, without `neoctl takeover`' in str(error)
 
 
 def test_writes_that_were_waiting_fail_when_the_fallback_begins(sites: TwoSites) -> None:

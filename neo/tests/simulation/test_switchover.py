@@ -278,7 +278,7 @@ def test_own_transactions_wait_for_the_operator(sites: TwoSites) -> None:
         run(a, finish(a, voted))
     with pytest.raises(ReadOnlyError, match='has taken over'):
         run(a, a.pack(a.tids[-1]))
-    assert 'only this cluster has' in problem(a) and 'STARTING_BACKUP' in problem(a)
+    assert 'only this cluster has' in problem(a) and 'neoctl standby' in problem(a)
     assert 'saved in a file' in a.order(START)
     sites.swap()
     assert not sites.judge() and state(sites) == [STANDBY, 1, ACTIVE, 1]

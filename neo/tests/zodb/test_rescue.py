@@ -15,7 +15,8 @@ from ZODB.utils import p64, u64, z64
 from ...client.copying.filestorage_limits import LONGEST
 from ...client.exception import NEOStorageError
 from ...scripts import neoctl
-from ...standby.rescue import rescue
+from ...standby.rescue import rescue, verify
+from ..advice import advised
 from ..backup.sites import Site, contents
 from ..daemons import Cluster
 
@@ -47,6 +48,17 @@ def test_records_blobs_and_deletions_are_saved(site: Site) -> None:
         with pytest.raises(POSKeyError):
             file.loadBlob(p64(2), p64(first))
     assert not list(path.glob('0*'))
+
+
+@pytest.mark.parametrize('name', ['Data.fs', '*.blob'])
+def test_a_copy_that_differs_is_noticed(site: Site, name: str) -> None:
+    last = site.commit({0: b'precious'}, {1: b'precious'})
+    path = rescue(site.storage, 0, last, str(site.folder))
+    file, = Path(path).rglob(name)
+    file.chmod(0o600)
+    file.write_bytes(file.read_bytes().replace(b'precious', b'previous'))
+    with pytest.raises(NEOStorageError, match='differs'):
+        verify(site.storage, 0, last, path)
 
 
 def test_long_metadata_is_saved_in_files(site: Site) -> None:
@@ -88,6 +100,8 @@ def test_neoctl_lists_them(site: Site, capsys: pytest.CaptureFixture[str]) -> No
     last = u64(db.lastTransaction())
     path = Path(rescue(site.storage, shared, last, str(site.folder)))
     (site.folder / (path.name + '.part')).mkdir()
+    *words, _ = advised(listed(status=2), 'as in `neoctl print rescued /var/lib/neo`')
+    assert neoctl.main([*words, str(site.folder)]) == 0 and 'anna' in capsys.readouterr().out
     title, _, line = listed(site.folder).splitlines()
     assert title == '%s: 2 transactions' % path and listed(path) == listed(site.folder)
     assert line.startswith('  %#018x | 20' % last) and '\u202e' not in line

@@ -21,9 +21,9 @@ UNRELATED = ('neither of the clusters %s and %s is or was a standby of the other
              ' standby, or list only one of them')
 SAME = 'the masters of both listed sites belong to the same cluster, %s: correct the addresses'
 BOTH = ('both %s and %s accept writes in site epoch %d: make one of them a standby of the other'
-        ' (`neoctl set cluster STARTING_BACKUP`)')
+        ' (`neoctl standby`)')
 ROLES = {SiteRole.ACTIVE: 'active', SiteRole.STANDBY: 'a standby', SiteRole.FENCED: 'fenced',
-         SiteRole.TRIAL: 'promoted without `neoctl takeover`'}
+         SiteRole.TRIAL: 'promoted for a drill, without `neoctl takeover`'}
 
 
 class Sites:

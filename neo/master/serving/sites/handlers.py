@@ -2,8 +2,8 @@
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import PASSIVE_WATCHER, may_send_commands
 from ....cluster.table.cluster_version import TOO_OLD, is_too_old
-from ....protocol.packets import (DescribeSite, Follow, PlanFollowing, RelaySite, ReportTakeover,
-                                  SetUpstream, Switchover, Takeover)
+from ....protocol.packets import (DescribeSite, Drill, Follow, PlanFollowing, RelaySite,
+                                  ReportTakeover, SetUpstream, Switchover, Takeover)
 from ....protocol.types import ClusterState, NodeKind
 from ..parts import MasterWithServing
 
@@ -17,7 +17,7 @@ def follow(master: MasterWithServing, peer: Peer, packet: Follow, request_id: in
     serving = master.serving
     master.answer(peer, request_id, Follow.Answer(
         serving.standby.appoint(peer, packet.lag), serving.transactions.last_told,
-        serving.standby.is_dry_run))
+        serving.standby.is_dry_run, serving.standby.ends_drill))
 
 
 @handles(PlanFollowing, sender=NodeKind.ADMIN)
@@ -60,7 +60,17 @@ def relay_site(master: MasterWithServing, peer: Peer, packet: RelaySite, request
 @handles(Takeover, sender=NodeKind.ADMIN)
 def takeover(master: MasterWithServing, peer: Peer, packet: Takeover, request_id: int) -> None:
     master.status.check_runs()
-    master.serving.sites.take_over(peer, request_id, packet.dry_run)
+    master.serving.sites.take_over(peer, request_id, packet)
+
+
+@handles(Drill, sender=NodeKind.ADMIN)
+def drill(master: MasterWithServing, peer: Peer, packet: Drill, request_id: int) -> None:
+    master.status.check_runs()
+    sites = master.serving.sites
+    if master.tables.in_force.site.fenced:
+        raise refused('%s', sites.problem())
+    step = sites.drills.end if packet.ends else sites.drills.begin
+    step(peer, request_id, packet.dry_run, sites.other)
 
 
 @handles(ReportTakeover, sender=NodeKind.CLIENT)

@@ -9,10 +9,11 @@ from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.sites import is_paused, without_fence
 from ....protocol.limits import FOLLOWER_WAIT
-from ....protocol.packets import PlanFollowing, SetClusterState, SetUpstream
+from ....protocol.packets import Drill, PlanFollowing, SetClusterState, SetUpstream
 from ....protocol.types import NO_PACK, ErrorCode, Lag, Pack, Site, as_reason
 from ...announcements import ordered
 from ...members import Members
+from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
 from ..history.holds import Holds
@@ -21,23 +22,33 @@ from ..history.truncation import Order, Truncation
 from ..settings.pending_commands import PendingCommands
 
 START = 'start following'       # timer
+FIRST_COPY = 'first copy'       # note: the upstream's last tid when this cluster began empty
 FRESH = 2.0                     # seconds for which it is believed that nothing is missing
 UNKNOWN = Lag(None, None, False, '')
 NOBODY = 'no admin node with `upstream-cluster` and `upstream-masters` is running'
+
+
+def _answer(text: str, removes: bool, dry_run: bool, ends_drill: bool) -> Any:
+    """Return the answer to the request that makes the cluster a standby."""
+    if ends_drill:
+        return Drill.Answer(text, removes)
+    return PlanFollowing.Answer(text, removes) if dry_run else SetClusterState.Answer(text)
 
 
 class Standby:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  packing: Packing, truncation: Truncation, commands: PendingCommands,
-                 holds: Holds) -> None:
+                 holds: Holds, notes: Notes) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._packing = transactions, packing
         self._truncation, self._commands, self._holds = truncation, commands, holds
+        self._notes = notes
         self._appointed: Peer | None = None
         self._gives_way = False                     # it has reported a problem, and may be replaced
         self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
-        self._dry_run = False                               # that request is PlanFollowing
+        self._dry_run = False                               # that request changes nothing
+        self._ends_drill = False                            # it is Drill
         self._lag = UNKNOWN                                 # as last reported
         self._as_of = 0.0                                   # all that was committed by then is here
         self._since = node.now                              # when a follower was last heard
@@ -83,6 +94,15 @@ class Standby:
             lag = lag._replace(transactions=1, more=True)   # copied, and not shown yet
         return lag._replace(milliseconds=max(0, int(1000 * (now - as_of))) if as_of else None)
 
+    def is_first_copy(self, copied: int) -> bool:
+        """Return whether the first copy is incomplete with the transactions up to this tid."""
+        return copied < max(self._notes.get(FIRST_COPY), default=0)
+
+    def learn_upstream(self, last: int) -> None:
+        """End the first copy once it is complete, which a truncation upstream brings forward."""
+        if 0 < last <= self.last_shown or not self.is_first_copy(self.last_shown):
+            self._notes.put(FIRST_COPY)
+
     # -- the operator ---------------------------------------------------------------------------
     @property
     def is_starting(self) -> bool:
@@ -92,32 +112,37 @@ class Standby:
     def is_dry_run(self) -> bool:
         return self._starting is not None and self._dry_run
 
-    def start(self, peer: Peer, request_id: int, dry_run: bool = False) -> None:
+    @property
+    def ends_drill(self) -> bool:
+        return self._starting is not None and self._ends_drill
+
+    def start(self, peer: Peer, request_id: int, dry_run: bool = False,
+              ends_drill: bool = False) -> None:
         """Request the standby role; nothing changes until a follower has compared both clusters."""
         node, table = self._node, self._tables.newest
         self._check_settled()
         if table.follows:
             text = 'the cluster is already a standby of cluster %s' % table.upstream.cluster
-            node.answer(peer, request_id, PlanFollowing.Answer(text, False) if dry_run
-                        else SetClusterState.Answer(text))
+            node.answer(peer, request_id, _answer(text, False, dry_run, ends_drill))
             return
         self.check_no_change()
         if not dry_run:
             ordered(node, peer, 'making the cluster a standby')
         self._packing.yields()
         self._starting, self._appointed, self._dry_run = (peer, request_id), None, dry_run
+        self._ends_drill = ends_drill
         node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
 
     def _look_for_follower(self, node: Node) -> None:
         if self._follower() is None:
-            self._refuse_start(ErrorCode.REFUSED, NOBODY)
+            self._refuse_start(ErrorCode.REFUSED, NOBODY + ' this release' * self._ends_drill)
         elif self._starting is not None:
             node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
 
     def _refuse_start(self, error: ErrorCode, message: str) -> None:
         if self._starting is not None:
             (peer, request_id), self._starting = self._starting, None
-            self._node.log('STARTING_BACKUP is refused: %s', message)
+            self._node.log('the cluster does not become a standby: %s', message)
             if peer.connection in self._node.peers:
                 self._node.refuse(peer, request_id, error, message)
 
@@ -131,8 +156,8 @@ class Standby:
         """Raise Refused while the role of this cluster is changing."""
         self._check_settled()
         if self._starting is not None:
-            raise Refused(ErrorCode.NOT_READY, 'STARTING_BACKUP is in progress: see the log of the'
-                          ' admin node')
+            raise Refused(ErrorCode.NOT_READY, 'the change to a standby is in progress: see the log'
+                          ' of the admin node')
         table = self._tables.in_force
         if table.site != self._tables.newest.site or is_paused(table):
             raise Refused(ErrorCode.NOT_READY, 'a switchover or a takeover is in progress: repeat'
@@ -146,7 +171,7 @@ class Standby:
             raise refused('the cluster is not a standby, but fenced: only `neoctl takeover` makes'
                           ' it accept writes')
         if not table.follows:
-            self._refuse_start(ErrorCode.REFUSED, 'it was cancelled by STOPPING_BACKUP')
+            self._refuse_start(ErrorCode.REFUSED, 'it was cancelled by another command')
             node.answer(peer, request_id, SetClusterState.Answer('the cluster is not a standby'))
             return
         text = 'the cluster now accepts writes: ' + self.replicated_text()
@@ -192,6 +217,8 @@ class Standby:
                 self._refuse_start(ErrorCode.REFUSED, lag.trouble)
         if not follows and self._starting is None:
             return False
+        if self.ends_drill and not peer.knows(Drill):
+            return False
         if peer is not follower:
             if follower is not None and not (follows and self._gives_way):
                 return False
@@ -218,14 +245,15 @@ class Standby:
         if not before.follows:
             table = table.with_site(without_fence(packet.site or before.site))
         operator, self._starting = self._starting, None
+        answer = _answer(packet.message, packet.keep is not None, packet.dry_run, self._ends_drill)
         if packet.dry_run:
             self._node.answer(peer, request_id, SetUpstream.Answer())
             assert operator is not None     # there is no dry run without one
             if operator[0].connection in self._node.peers:
-                self._node.answer(*operator, PlanFollowing.Answer(
-                    packet.message, packet.keep is not None))
+                self._node.answer(*operator, answer)
             return
-        answer = SetClusterState.Answer(packet.message)
+        if not before.follows and 0 in (packet.last_tid, packet.keep):
+            self._notes.put(FIRST_COPY, packet.upstream_last)
         if packet.message:
             ordered(self._node, peer, '%s', packet.message)
         if packet.keep is not None:     # its client is closed with the term

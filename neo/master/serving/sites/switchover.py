@@ -91,7 +91,7 @@ class Switching:
             return 'the disk of %s is full' % ', '.join(full) if full else ''
         if self._tables.newest.restoring or self._holds.has_importers():
             return IMPORTING
-        return 'STARTING_BACKUP is in progress' if self._standby.is_starting else ''
+        return 'the change to a standby is in progress' if self._standby.is_starting else ''
 
     def _pair(self) -> tuple[SiteReport, SiteReport]:
         """Return the reports of the writing site and of its standby.  Raises Refused unless they
@@ -102,9 +102,10 @@ class Switching:
         old, new = (there, here) if self._tables.in_force.follows else (here, there)
         upstream = new.upstream
         if upstream is None or upstream.ended is not None or upstream.cluster_id != old.cluster_id:
-            raise _not_yet('cluster %s is not a standby of cluster %s: run `neoctl set cluster'
-                           ' STARTING_BACKUP` on the site that should be the standby', new.cluster,
-                           old.cluster)
+            if drill := self._sites.drills.problem(there):
+                raise _not_yet('a site in a drill is not a standby: %s', drill)
+            raise _not_yet('cluster %s is not a standby of cluster %s: run `neoctl standby` on the'
+                           ' site that should be the standby', new.cluster, old.cluster)
         if old.upstream is not None and old.upstream.ended is None:
             raise _not_yet('cluster %s is a standby itself: run this on its upstream', old.cluster)
         if there.watches is None:

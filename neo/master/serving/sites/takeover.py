@@ -3,7 +3,7 @@ and fencing (docs/design/standby.md).  The admin nodes fetch the other site's re
 import logging
 from collections.abc import Callable
 
-from ....cluster.ids import time_of
+from ....cluster.ids import tid_text, time_of
 from ....cluster.nodes.node import Node, Peer, refused
 from ....cluster.table.cluster_version import PREVIOUS
 from ....cluster.table.partition_table import PartitionTable
@@ -14,10 +14,12 @@ from ....protocol.limits import MAX_EPOCH_STEP, RESTART_CHECK, RESTART_IDLE, SIT
 from ....protocol.packets import Takeover
 from ....protocol.types import Claim, Site, SiteReport, as_reason
 from ...announcements import ordered
+from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
 from ..history.holds import Holds
 from ..settings.pending_commands import PendingCommands
+from .drill import Drills
 from .standby import Standby
 
 CHECK = 'other site'            # timer
@@ -28,10 +30,11 @@ class Sites:
 
     def __init__(self, node: Node, cluster_id: bytes, tables: Tables,
                  transactions: Transactions, standby: Standby, commands: PendingCommands,
-                 holds: Holds, release: Callable[[], None]) -> None:
+                 holds: Holds, notes: Notes, release: Callable[[], None]) -> None:
         self._node, self.cluster_id, self._tables = node, cluster_id, tables
         self._standby, self._commands, self._release = standby, commands, release
         self._holds = holds
+        self.drills = Drills(node, cluster_id, tables, notes, standby, holds)
         self._other: SiteReport | None = None
         self._heard = 0.0
         self._not_following = ''        # why a fenced cluster does not follow by itself
@@ -62,6 +65,9 @@ class Sites:
             return                      # admin nodes may watch different clusters
         self._other, self._heard = report, self._node.now
         self._not_following = as_reason(not_following)
+        self.drills.learn(report)
+        if table.follows and report.cluster_id == table.upstream.cluster_id:
+            self._standby.learn_upstream(report.last_tid)
         if not table.follows:
             self.consider(claim_in(report))
         elif (report.cluster_id == table.upstream.cluster_id
@@ -101,11 +107,11 @@ class Sites:
                     and self._is_related(other) and other.site.epoch >= site.epoch)
 
     def problem(self) -> str:
-        """Return why the cluster is fenced and what ends that, or ''."""
+        """Return the warning about a fence or a drill, with what ends it, or ''."""
         table = self._tables.in_force
         site = table.site
         if not site.fenced:
-            return ''
+            return self.drills.problem(self.other)
         if is_paused(table):
             return 'writes are paused for a switchover'
         other = self.other
@@ -126,10 +132,13 @@ class Sites:
                        ' is lost: neoctl takeover')
 
     # -- takeover -------------------------------------------------------------------------------
-    def take_over(self, peer: Peer, request_id: int, dry_run: bool) -> None:
+    def take_over(self, peer: Peer, request_id: int, packet: Takeover) -> None:
         """Raises Refused."""
         node, table, other = self._node, self._tables.newest, self.other
+        dry_run = packet.dry_run
         self._check_takeover(table)
+        if packet.needs_copy and (table.follows or self.drills.is_running):
+            self._check_copy(table)
         if other is not None and not self._is_related(other):
             other = None
         role, offer = role_of(table), table.site.offer
@@ -143,6 +152,8 @@ class Sites:
             'would become' if dry_run else 'is now', epoch)
         if role is SiteRole.STANDBY:
             text += ': ' + self._standby.replicated_text()
+        elif self.drills.is_running:
+            text += self._drill_text(table, dry_run)
         elif role is SiteRole.FENCED:
             text += '. It lacks what the other site has committed since it was fenced'
         if other is not None and claim_in(other):
@@ -165,6 +176,32 @@ class Sites:
             table = table.suspending_deletion('a takeover')
             self._commands.write(peer, request_id, table.with_site(
                 Site(epoch, promotion, False, int(node.now), None)), answer)
+
+    def _drill_text(self, table: PartitionTable, dry_run: bool) -> str:
+        copied = self._copied(table)
+        text = '. It lacks what cluster %s has committed after %s' % (
+            table.upstream.cluster, tid_text(copied))
+        if self._standby.last_shown > copied:
+            text += ', and keeps the commits of the drill'
+            if dry_run and copied:
+                text += '. To discard those, first run `neoctl truncate %#018x`' % copied
+        return text
+
+    def _copied(self, table: PartitionTable) -> int:
+        """Return the last transaction that this standby, or this drill, has of its upstream."""
+        if table.follows:
+            return self._standby.last_shown
+        truncations = [cut.tid for cut in since(table.cuts, table.upstream.ended)]
+        return int(min([table.upstream.whole, *truncations]))
+
+    def _check_copy(self, table: PartitionTable) -> None:
+        copied = self._copied(table)
+        if not copied or self._standby.is_first_copy(copied):
+            raise refused('this cluster has not completed its first copy of cluster %s: it has %s.'
+                          ' A backup may have more. To take over anyway, run `neoctl takeover'
+                          ' --force`', table.upstream.cluster,
+                          'only the transactions up to ' + tid_text(copied) if copied
+                          else 'nothing')
 
     def _why_needless(self, table: PartitionTable, other: SiteReport | None) -> str:
         """Return why this active site has nobody to take over from, or ''."""
