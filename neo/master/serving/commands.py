@@ -235,12 +235,13 @@ def drop(master: MasterWithServing, peer: Peer, packet: DropStorage, request_id:
              if cells.get(id) == CellState.FEEDING and CellState.OUT_OF_DATE in cells.values()]
     if feeds and id in master.members.storages and id not in before.leaving:
         raise refused('%s cannot be dropped until other storages have replicated %s from it (neoctl'
-                      ' print summary). To skip the wait: neoctl kill %s, then drop it',
-                      id, rows_text(feeds), id)
+                      ' print summary). To skip the wait: neoctl kill %s, then neoctl drop --now'
+                      ' %s', id, rows_text(feeds), id, id)
     needed = id in master.members.storages and last_copies.reason(id)
     if needed:
         raise refused('%s: wait until that is resolved (neoctl print summary). If losing these'
-                      ' records is acceptable: neoctl kill %s, then drop it', needed, id)
+                      ' records is acceptable: neoctl kill %s, then neoctl drop --now %s',
+                      needed, id, id)
     try:
         table = balance.dropped(before, [id])
     except balance.Impossible as impossible:

@@ -252,8 +252,8 @@ class Filling:
         except BrokenData as error:
             self._conditions.broken(error)      # perhaps that was the disk, for a moment
             self._wait(node, 'its database is damaged, so replication has stalled. If this'
-                       ' persists, drop this storage, remove its database (neostorage --reset), and'
-                       ' add it again')
+                       ' persists, run `neoctl drop %s`, remove its database (`neostorage --reset`'
+                       ' with its usual options), start it, and run `neoctl add all`' % node.id)
             return
         self._commit(node, size)
         self._written_at = node.now

@@ -10,6 +10,8 @@ from neo.protocol.packets import DescribeCertificate, DescribeIds, NodesChanged
 from neo.protocol.types import Certificate
 from neo.protocol.versions import NEO_2_2, PRESENT
 
+from ..advice import advised
+from ..advice.following import Stepped
 from .conversation import running
 
 YEAR = 365 * 86400
@@ -55,6 +57,16 @@ def test_an_older_client_is_not_asked_and_a_node_warns_of_itself(role: str) -> N
     assert not client.hears(DescribeCertificate)
     advice = '`neoctl kill %s`' % client.id
     assert (advice in conditions(admin, client)[-1]) == (role == roles.READER)
+
+
+def test_an_older_client_shows_its_new_certificate_after_the_advised_command() -> None:
+    talk, storages = running()
+    client = talk.client(role=roles.CLIENT, version=NEO_2_2, certificate=ending(talk, 86400))
+    neoctl = Stepped(talk, storages)
+    neoctl(*advised(neoctl.problems(), 'reconnect with `neoctl kill %s`'))
+    assert not client.open
+    talk.client(role=roles.CLIENT, version=NEO_2_2, certificate=ending(talk, YEAR))
+    assert 'certificate' not in neoctl.problems()
 
 
 def test_the_protocol_versions_of_everyone_who_is_connected() -> None:

@@ -10,6 +10,8 @@ from neo.protocol.packets import (DescribeIds, EndIdle, Fill, Filled, Finish, No
                                   WriteTable)
 from neo.protocol.types import CellState
 
+from ..advice import advised
+from ..advice.following import Stepped
 from .conversation import begin, finish, grown, lock, running, write_all
 
 NAME = 'pid 7 at host'
@@ -53,6 +55,20 @@ def test_who_blocks_others_is_named_and_asked() -> None:
         False, True]                            # and nothing of those that never were
     pass_time(talk, LOCK_PATIENCE)
     assert not client.hears(EndIdle)
+
+
+def test_the_advised_command_ends_a_transaction_that_its_client_denies() -> None:
+    talk, storage, client, admin = blocked()
+    ttid = begin(client)
+    for _ in range(2):
+        storage.say(TransactionBlocks(client.id, ttid, 0))
+        pass_time(talk, LOOK)
+        client.reply(EndIdle, (), None, 0, 0)
+    neoctl = Stepped(talk)
+    storage.heard.clear()
+    neoctl(*advised(neoctl('print', 'summary'), 'To abort it: neoctl kill %s'))
+    assert not client.open and 'holds up' not in neoctl('print', 'summary')
+    assert storage.take(NodesChanged)[0].removed == (client.id,)    # which releases its locks
 
 
 def test_who_denies_what_storages_say_is_named() -> None:

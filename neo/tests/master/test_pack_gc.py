@@ -3,6 +3,8 @@ import pytest
 
 from neo.protocol.packets import Error, Ping, SetPackGc, TableChanged
 
+from ..advice import advised
+from ..advice.following import Stepped
 from .conversation import Desk, write_all
 
 
@@ -29,7 +31,11 @@ def test_an_application_does_not_have_packs_remove_objects() -> None:
     desk.order(SetPackGc(False))
     client = desk.talk.client()
     client.say(SetPackGc(True))
-    assert 'only an operator' in client.take(Error)[0].message and not desk.table.collects
+    command = advised(client.take(Error)[0].message, 'collection: neoctl set pack-gc true',
+                      'history/handlers.py')
+    assert not desk.table.collects
+    Stepped(desk.talk, desk.storages)(*command)
+    assert desk.table.collects
 
 
 def test_it_is_answered_once_all_who_may_pack_know_it() -> None:

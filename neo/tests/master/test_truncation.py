@@ -9,6 +9,8 @@ from neo.protocol.types import (MAX_TID, NO_PACK, CheckedRow, ClusterState, Cut,
                                 Imported, RowTid, Unfinished)
 from neo.simulation.packs import EXCUSED
 
+from ..advice import advised
+from ..advice.following import Neoctl
 from .conversation import Conversation, begin, finish, grant, lock, running, table, write
 
 RUNNING, RECOVERING = ClusterState.RUNNING, ClusterState.RECOVERING
@@ -346,9 +348,26 @@ def test_it_does_not_after_a_truncation_by_2_0_until_that_is_repeated():
     talk, storages, client, admin, tids = removed(by_2_0=True)
     assert talk.node.tables.in_force.cuts[0].term == 0
     finish(client, begin(client), storages, imposed=(Imported(tids[1], (1,)),))
-    assert 'neoctl truncate %#x' % tids[0] in client.take(Error)[0].message
-    order(storages, admin, tids[0])
-    assert write(storages[0]).table.cuts[1].term
+
+    class Truncating(Neoctl):
+        def wait(self, seconds):
+            assert not seconds
+
+        def ask(self, request):
+            assert request == Truncate(tids[0])
+            history = talk.node.cluster.history
+            admin.heard.clear()
+            order(storages, admin, request.tid)
+            written = [write(storage) for storage in storages][0].table
+            assert written.cuts[1].term
+            recovered(talk, storages, written, tids[0], history)
+            for storage in storages:
+                storage.reply(RemoveAbove, tids[0])
+            return admin.take(Truncate.Answer)[0]
+    Truncating()(*advised(client.take(Error)[0].message, 'To allow that: neoctl truncate %#x'))
+    client = talk.client()
+    finish(client, begin(client), storages, imposed=(Imported(tids[1], (1,)),))
+    assert [lock(storage).tid for storage in storages] == [tids[1]] * 2
 
 
 def test_the_last_one_that_stays_need_not_have_the_tid_that_was_named():

@@ -14,6 +14,7 @@ from ...protocol.codec import encode
 from ...protocol.packets import Identify, Load, Ping, Store, TakeTtids
 from ...protocol.types import NodeKind
 from ...protocol.versions import VERSIONS, preamble
+from ..advice import advised
 from ..daemons import Cluster, wait_for
 from ..engine.test_broken import break_page
 from .copies import incomplete
@@ -208,3 +209,23 @@ def test_a_damaged_database_takes_no_copies():
         wait_for(lambda: not incomplete(cluster) or is_told(), 'its copy can be checked')
         cluster.ctl('check', ':')
         wait_for(is_told, 'it is told')
+
+        def follow(words, status=0):
+            said, found = cluster.ctl(*words)
+            assert found == status, said
+            return said
+        summary = cluster.ctl('print', 'summary')[0]
+        no_room = follow(advised(summary, 'persists, run `neoctl drop %s`'), status=1)
+        follow(advised(no_room, 'without a copy (neoctl drop --now %s'))
+        assert storage.wait() == 0
+        storage.start(*advised(summary, 'its database (`neostorage --reset`', 'replicator.py'))
+        assert storage.wait() == 0
+        storage.start()
+        wait_for(lambda: 'PENDING' in cluster.ctl('print', 'node')[0], 'it has joined')
+        added = follow(advised(summary, 'start it, and run `neoctl add all`', 'replicator.py'))
+        follow(advised(added, 'To move partitions there: neoctl tweak'))
+        wait_for(lambda: not incomplete(cluster), 'it has caught up')
+        assert not is_told()
+        cluster.storages[1].stop()
+        with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:
+            assert connection.root()['count'] == 10

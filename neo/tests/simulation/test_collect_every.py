@@ -18,6 +18,9 @@ from neo.simulation.simulation import CLUSTER, Simulation
 from neo.simulation.turns import Wait
 from neo.simulation.world import Machine
 
+from ..advice import advised
+from ..advice.following import Simulated
+
 LENGTH, GRACE, EVERY = 6, 100, 20
 
 
@@ -225,7 +228,8 @@ def test_failures_are_retried_less_and_less_often(scene: Scene) -> None:
     scene.sim.run_for(60)
     status = scene.status()
     assert ('collect_failures', None, 9) in status.figures
-    assert 'keep failing' in status.problem and 'cannot start' in status.text
+    command = advised(status.problem, 'keep failing: see `neoctl print summary`')
+    assert 'cannot start' in Simulated(scene.sim)(*command)
 
 
 def test_unreadable_references_are_reported_and_not_retried_soon(scene: Scene) -> None:

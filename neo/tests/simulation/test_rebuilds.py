@@ -9,6 +9,8 @@ from neo.protocol.packets import (AddStorages, DropStorage, Retire,
                                   SetMaintenance, SetPolicy, SetReplicas, Tweak)
 from neo.simulation.two_sites import START, TwoSites
 
+from ..advice import advised
+from ..advice.following import Simulated
 from .clusters import content, cut_off, disk, plant
 from .rebuild_site import MASTERS, PERIOD, Site, rebuilt
 from .test_following import write
@@ -124,7 +126,7 @@ def test_no_second_copy_on_a_machine_but_on_one_that_is_added_later() -> None:
                                  ' already has a copy')
     assert 'S4 waits for `neoctl add S4`' in report['status']
     assert report['figures']['rebuild_blocked_partitions'] == 6
-    site.ask(AddStorages(('S4',)))
+    Simulated(site.sim)(*advised(report['status'], '%s waits for `neoctl add %s`'))
     site.until_redundant()
     assert not site.report()['problem']
 

@@ -31,7 +31,7 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
     master.status.check_runs()
     table = master.tables.newest
     if packet.seconds > LONGEST_MAINTENANCE:
-        raise refused('maintenance lasts %s at most: for longer work, use neoctl drain',
+        raise refused('maintenance lasts %s at most: for longer work, use neoctl drain STORAGE',
                       period_words(LONGEST_MAINTENANCE))
     announced = {entry.node for entry in table.maintenance}
     ids = {packet.target} & announced or _nodes_called(

@@ -123,7 +123,7 @@ class LastCopies:
         if all(table.rows[partition].keys() & others for partition in partitions):
             return 'Other storages are replicating them: neoctl print summary'
         if len(others) > table.replicas:
-            return 'To make copies elsewhere: neoctl drain ' + id
+            return 'To make copies elsewhere: neoctl drain %s' % id
         return 'To make copies elsewhere, first start or add another storage'
 
 

@@ -60,7 +60,8 @@ def order_pack(master: MasterWithServing, peer: Peer, packet: OrderPack, request
     master.check_writable()
     if packet.tid and master.tables.newest.restoring:
         raise refused('a restore has not finished, and could not resume after a pack. Repeat it,'
-                      ' with more disk space if it needs that, or abandon it with neoctl truncate')
+                      ' with more disk space if it needs that, or abandon it with neoctl truncate'
+                      ' 0x0, which removes everything')
     if packet.tid > last_told:
         raise Refused(ErrorCode.REFUSED, 'cannot pack up to %s: the last transaction is %s' % (
             tid_text(packet.tid), tid_text(last_told)))
