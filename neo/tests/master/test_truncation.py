@@ -355,12 +355,11 @@ def test_it_does_not_after_a_truncation_by_2_0_until_that_is_repeated():
 
         def ask(self, request):
             assert request == Truncate(tids[0])
-            history = talk.node.cluster.history
             admin.heard.clear()
             order(storages, admin, request.tid)
             written = [write(storage) for storage in storages][0].table
             assert written.cuts[1].term
-            recovered(talk, storages, written, tids[0], history)
+            recovered(talk, storages, written, tids[0], written.cuts[1].former)
             for storage in storages:
                 storage.reply(RemoveAbove, tids[0])
             return admin.take(Truncate.Answer)[0]
