@@ -43,8 +43,8 @@ class Dropped(Awaited):
         super().__init__(id)
         self.done = '%s is no longer part of the cluster' % id
         self.pending = ('%s is still being dropped, in the background. Check the progress with'
-                        ' `neoctl print summary`. To keep it, run `neoctl drop --cancel %s`' % (
-                            id, id))
+                        ' `neoctl print summary`. To keep it, run `neoctl drop --cancel %s`, then'
+                        ' `neoctl tweak`' % (id, id))
 
     def is_due(self, answer: Any) -> bool:
         return self.id in answer.leaving
@@ -63,10 +63,10 @@ class Drained(Awaited):
     def __init__(self, id: str) -> None:
         super().__init__(id)
         self.done = ('%s holds no partitions, and can be stopped. To remove it: neoctl drop %s. To'
-                     ' use it again: neoctl drain --cancel %s' % (id, id, id))
+                     ' use it again: neoctl drain --cancel %s, then neoctl tweak' % (id, id, id))
         self.pending = ('%s is still being drained, in the background. Check the progress with'
                         ' `neoctl print summary`. To keep its partitions, run `neoctl drain'
-                        ' --cancel %s`' % (id, id))
+                        ' --cancel %s`, then `neoctl tweak`' % (id, id))
 
     def is_due(self, answer: Any) -> bool:
         return self.id in answer.leaving

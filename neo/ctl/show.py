@@ -104,7 +104,8 @@ def drained_text(found):
     if found['rows']:
         return '%s: waiting for other storages to replicate %s' % (
             found['id'], rows_text(found['rows']))
-    return '%s: it gets no partitions until `neoctl drain --cancel %s`' % (found['id'], found['id'])
+    return '%s: it gets no partitions until `neoctl drain --cancel %s` and `neoctl tweak`' % (
+        found['id'], found['id'])
 
 
 def maintenance_text(found):
@@ -147,7 +148,7 @@ def summary_lines(description):
         found['storages'], found.pop('storages_running'))
     pending = found.pop('storages_pending')
     if pending and description.table is not None:       # else none is added one by one
-        found['storages'] += ', %d not added (neoctl add)' % pending
+        found['storages'] += ', %d not added (neoctl add all, then neoctl tweak)' % pending
     found['state'] += ': ' + found['reason'] if found['reason'] else ''
     del found['reason']
     lose = found['may_lose']

@@ -101,9 +101,10 @@ def host(text: str) -> x509.GeneralName:
     raise UsageError('%r is not a host name or an IP address' % text)
 
 
-def command(what: str, directory: Path) -> str:
+def in_directory(what: str, directory: Path) -> str:
+    """Return the arguments of `neoctl cert` that do `what` in this directory."""
     elsewhere = [] if directory == Path(CERTIFICATES) else ['--dir', str(directory)]
-    return '`%s`' % join(['neoctl', 'cert', *what.split(), *elsewhere])
+    return join([*what.split(), *elsewhere])
 
 
 # -- the authority ----------------------------------------------------------------------------
@@ -178,8 +179,9 @@ def authority(directory: Path, now: datetime | None = None) -> Authority:
     try:
         certificate = read_certificate(path)
     except (FileNotFoundError, NotADirectoryError):
-        raise UsageError('there is no CA in %s: run %s, or for a cluster made by `neoctl init`, add'
-                         ' --dir neo-cluster/ca' % (directory, command('init', directory)))
+        raise UsageError('there is no CA in %s: run `neoctl cert %s`, or for a cluster made by'
+                         ' `neoctl init`, add --dir neo-cluster/ca' % (
+                             directory, in_directory('init', directory)))
     if not is_authority(certificate):
         raise UsageError('%s is not a CA certificate' % path)
     try:
@@ -193,8 +195,8 @@ def authority(directory: Path, now: datetime | None = None) -> Authority:
     if key.public_key() != certificate.public_key():
         raise UsageError('%s does not match the certificate %s' % (private, path))
     if now is not None and certificate.not_valid_after_utc <= now:
-        raise UsageError('the CA expired on %s: run %s' % (
-            date(certificate), command('init --renew', directory)))
+        raise UsageError('the CA expired on %s: run `neoctl cert %s`' % (
+            date(certificate), in_directory('init --renew', directory)))
     return Authority(certificate, key)
 
 
@@ -297,8 +299,8 @@ def listed(directory: Path, now: datetime) -> list[Entry]:
     except FileNotFoundError:
         names = []
     if not names:
-        raise UsageError('there are no certificates in %s: run %s' % (
-            directory, command('init', directory)))
+        raise UsageError('there are no certificates in %s: run `neoctl cert %s`' % (
+            directory, in_directory('init', directory)))
     try:
         signer, gone = read_certificate(files(directory, CA)[0]), revoked(files(directory, CA)[0])
     except (FileNotFoundError, UsageError):

@@ -119,7 +119,8 @@ def describe(cluster, options, client, operator):
     print('The cluster %s is running: %s, %s with %s%s, 1 admin.' % (
         cluster.name, count(options.masters, 'master'), count(
             found['storages'] - pending, 'storage'), count(found['replicas'], 'replica'),
-        ', %s not added (neoctl add)' % count(pending, 'storage') if pending else ''))
+        ', %s not added (neoctl add all, then neoctl tweak)' % count(pending, 'storage')
+        if pending else ''))
     print('Clients connect to %s, neoctl to %s.' % (
         at(cluster.port, options.port, MASTER_PORT),
         at(cluster.admin_port, options.admin_port, ADMIN_PORT)))

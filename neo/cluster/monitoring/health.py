@@ -21,6 +21,7 @@ OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'
 SERVES = 'cluster'                      # subject of a problem of the whole cluster
 DOWN = '%s is down'
+AWAITS_START = 'for `neoctl start`'     # in the reason of a primary that has found no cluster
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
 
 
@@ -140,6 +141,10 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     """Return the recommended actions, one sentence each."""
     if description.primary is None:
         return ['Start the masters, or find out why they are unreachable.']
+    if description.state == ClusterState.STOPPING:
+        return ['Wait until the cluster has stopped.']
+    if AWAITS_START in description.reason:
+        return ['Start all storages. If the cluster is new, then run `neoctl start`.']
     if not is_serving(description):
         return ['Start the missing nodes. Only if they are permanently lost, run `neoctl start'
                 ' --force`.']
@@ -149,21 +154,24 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
                 *[pair.old for pair in Rebuild(*description.table.rebuild).replacements]}
     down = [node for node in _down(description) if node.id not in expected]
     result = _restarts(description, {node.id for node in down}, expected)
-    if any(node.kind == STORAGE for node in down):
-        result.append('If a storage is permanently lost, ' + (
-            'remove it with `neoctl drop`, then add another one.'
-            if found['policies'][REBUILD_AFTER]['seconds'] is None else
-            'start an empty one with the same name on that machine: it takes its place. Or add'
-            ' another one, and remove the lost one with `neoctl drop`.'))
+    storages = [node.id for node in down if node.kind == STORAGE]
+    if len(storages) > _replacements(found):
+        rebuilds = found['policies'][REBUILD_AFTER]['seconds'] is not None
+        in_place = 'start an empty one with the same name on that machine: it takes its place. Or '
+        lost = storages[0] if len(storages) == 1 else 'STORAGE'
+        result.append('If a storage is permanently lost, %sstart a new one, and run `neoctl drop'
+                      ' %s`, `neoctl add all` and `neoctl tweak`.' % (
+                          in_place if rebuilds else '', lost))
     cut_off = unreachable(description)
     result += ['Make %s reachable at its address%s.' % (
-        id, ', or move the primary with `neoctl set primary`' * (id == description.primary))
+        id, ', or move the primary with `neoctl set primary MASTER`' * (id == description.primary))
         for id in cut_off]
     if found['storages_pending'] > _replacements(found):
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:
         result.append('%s to create the missing copies.' % (
-            'Run `neoctl tweak`' if has_room(found) else 'Add a storage, and run `neoctl tweak`,'))
+            'Run `neoctl tweak`' if has_room(found) else
+            'Start a new storage, and run `neoctl add all`, then `neoctl tweak`,'))
     protection, step = security(description)
     if protection is Security.CHANGING:
         result.append('To continue the change to TLS: %s.' % step)

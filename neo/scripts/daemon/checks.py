@@ -27,7 +27,7 @@ def check_surroundings(options):
     address = advertising.address_of(options)
     if options.daemon == MASTER and len(options.masters) > 1 and address not in options.masters:
         remarks.append('%s is not listed in --masters, so this master waits until `neoctl add'
-                       ' master` has added it' % readable(address))
+                       ' master %s` has added it' % (readable(address), readable(address)))
     with ExitStack() as sockets:            # both are there at once: they may be the same
         for address in filter(None, (options.bind, options.http)):
             try:

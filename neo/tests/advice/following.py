@@ -3,9 +3,11 @@
     neoctl = Simulated(sim)                     # or Stepped(talk, storages)
     neoctl(*advised(neoctl.advice(), 'Run `neoctl tweak`'))
 
-Commands that open a client (pack, top, blobs, truncate -n) need real daemons.
+Commands that open a client (pack, top, blobs, truncate -n) need real daemons: the client would look
+for the virtual addresses on the real network.  So `set keep-history` runs without its preview.
 """
 import io
+import re
 import time
 from collections.abc import Iterable
 from contextlib import redirect_stderr, redirect_stdout
@@ -16,8 +18,8 @@ from neo.admin.node import Admin
 from neo.cluster.monitoring import health
 from neo.cluster.nodes import events
 from neo.ctl.node import Ctl
-from neo.protocol.packets import DescribeCluster
-from neo.runtime.ask import TIMEOUT, succeeded
+from neo.protocol.packets import DescribeCluster, PlanHistory
+from neo.runtime.ask import TIMEOUT, NoAnswer, succeeded
 from neo.scripts.neoctl import execute
 
 from ..master.conversation import CLUSTER, write_all
@@ -25,6 +27,7 @@ from ..script.driven import Driven, Party
 
 # Virtual seconds before each repetition of a request: neoctl itself polls in real time.
 PAUSES = 0, .5, 2, 5, 10, 20, 40, 80, 160
+OPENS_CLIENT = re.compile(r'(pack|top|blobs (check|move)|print blobs|truncate.* (-n|--dry-run))\b')
 
 
 class Result(NamedTuple):
@@ -46,6 +49,7 @@ class Neoctl:
         return output
 
     def run(self, *words: str) -> Result:
+        assert not OPENS_CLIENT.match(' '.join(words)), 'this command needs real daemons'
         output = io.StringIO()
         with redirect_stdout(output), redirect_stderr(output):
             try:
@@ -79,6 +83,8 @@ class _Admins:
         self._repeats = 0
 
     def __call__(self, request: Any) -> Any:
+        if type(request) is PlanHistory:
+            raise NoAnswer('the preview needs real daemons')
         self._repeats = self._repeats + 1 if type(request) is self._last else 0
         self._last = type(request)
         assert self._repeats < len(PAUSES), 'the command does not end'

@@ -15,11 +15,13 @@ from neo.backup.store.directory import Directory
 from neo.client.writing.undo import tid_of
 from neo.cluster.ids import time_of
 from neo.cluster.table.facts import Facts
+from neo.cluster.monitoring import health
 from neo.migrate.migration import Interrupted
 from neo.migrate.progress import Progress
 from neo.protocol.limits import OID_MARGIN
 from neo.protocol.packets import SetPackGc
 
+from ..advice import advised
 from ..daemons import Cluster, wait_for
 from ..migrate.test_neomigrate import neomigrate
 from .sites import Site, address, contents, fails, references, succeeds
@@ -201,6 +203,7 @@ def test_monitoring_warns_until_a_restore_is_finished_or_abandoned(site: Site, c
         interrupt_restore(site, other, copied)
         wait_for_status('WARNING: a restore has not finished')
         assert 'trouble    a restore has not finished' in other.ctl('print', 'summary')[0]
+        advice = ' '.join(health.advice(other.describe()))
         if finishes:
             said, status = other.ctl('pack', '--no-gc')     # as a full storage advises
             assert status and 'could not resume after a pack' in said
@@ -208,9 +211,12 @@ def test_monitoring_warns_until_a_restore_is_finished_or_abandoned(site: Site, c
             other.kill()
             other.start()
             wait_for_status('WARNING: a restore has not finished')
-            succeeds('--restore', site.folder, *address(other))
+            succeeds(*advised(advice, 'If `neobackup --restore`', 'health.py'), site.folder,
+                     *address(other))
+            assert other.describe().last_tid == site.cluster.describe().last_tid
         else:
-            assert other.ctl('truncate', '0x0')[1] == 0
+            abandon = advised(advice, 'abandon the restore, run `neoctl truncate 0x0`', 'health.py')
+            assert other.ctl(*abandon)[1] == 0
         wait_for_status('OK')
 
 

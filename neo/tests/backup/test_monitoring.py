@@ -15,6 +15,7 @@ from ZODB.utils import p64
 from neo.admin import alert_problems, prometheus
 from neo.cluster.monitoring import health
 
+from ..advice import advised
 from ..daemons import Cluster, wait_for
 from .sites import Site, address, fails, succeeds
 
@@ -42,6 +43,10 @@ def described(cluster: Cluster) -> Any:
 def problems(cluster: Cluster) -> dict[str, str]:
     return {subject: text for subject, text in health.problems(described(cluster))
             if subject in ('backup', health.BACKUP_CHECK, health.MIGRATION)}
+
+
+def advice(cluster: Cluster) -> str:
+    return ' '.join(health.advice(described(cluster)))
 
 
 def assert_lasts(cluster: Cluster) -> None:
@@ -98,7 +103,9 @@ def test_a_migration_is_reported_until_it_ends_and_then_needs_a_backup(watched: 
         assert problems(cluster)[health.MIGRATION] == health.MIGRATING
 
     kill_migration()
-    site.truncate(0)
+    abandon = advised(advice(cluster), 'of the cluster, run `neoctl truncate 0x0`', 'health.py')
+    assert cluster.ctl(*abandon)[1] == 0
+    wait_for(lambda: not described(cluster).last_tid, 'the cluster is empty')
     assert not problems(cluster)
     kill_migration()
     assert_lasts(cluster)
@@ -158,7 +165,8 @@ def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     assert [samples for name, _, samples in prometheus.gauges(description)
             if name == 'neo_job_trouble'] == [[({'job_name': 'backup check'}, 1)]]
     file.write_bytes(intact)
-    succeeds(*check)
+    succeeds(*advised(advice(cluster), 'Run `neobackup --check`', 'health.py'), site.folder,
+             *address(cluster))
     assert not problems(cluster)
     fails('--check', site.directory / 'not mounted', *address(cluster))
     fails(*check, '--encryption-key', site.directory / 'missing.key')

@@ -180,7 +180,8 @@ def test_a_master_that_does_not_vote_where_others_do():
 def test_who_waits_to_be_added_is_counted():
     waiting = NODES[3]._replace(id='S3', state=NodeState.PENDING)
     found = description(nodes=(*NODES, waiting))
-    assert 'storages   3, of which 1 running, 1 not added (neoctl add)' in show.summary_lines(found)
+    assert ('storages   3, of which 1 running, 1 not added (neoctl add all, then neoctl tweak)'
+            in show.summary_lines(found))
     assert show.summary(found)['storages_pending'] == 1
     # What a new cluster is made of need not be added.
     new = description(nodes=(waiting,), table=None, state=ClusterState.RECOVERING)

@@ -16,6 +16,7 @@ from neo.runtime.security.secret import Secrets
 from neo.runtime.security.tls import Certificates
 from neo.scripts import neoctl
 
+from ..advice import advised
 from ..pages import text
 from ..process.test_operations import commands, pattern
 
@@ -339,6 +340,12 @@ def test_no_authority_yet(capsys: pytest.CaptureFixture[str]) -> None:
     assert refused('list --dir my/folder', capsys) == (
         'there are no certificates in my/folder: run `neoctl cert init --dir my/folder`')
     assert not FOLDER.exists()
+    assert not neoctl.main(advised(refused('node master', capsys),
+                                   'no CA in %s: run `neoctl cert %s`'))
+    cert('node master')
+    assert not neoctl.main(advised(refused('list --dir my/folder', capsys),
+                                   'no certificates in %s: run `neoctl cert %s`'))
+    cert('list --dir my/folder')
 
 
 def test_an_authority_that_has_expired(capsys: pytest.CaptureFixture[str]) -> None:
@@ -348,7 +355,8 @@ def test_an_authority_that_has_expired(capsys: pytest.CaptureFixture[str]) -> No
         (NOW - timedelta(10)).strftime('%Y-%m-%d'), '`neoctl cert init --renew`')
     cert('list')
     assert capsys.readouterr().out.count('| expired') == 2
-    cert('init --renew')
+    assert not neoctl.main(advised(refused('client zope', capsys),
+                                   'the CA expired on %s: run `neoctl cert %s`'))
     cert('client zope')
 
 

@@ -469,8 +469,8 @@ def taken():
 def test_a_master_that_would_wait_to_be_added_is_pointed_out():
     arguments = [*BASE, '-m', '127.0.0.1:1 127.0.0.1:2', '--state', 'x', '-b', '127.0.0.3:0']
     assert checks.check_surroundings(parsed(MASTER, *arguments)) == [
-        '127.0.0.3:0 is not listed in --masters, so this master waits until `neoctl add master` has'
-        ' added it']
+        '127.0.0.3:0 is not listed in --masters, so this master waits until `neoctl add master'
+        ' 127.0.0.3:0` has added it']
 
 
 def test_the_address_of_the_page_is_looked_at(taken):
