@@ -43,8 +43,9 @@ def mentions(package):
         nodes = list(ast.walk(ast.parse(code)))
         docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
         for node in nodes:
-            is_text = isinstance(node, ast.Constant) and isinstance(node.value, str)
-            if is_text and node not in docstrings:
+            if node in docstrings:
+                continue
+            if isinstance(node, ast.Constant) and isinstance(node.value, str):
                 for found in PROGRAM.finditer(node.value):
                     yield Mention(module, node.value, found.start())
 

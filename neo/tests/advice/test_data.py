@@ -76,8 +76,9 @@ def test_neosimple_has_more_storages_than_before(tmp_path, capsys):
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True,
                           env=test_neosimple.environment()) as simple:
         try:
+            assert simple.stdout
             said = ''.join(takewhile(lambda line: 'Ctrl-C' not in line, simple.stdout))
-            admin = re.search(r'neoctl -a (\S+)', said)[1]
+            admin, = re.findall(r'neoctl -a (\S+)', said)
             neoctl(*advised(said, 'not added (neoctl add all', 'neosimple.py'))
             neoctl(*advised(said, 'not added (neoctl add all, then neoctl tweak', 'neosimple.py'))
             wait_for(lambda: re.search(r'S2 .*U', neoctl('print', 'pt')), 'S2 has partitions')

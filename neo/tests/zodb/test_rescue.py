@@ -100,7 +100,7 @@ def test_neoctl_lists_them(site: Site, capsys: pytest.CaptureFixture[str]) -> No
     last = u64(db.lastTransaction())
     path = Path(rescue(site.storage, shared, last, str(site.folder)))
     (site.folder / (path.name + '.part')).mkdir()
-    *words, _ = advised(listed(status=2), 'as in `neoctl print rescued /var/lib/neo`')
+    *words, _ = advised(listed(status=1), 'as in `neoctl print rescued /var/lib/neo`')
     assert neoctl.main([*words, str(site.folder)]) == 0 and 'anna' in capsys.readouterr().out
     title, _, line = listed(site.folder).splitlines()
     assert title == '%s: 2 transactions' % path and listed(path) == listed(site.folder)
