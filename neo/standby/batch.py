@@ -6,7 +6,8 @@ from ..client.core.client import Client
 from ..client.core.commit.part import size_of
 from ..client.core.operation import DONE, failed
 from ..client.exception import TransactionFailed
-from ..client.reading.all_copies import HistoryReader, is_dangling
+from ..client.reading.all_copies import (HistoryReader, is_dangling, is_loss, is_placeholder,
+                                         new_chunks)
 from ..client.writing.imports import BATCH_BYTES, BATCH_RECORDS
 from ..cluster.ids import without_chunks
 from ..protocol.checksum import NO_DATA
@@ -17,10 +18,13 @@ from .connection import Site, State
 
 
 class Reading:
-    """The upstream transactions above tid `after`, up to the last one of `state`."""
+    """The upstream transactions above tid `after`, up to the last one of `state`, for a standby
+    that is packed up to `packed_here`."""
 
-    def __init__(self, site: Site, state: State, after: int) -> None:
-        self._whole_from = state.whole_from
+    def __init__(self, site: Site, state: State, after: int, packed_here: int = 0) -> None:
+        self._packed, self._removed = state.pack.tid, state.removed
+        self._pointers_above = max(state.whole_from, packed_here)
+        self.is_complete = True         # no pack has removed anything from what was read
         # An undo up to here may point to a deletion that a pack has removed.
         self._last_packed = state.table.last_pack.last
         self.reader = HistoryReader(site.name, state.table, site.scan, after + 1, state.last + 1)
@@ -30,15 +34,26 @@ class Reading:
         """Yield the records of the next transaction.  A record that a pack has removed becomes a
         deletion: either it was one, or a later revision follows before the state is consistent."""
         tid, missing = metadata.tid, set(without_chunks(metadata.oids))
+        is_packed, named, found = tid <= self._removed, set[int](), set[int]()
         for record in self.reader.records_of(metadata, with_chunks=True):
-            data_tid = record.data_tid if (record.data_tid or 0) > self._whole_from else None
-            if is_dangling(record) and (data_tid or tid > self._last_packed):
+            if is_placeholder(record):
+                continue
+            target = record.data_tid or 0
+            if is_dangling(record) and (is_loss(target, self._packed) or tid > self._last_packed):
                 raise self.reader.missing('a part of transaction %#018x' % tid)
+            if is_packed:
+                named.update(new_chunks(record))
+                found.add(record.oid)
+                # A restore, or an undo, can make a removed record look like a deletion.
+                self.is_complete &= record.data is not None
             missing.discard(record.oid)
             yield Record(record.oid, None, tid, record.encoding, record.checksum, record.data,
-                         data_tid)
-        if missing and tid > self._whole_from:
+                         target if target > self._pointers_above else None)
+        if missing and is_loss(tid, self._packed):
             raise self.reader.missing('object %#x of transaction %#018x' % (min(missing), tid))
+        # Neither a pack's transaction nor one that was imported packed lists all that it had.
+        if missing or named - found or is_packed and metadata.status == 'p':
+            self.is_complete = False
         for oid in sorted(missing):
             yield Record(oid, None, tid, REMOVED_BY_PACK, NO_DATA, None, None)
 

@@ -15,7 +15,7 @@ from ..client.reading.iteration import merged
 from ..cluster.ids import standby_key
 from ..cluster.nodes.events import Recheck
 from ..cluster.nodes.node import Peer
-from ..cluster.table.facts import Facts
+from ..cluster.table.facts import Facts, packed_so_far
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol.codec import inflated
 from ..protocol.errors import ProtocolError
@@ -77,6 +77,17 @@ class State(NamedTuple):
         """The pack that covers everything that may have been removed so far."""
         facts = self.facts.up_to(self.last)
         return Pack(facts.packed, 0, facts.collected)
+
+    def has_pack(self, pack: Pack) -> bool:
+        return self.pack.tid >= pack.tid and self.pack.collected >= pack.collected
+
+    @property
+    def removed(self) -> int:
+        """The tid up to which records may be gone.  A pack that is only announced does not count,
+        except on a standby, whose upstream has run it."""
+        table = self.table
+        started = table.packed if table.follows else packed_so_far(table.last_pack)
+        return max(min(int(started), self.last), self.pruned)
 
     @property
     def pruned(self) -> int:

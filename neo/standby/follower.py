@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, Protocol
 from ZODB.POSException import ReadOnlyError, StorageError
 
 from ..client.exception import NEOStorageError, RequestRefused, TransactionFailed
+from ..client.packing.deletions import is_of_pack
 from ..client.writing.imports import BATCH_TRANSACTIONS
 from ..cluster.ids import tid_text
 from ..cluster.table.cluster_version import PREVIOUS
@@ -23,6 +24,7 @@ from .batch import Batch, Reading
 from .connection import Core, Site, State
 from .lineage import (cuts_since, has_own_collection, is_packed_beyond, last_in_both, left_of,
                       may_be_in_both, shared, took_over_last)
+from .packs import AwaitedPack, may_miss_unnoticed
 from .pin import Pin
 from .watch import Watch
 
@@ -69,6 +71,7 @@ class Follower:
         self._host, self._here, self._there = host, Site(here), Site(there)
         self._watch = Watch(self._here, self._there, host.now)
         self._pin = Pin(self._here, self._there)
+        self._awaited = AwaitedPack()
         self._problem, self._failures = '', 0
         self._as_of: float | None = None        # everything committed by then is visible here
         self._missing: int | None = None        # transactions, up to …
@@ -136,7 +139,8 @@ class Follower:
             if not self._close_gap(here, there):
                 return
             self._adopt_policies(here, there)
-            self._copy(here, there)
+            if not self._copy(here, there):
+                return
             self._pin.confirm(here, there)
             if here.table.whole is None:
                 self._as_of = began
@@ -368,26 +372,30 @@ class Follower:
 
     def _apply_pack(self, here: State, there: State) -> bool:
         """Apply an upstream pack.  Return True if copying can continue in this round."""
-        upstream, pack = here.table.upstream, there.pack
-        if here.last < there.whole_from:
-            if upstream.whole is not None:
-                return True
-            self._set(here, upstream._replace(whole=here.last))
-        elif upstream.whole is not None or (
-                pack.tid > here.pack.tid or pack.collected > here.pack.collected):
-            try:
-                lacks = upstream.whole is not None and upstream.whole < there.pruned
-                self._set(here, upstream._replace(whole=None), pack=pack,
-                          pruned=there.pruned if lacks else 0)
-            except TransactionFailed:
-                # The previous pack is still running.  Deletions of the new one must not be shown
-                # while an undo here could still refer to their objects.
-                if upstream.whole is not None or pack.tid <= here.pack.tid:
-                    return True
-                self._set(here, upstream._replace(whole=here.last))
-        else:
+        upstream = here.table.upstream
+        if upstream.whole is None and may_miss_unnoticed(here, there):
+            self._hide(here)
+            return False
+        pack = self._awaited.repeatable(here, there)
+        if pack is None or upstream.whole is None and here.has_pack(pack):
+            return True
+        lacks = upstream.whole is not None and upstream.whole < there.pruned
+        try:
+            self._set(here, upstream._replace(whole=None), pack=pack,
+                      pruned=min(there.pruned, pack.tid) if lacks else 0)
+        except TransactionFailed:       # the previous pack is still running
             return True
         return False
+
+    def _hide(self, here: State) -> None:
+        self._set(here, here.table.upstream._replace(whole=here.last))
+
+    def _forbid_undos(self, here: State, there: State) -> None:
+        """Prepare for a pack's deletions: no undo here may refer to their objects again."""
+        try:
+            self._set(here, here.table.upstream, pack=Pack(min(there.pack.tid, here.last), 0, 0))
+        except TransactionFailed:       # NEO 2.2 refuses it while the previous pack is running
+            self._hide(self._check_appointed(here))
 
     def _close_gap(self, here: State, there: State) -> bool:
         """Make up for the transactions that the upstream has pruned before they were copied.
@@ -405,7 +413,7 @@ class Follower:
             return True
         tids = gaps.free_tids(self._there, here.last, there.pruned)
         if tids.start > here.last + 1:
-            self._copy(here, there._replace(last=tids.start - 1))
+            self._copy(here, there, tids.start - 1)
             return False
         self._missing, self._more = self._missing or 1, True
         self._host.log(logging.INFO, 'cluster %s has removed transaction metadata up to %s, beyond'
@@ -433,47 +441,86 @@ class Follower:
             raise TransactionFailed('cluster %s was truncated during the read' % self._there.name)
 
     # -- transactions -----------------------------------------------------------------------------
-    def _copy(self, here: State, there: State) -> None:
-        """Copy up to the last transaction of `there`.  Raises TransactionFailed if the upstream's
-        timeline or pack has changed."""
-        reading, last = Reading(self._there, there, here.last), here.last
-        if last < there.last and self._missing == 0:    # failover relies on it; a batch may be long
+    def _copy(self, here: State, there: State, upto: int | None = None) -> bool:
+        """Copy `upto` a transaction, by default the last one of `there`.  Return False if a pack
+        has ended the round.  Raises TransactionFailed if the upstream has changed what was read."""
+        last, upto = here.last, there.last if upto is None else upto
+        reading = Reading(self._there, there._replace(last=upto), last, here.pack.tid)
+        if last < upto and self._missing == 0:      # failover relies on it; a batch may be long
             self._missing, self._more = 1, True
             self._check_appointed(here)
-        while last < there.last:
+        was_reached = self._awaited.is_reached(last)
+        while last < upto:
             with closing(Batch(self._here, here, self._batch)) as batch:
                 try:
-                    for metadata in reading.transactions:
-                        batch.add(metadata, reading.records_of(metadata))
-                        if batch.is_full():
-                            break
-                    if not batch.imported:
-                        raise reading.reader.missing('its last transaction, %#018x' % there.last)
+                    stop = self._fill(batch, reading, here._replace(last=last), there)
                 except NEOStorageError:
                     self._check_same(there)
                     raise
-                now = self._check_same(there)
-                batch.commit()
+                now = self._check_same(there, last)
+                if stop is None:
+                    batch.commit()
+            if stop is not None:
+                self._stop_at(stop, here._replace(last=last), there, reading.is_complete)
+                return False
             last, self._problem, self._failures = batch.imported[-1].tid, '', 0
+            self._awaited.copied(there, last, reading.is_complete)
+            # Before the next request to the upstream, which may be lost by now.
+            if not was_reached and self._awaited.is_reached(last):
+                self._missing = None
+                self._apply_pack(self._check_appointed(here._replace(last=last)), there)
+                return False
             self._hold(here, last)
             self._count(len(batch.imported), last, now.last)
-            if last < there.last:
+            if last < upto:
                 self._watch.relay()
                 self._check_appointed(here._replace(last=last))
-        if last == here.last:
+        if last == here.last == there.last:
             self._count(0, last, last)
+        return True
 
-    def _check_appointed(self, before: State) -> None:
+    def _fill(self, batch: Batch, reading: Reading, here: State, there: State) -> int | None:
+        """Read a batch.  If applications may not see all of it, return how far they may."""
+        previous, is_shown = here.last, here.table.whole is None
+        for metadata in reading.transactions:
+            batch.add(metadata, reading.records_of(metadata))
+            deletes_early = is_of_pack(metadata) and (
+                here.table.packed < min(there.pack.tid, previous))
+            if is_shown and (deletes_early or not reading.is_complete):
+                return previous
+            if batch.is_full():
+                break
+            previous = metadata.tid
+        if not batch.imported:
+            raise reading.reader.missing('its last transaction, %#018x' % there.last)
+        return None
+
+    def _stop_at(self, stop: int, here: State, there: State, is_complete: bool) -> None:
+        """Copy up to `stop`, and prepare for the next transaction, which `is_complete` or not."""
+        if not self._copy(here, there, stop):
+            return
+        here = self._check_appointed(here._replace(last=stop))
+        self._awaited.copied(there, stop, is_complete)
+        if is_complete:
+            self._forbid_undos(here, there)
+        else:
+            self._hide(here)
+
+    def _check_appointed(self, before: State) -> State:
         """Check that this follower is still appointed, and that no other one has made changes."""
         answer, now = self._report()
         if not answer.appointed or (now.last, now.history, now.table.upstream) != (
                 before.last, before.history, before.table.upstream):
             raise TransactionFailed('another admin node has taken over replication')
+        return now
 
-    def _check_same(self, before: State) -> State:
-        """Check that the upstream was not packed or truncated, so that the reads are consistent."""
+    def _check_same(self, before: State, after: int = -1) -> State:
+        """Check that no truncation or pack has changed the upstream's transactions above `after`.
+        """
         now = self._upstream_state()
-        if now.last < before.last or _past(now) != _past(before):
+        is_cut = now.last < before.last or (
+            (now.cluster_id, now.history) != (before.cluster_id, before.history))
+        if is_cut or now.pack.tid > after and _past(now) != _past(before):
             raise TransactionFailed('cluster %s was packed or truncated during the read'
                                     % self._there.name)
         return now
@@ -506,4 +553,4 @@ def _why_not_below(here: State, there: State) -> str:
 
 def _past(state: State) -> Any:
     facts = state.facts
-    return state.cluster_id, state.history, facts.packed, facts.collected, facts.pruned
+    return facts.packed, facts.collected, facts.pruned, state.removed

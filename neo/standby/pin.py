@@ -29,7 +29,7 @@ class Pin:
         if not is_due:
             return
         is_current = here.table.policies.blobs == blobs and here.table.whole is None
-        has_pack = here.pack.tid >= there.pack.tid and here.pack.collected >= there.pack.collected
+        has_pack = here.has_pack(there.pack)
         if is_current and has_pack and not self._here.ask(IsPacking())[0].packing:
             self._there.ask(PinStandby(PinnedStandby(self._here.name, here.cluster_id),
                                        blobs.rounds))

@@ -2,6 +2,7 @@
 from collections.abc import Iterable
 
 from ...client.packing.deletions import is_of_pack
+from ...client.reading.all_copies import is_loss
 from ...protocol.types import StoredMetadata
 from ..store.errors import BackupError
 from ..store.file_format import Hole
@@ -51,7 +52,7 @@ class Holes:
         """Return the holes.  `state` dates from after the read; `at_end` means that no later
         transaction was known."""
         tid, oid = self._last_removed
-        if tid > state.packed:
+        if is_loss(tid, state.packed):
             raise BackupError('the cluster is missing object %#x of transaction %#018x, which no'
                               ' pack has removed: run `neoctl check`' % (oid, tid))
         if self._packed_elsewhere and not at_end:

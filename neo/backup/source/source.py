@@ -16,7 +16,8 @@ from ...client.core.upkeep.digests import RecordsWithChunks
 from ...client.encoding.records import verify
 from ...client.exception import BrokenData, NoObject, NoRevision
 from ...client.packing.deletions import is_of_pack
-from ...client.reading.all_copies import HistoryReader, by_storage, is_dangling
+from ...client.reading.all_copies import (HistoryReader, by_storage, is_dangling, is_loss,
+                                          is_placeholder)
 from ...client.reading.iteration import chunks
 from ...client.Storage import Storage
 from ...cluster.formatting import printable
@@ -26,7 +27,7 @@ from ...cluster.table.timelines import since
 from ...protocol.checksum import checksum
 from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import Load, ObjectHistory, ReportBackupCheck
-from ...protocol.types import (CHUNKS, REMOVED_BY_PACK, Bucket, Cut, Encoding, HoldKind,
+from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
                                StoredMetadata, StoredRecord)
 from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORED_BLOB, Entry,
                              logical)
@@ -148,11 +149,11 @@ class Source:
             if oid >= CHUNKS:           # the deletion of a part of a blob
                 yield STORED, oid, encoding, expected, None, None
                 continue
-            if stored is None and encoding == REMOVED_BY_PACK:
+            if is_placeholder(record):
                 continue
             if is_dangling(record):
                 packed = self.read_state().packed     # a pack may have removed a deletion there
-                if (data_tid or 0) > packed:
+                if is_loss(data_tid or 0, packed):
                     raise BrokenData('the data of object %#x of transaction %#018x is missing: run'
                                      ' `neoctl check`' % (oid, tid))
                 if tid <= packed:
@@ -241,7 +242,7 @@ class Source:
     def _is_packed(self, oid: int, tid: int) -> bool:
         """Return whether a pack has removed that revision, or is about to."""
         state = self.read_state()
-        if tid > state.packed:
+        if is_loss(tid, state.packed):
             return False
         answers = self._ask_each_copy(ObjectHistory(oid, state.whole_from + 1, 1))
         serials = [revision.tid for _, revisions in answers for revision in revisions]

@@ -6,6 +6,7 @@ from contextlib import closing, suppress
 from functools import partial
 
 from ...cluster.ids import tid_at, tid_text, time_of, utc
+from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...runtime.system.locks import reentrant_lock
 from ..core.client import Client
@@ -95,7 +96,7 @@ class Packer:
 
     def _pack_revisions(self, tid):
         """Without a look at objects, unless a collection was cut off: what that has deleted comes
-        back.  That there is none up to `last`, the cluster remembers."""
+        back.  That there is none up to `tid`, the cluster remembers."""
         past, last = self._access.core.past, self._history.last_tid()
         completed = self._history.table().last_pack.collected
         try:
@@ -108,7 +109,13 @@ class Packer:
         if has_deleted:
             self._collect(tid, False, ChunkCollector)
         else:
-            self._order(tid, last, past)
+            self._order(tid, self._without_deletions(tid, last), past)
+
+    def _without_deletions(self, tid, known):
+        """Return `collected` for a pack that has found no deletion up to `known`.  Above the pack
+        time, it would tell backups and standbys that intact states are damaged."""
+        cuts = binding(self._access.ready().core.table.cuts)
+        return known if is_removed(cuts, tid) else min(tid, known)  # the primary refuses such a tid
 
     def _has_deleted(self, start, stop):
         """Has a pack written anything from tid `start` on, below `stop`?"""
@@ -145,13 +152,19 @@ class Packer:
                     # that refers to it.
                     self._order(tid)
                     self._say('%d %s were deleted' % (collector.delete(), collector.WHAT))
-                while not self._order(tid, collector.known, collector.past, collector.collects):
+                while not self._order(tid, self._collected_by(collector, tid, garbage),
+                                      collector.past, collector.collects):
                     collector.bring_back()
                 if collects and not collector.collects:
                     self._say('pack-gc was set to false: unreferenced objects are kept, and those'
                               ' already deleted were restored')
                     return None
             return garbage
+
+    def _collected_by(self, collector, tid, garbage):
+        if garbage.objects or collector.interrupted:
+            return collector.known
+        return self._without_deletions(tid, collector.known)
 
     def _order(self, tid, collected=0, past=None, garbage=False):
         """False: there is `garbage` in what was collected, and packs keep that by now."""

@@ -11,7 +11,7 @@ from itertools import chain, groupby
 from ...cluster.ids import without_chunks
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.checksum import checksum
-from ...protocol.types import Encoding, StoredMetadata, StoredRecord
+from ...protocol.types import CHUNKS, REMOVED_BY_PACK, Encoding, StoredMetadata, StoredRecord
 from ..blobs.record import chunks_of
 from ..core.reads.scans import PLACE
 from ..exception import BrokenData
@@ -93,7 +93,7 @@ class HistoryReader:
             for record in records:
                 known.add(record.oid)
                 if with_chunks:
-                    wanted.update(_new_chunks(record))
+                    wanted.update(new_chunks(record))
                 yield self._followed(record)
             wanted -= known
             if not wanted:
@@ -148,7 +148,19 @@ def is_dangling(record: StoredRecord) -> bool:
     return record.data is None and record.data_tid is not None
 
 
-def _new_chunks(record: StoredRecord) -> Iterable[int]:
+def is_loss(tid: int, packed: int) -> bool:
+    """Return whether no pack explains that every copy lacks a record with this tid.  A collection
+    explains nothing more: it keeps every object that was written after the pack time."""
+    return tid > packed
+
+
+def is_placeholder(record: StoredRecord) -> bool:
+    """Return whether a standby has stored this instead of a record that its upstream lacked."""
+    return record.data is None and record.encoding == REMOVED_BY_PACK and record.oid < CHUNKS
+
+
+def new_chunks(record: StoredRecord) -> Iterable[int]:
+    """Return the chunks that a blob names, unless it is an undo."""
     if record.encoding == Encoding.BLOB and record.data is not None and record.data_tid is None:
         with suppress(BrokenData):      # whoever stores or decodes the record reports that
             return list(chunks_of(record.data))

@@ -111,7 +111,7 @@ class Packing:
         return bool(self._orders) or self._node.now < self._claimed_until
 
     def schedule(self, table: PartitionTable, pack: Pack) -> PartitionTable:
-        """Return the table that starts the upstream cluster's pack, when `is_over`."""
+        """Return the table that starts the upstream cluster's pack, after a running one."""
         self._due = True
         self._collected = max(self._collected, pack.collected)
         return table.to_be_packed(pack.tid)
@@ -140,6 +140,8 @@ class Packing:
             self._answer()
         elif self._tables.pending or not self._is_known():
             self._blocking.watch()      # it is called again then
+        elif self._tables.in_force.upstream is not None and not self.has_run():
+            return                      # it was scheduled while the previous one was running
         elif self._is_replicating():
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
         else:

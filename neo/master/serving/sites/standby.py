@@ -297,7 +297,9 @@ class Standby:
         if packet.last_pack is None and 0 < kept < table.packed:
             raise refused('this cluster was packed beyond %s, to which it would have to be'
                           ' truncated', tid_text(kept))
-        if (pack != NO_PACK or kept < last) and not self._packing.is_over():
+        # What applications see, and a takeover keeps, must not wait for the previous pack.
+        is_urgent = pack.tid > table.packed or packet.upstream.whole != table.whole
+        if (pack != NO_PACK and not is_urgent or kept < last) and not self._packing.is_over():
             raise Refused(ErrorCode.NOT_READY, 'a pack is running here: neoctl print pack')
 
     def _show(self) -> None:
