@@ -50,6 +50,20 @@ class Inventory:
         listed = unpackb(root[4]) if root else ()
         return root, {oid: (tid or root[0], data) for oid, tid, data in listed}
 
+    def collectable(self, packed: int, most: int) -> Thread:
+        """Return how far a pack may collect.  Like a real one, it removes no chunk that was still
+        referenced after its pack time."""
+        before, deletes = most + 1, False
+        while True:
+            root, content = yield from self._content(before)
+            if not root or root[0] <= packed:
+                return most if root and not deletes else packed
+            before = root[0]
+            if deletes:
+                most = before
+            deletes = any(oid >= CHUNKS and entry == (before, None)
+                          for oid, entry in content.items())
+
     def verify(self) -> Thread:
         client = self.client
         yield client.sync()

@@ -106,7 +106,8 @@ class Site(Inventory):
             client.abort(transaction)
 
     def pack(self, tid: int) -> Thread:
-        self.collected = max(self.collected, self._rnd.choice([tid, self.client.heard]))
+        collected = yield from self.collectable(tid, self._rnd.choice([tid, self.client.heard]))
+        self.collected = max(self.collected, collected)
         yield self.client.order_pack(tid, min(self.collected, self.client.heard))
         self.world.counts['packs'] += 1
 

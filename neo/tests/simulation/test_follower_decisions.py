@@ -9,7 +9,7 @@ import pytest
 
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
 from neo.protocol.packets import SetPackGc, SetUpstream
-from neo.protocol.types import MAX_TID, NO_PACK, REMOVED_BY_PACK, Cut, Pack, Upstream
+from neo.protocol.types import MAX_TID, REMOVED_BY_PACK, Cut, Pack, Upstream
 from neo.simulation.two_sites import START
 from neo.standby import lineage
 from neo.standby.batch import Reading
@@ -261,13 +261,14 @@ def test_a_truncation_that_cannot_be_followed(short: Case) -> None:
 # -- packs ----------------------------------------------------------------------------------------
 @pytest.mark.parametrize('is_hiding, own, theirs, refusals, expected', [
     (False, (2, 2), (2, 2), 0, 'copy'),
-    (False, (0, 0), (5, 0), 0, 'hide'),         # the pack is ahead of this cluster
-    (False, (0, 0), (2, 5), 0, 'hide'),
+    (False, (0, 0), (5, 0), 0, 'copy'),         # the pack is ahead of this cluster
+    (False, (0, 0), (2, 5), 0, 'pack, but keep garbage'),
+    (True, (0, 0), (2, 5), 0, 'copy'),
     (True, (0, 0), (5, 0), 0, 'copy'),
     (True, (2, 2), (2, 2), 0, 'pack'),
     (False, (2, 2), (3, 2), 0, 'pack'),
     (False, (2, 2), (2, 3), 0, 'pack'),
-    (False, (2, 2), (3, 2), 1, 'hide'),         # the previous pack is still running
+    (False, (2, 2), (3, 2), 1, 'copy'),         # the previous pack is still running
     (False, (2, 2), (2, 3), 1, 'copy'),
     (True, (2, 2), (3, 2), 1, 'copy')])
 def test_a_pack_is_repeated_when_its_transactions_are_here(
@@ -279,7 +280,8 @@ def test_a_pack_is_repeated_when_its_transactions_are_here(
     there = packed(short.there, tids[theirs[0]], tids[theirs[1]])
     assert short.follower._apply_pack(here, there) == (expected == 'copy')
     assert [(order.upstream.whole, order.pack) for order in short.orders] == {
-        'copy': [], 'hide': [(here.last, NO_PACK)], 'pack': [(None, there.pack)]}[expected]
+        'copy': [], 'pack': [(None, there.pack)],
+        'pack, but keep garbage': [(None, Pack(there.pack.tid, 0, 0))]}[expected]
 
 
 # -- reading --------------------------------------------------------------------------------------
@@ -301,7 +303,7 @@ def test_it_stops_when_another_follower_has_taken_over(short: Case, long: Case) 
 
 @pytest.mark.parametrize('is_packed', [False, True])
 def test_only_a_pack_excuses_a_missing_record(short: Case, is_packed: bool) -> None:
-    there = packed(short.there, short.tids[0]) if is_packed else short.there
+    there = packed(short.there, short.tids[0] if is_packed else 1, collected=short.tids[3])
     reading = Reading(short.host.there, there, 0)
     metadata = next(reading.transactions)
     records = reading.records_of(metadata._replace(oids=(*metadata.oids, 999)))

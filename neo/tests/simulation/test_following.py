@@ -81,8 +81,9 @@ def test_it_shows_and_serves_its_last_whole_state() -> None:
 class Careless(Follower):
     """A planted bug: it shows at once what it copies."""
 
-    def _apply_pack(self, here: Any, there: Any) -> bool:
-        return here.last < there.whole_from or super()._apply_pack(here, there)
+    def _fill(self, batch: Any, reading: Any, here: Any, there: Any) -> int | None:
+        table = here.table.with_upstream(here.table.upstream._replace(whole=0))
+        return super()._fill(batch, reading, here._replace(table=table), there)
 
 
 def test_the_oracle_finds_a_state_that_is_not_whole() -> None:
@@ -282,7 +283,7 @@ def test_a_truncation_to_just_after_the_time_of_a_pack(sites: TwoSites, switches
     assert described(b).last_tid == a.tids[-1] > kept
 
 
-def test_a_pack_that_has_to_wait_hides_what_follows_it(sites: TwoSites) -> None:
+def test_a_pack_that_has_to_wait_hides_nothing(sites: TwoSites) -> None:
     a, b = sites.a, sites.b
     b.order(START)
     sites.run_for(2)
@@ -290,9 +291,9 @@ def test_a_pack_that_has_to_wait_hides_what_follows_it(sites: TwoSites) -> None:
     for tid in a.tids[-5], a.tids[-1]:
         a.sim.wait(a.do(a.pack(tid)))
         sites.run_for(1)
-    shown = a.tids[-1]
+    packed = a.tids[-1]
     write(a, 1)
-    assert described(b).last_tid == shown < b.sim.primary().serving.transactions.last_told
+    assert (described(b).table.packed, described(b).last_tid) == (packed, a.tids[-1])
     b.sim.thaw('C1b')
     assert sites.judge() == []
 

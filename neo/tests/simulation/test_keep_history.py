@@ -79,6 +79,17 @@ def test_the_kept_time_stays_and_packs_are_rare() -> None:
     assert 3 <= site.report()['figures']['automatic_packs'] <= 7
 
 
+def test_a_pack_that_a_backup_has_shortened_is_soon_completed() -> None:
+    site = Site(kept=None).begin()
+    site.call('report_backup', site.first, 0)
+    last = site.write()
+    site.run_for(201)
+    site.ctl.ask(SetPolicy('keep-history', 200))
+    assert site.packed(3) == site.first
+    site.call('report_backup', last, 0)
+    assert site.packed(8) == last
+
+
 def test_packs_follow_the_bytes_written() -> None:
     site = Site(amounts=SHORT._replace(packs=PackCadence(shortest=600, least=10_000))).begin()
     site.write()

@@ -127,7 +127,7 @@ class AutomaticPacks:
                 self._schedule(kept, hold)
                 return
             self._is_asking = True
-            self._holds.poll(last, lambda: self._start(kept, last, reason, found))
+            self._holds.poll(last, lambda: self._start(kept, last, reason, found, hold))
 
         self._is_asking, self._measured = True, self._settled
         Gathering(self._node, dict.fromkeys(self._tables.present(), MeasureGrowth(upto)), measured)
@@ -144,7 +144,7 @@ class AutomaticPacks:
         return ''
 
     def _start(self, kept: int, tid: int, reason: str,
-               found: dict[Peer, MeasureGrowth.Answer]) -> None:
+               found: dict[Peer, MeasureGrowth.Answer], shortened_by: Hold | None) -> None:
         self._is_asking = False
         if not self._may_start(kept):
             self._measured = 0
@@ -158,7 +158,7 @@ class AutomaticPacks:
             return
         self._held_by(None)
         self._written = {peer: growth.written for peer, growth in found.items()}
-        self._schedule(kept, hold)
+        self._schedule(kept, hold or shortened_by)
         tid = tid if hold is None else hold.tid
         self._count += 1
         if node.now >= self._log_at:
