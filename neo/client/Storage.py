@@ -109,6 +109,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     thread is interrupted in the middle of an operation, the storage reconnects: open transactions
     fail, and can be retried."""
 
+    _client_name = ''
+
     def __init__(self, master_nodes, name, compress=False, cache_size=limits.CACHE_SIZE,
                  read_only=False, logfile=None, wait=True, wait_timeout=limits.WAIT_TIMEOUT,
                  server_sync=False, blob_dir=None, shared_blob_dir=False, blob_cache_size=None,
@@ -149,7 +151,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         folder = BlobDir(blob_dir, blob_cache_size, self._log, shared_blob_dir)
         self._access = Access(lambda: Client(
             random.Random(), name, listed[0].masters, cache_size, wait_timeout,
-            name='pid %d at %s' % (os.getpid(), socket.gethostname()),
+            name=self._client_name or 'pid %d at %s' % (os.getpid(), socket.gethostname()),
             read_ahead=read_ahead, slow_after=slow_after,
             read_only=read_only, topology=topology or '',
             sites=Sites([site[:2] for site in listed], fallback) if chooses else None),

@@ -506,7 +506,8 @@ def _add_sites(commands, add):
               'make this cluster the active site because the other one is lost, and fence that one.'
               ' Asks for confirmation on a terminal')
     sub.add_argument('--force', action='store_true',
-                     help='take over even if the first copy is empty or incomplete')
+                     help='take over even if the first copy is empty or incomplete, or if'
+                     ' transactions that must be removed cannot be saved')
     _add_care(sub, 'only show what this cluster has and lacks')
 
 

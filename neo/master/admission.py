@@ -152,7 +152,7 @@ def _join(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:
     master.accept(peer, NodeKind(packet.kind), id)
     master.answer(peer, request_id, Identify.Answer(
         master.id, id, master.cluster.id, master.tables.history, master.term, peer.data.session,
-        master.serving.standby.last_shown if master.serving else 0,
+        master.serving.standby.last_shown_to(peer) if master.serving else 0,
         table.partitions if table else 0))
     master.log_of(peer, '%s has joined', members.describe(id))
     master.announcements.changed(id)

@@ -1,13 +1,33 @@
 """`neoctl drill`, `neoctl switchover` and `neoctl takeover`."""
+import sys
 import time
 from argparse import Namespace
+from collections.abc import Callable
+from math import inf
 from typing import Any
 
+from ..cluster.table.sites import SAVING
 from ..ctl.switchover import Switched
 from ..protocol.packets import Drill, Switchover, Takeover
+from ..runtime.ask import NotReady
 from .admin_connection import Admins
 from .confirmation import asks, confirm_plan
-from .waiting import answer_when_ready, wait
+from .waiting import REPEAT, answer_when_ready, wait
+
+
+def after_rescue(promote: Callable[[], Any], until: float | None) -> Any:
+    """Repeat a promotion while the standby saves the transactions that it removes."""
+    is_reported = False
+    while True:
+        try:
+            return promote()
+        except NotReady as refusal:
+            if SAVING not in str(refusal) or time.monotonic() + REPEAT >= (until or inf):
+                raise
+        if not is_reported:
+            print('neoctl: ' + SAVING, file=sys.stderr)
+            is_reported = True
+        time.sleep(REPEAT)
 
 
 def run(options: Namespace, answers: Admins) -> Any:
@@ -15,11 +35,13 @@ def run(options: Namespace, answers: Admins) -> Any:
     if options.command == 'drill':
         if asks(options) and (plan := answer_when_ready(answers, Drill(options.end, True))).changes:
             confirm_plan(plan.message, 'End the drill?' if options.end else 'Begin the drill?')
-        return answer_when_ready(answers, Drill(options.end, options.dry_run))
+        drill = Drill(options.end, options.dry_run)
+        return after_rescue(lambda: answer_when_ready(answers, drill), answers.until)
     if options.command == 'takeover':
         if asks(options) and (plan := answers(Takeover(True, not options.force))).changes:
             confirm_plan(plan.message, 'Take over?')
-        return answers(Takeover(options.dry_run, not options.force))
+        takeover = Takeover(options.dry_run, not options.force)
+        return after_rescue(lambda: answers(takeover), answers.until)
     plan = answer_when_ready(answers, Switchover(True, None))
     if options.dry_run:
         return plan

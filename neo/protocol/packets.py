@@ -1161,6 +1161,20 @@ class Follow:
         last_tid: Tid               # visible or not; no transaction is finishing
         dry_run: Default(Bool, False)   # the operator waits for PlanFollowing
         ends_drill: New(Bool, False, since=4)   # the operator gives up the commits of a drill
+        rescues: New(Bool, False, since=4)      # a promotion waits for ReportRescue
+
+
+@request(code=528, since=4, route='client -> master', writes=True)
+class ReportRescue:
+    """The appointed client has tried to save the hidden transactions above `after`, up to `last`.
+    `text` is their location, or the reason of the failure."""
+    after: Tid
+    last: Tid
+    is_saved: Bool
+    text: Text
+
+    class Answer:
+        pass
 
 
 @request(code=94, route='client -> master', writes=True)

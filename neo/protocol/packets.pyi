@@ -675,6 +675,14 @@ class Follow(_Packet):
         last_tid: int
         dry_run: bool = ...
         ends_drill: bool = ...
+        rescues: bool = ...
+
+class ReportRescue(_Packet):
+    after: int
+    last: int
+    is_saved: bool
+    text: str
+    class Answer(_Packet): ...
 
 class SetUpstream(_Packet):
     upstream: Upstream

@@ -262,6 +262,9 @@ def run(options, admins=Admins):
     if getattr(options, 'state', None) == ClusterState.STARTING_BACKUP and not follows(
             options, answers):
         return 0
+    if getattr(options, 'state', None) == ClusterState.STOPPING_BACKUP:
+        return show(options, command,
+                    sites.after_rescue(lambda: answers(command.request), answers.until))
     confirm_minutes(options)
     if getattr(options, 'what', None) == KEEP_HISTORY and not keep_history.is_meant(
             options, answers, tls):

@@ -17,7 +17,8 @@ from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.facts import beyond
 from ..cluster.table.sites import SiteRole, is_granted, outranks, role_of
 from ..cluster.table.timelines import binding
-from ..protocol.packets import AdoptPolicies, Follow, IsPacking, SetPackGc, SetUpstream, Sync
+from ..protocol.packets import (AdoptPolicies, Follow, IsPacking, ReportRescue, SetPackGc,
+                                SetUpstream, Sync)
 from ..protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
 from . import gaps
 from .batch import Batch, Reading
@@ -80,6 +81,7 @@ class Follower:
         self._compared: Any = None              # the connections with which both agreed
         self._kept: tuple[Any, str] = None, ''  # the last rescue, and its location
         self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
+        self._saved: tuple[Any, str] = None, ''     # the same of hidden transactions
         self._held: Held | None = None
         self._reconciled: Any = None            # see _close_gap
         self._refused: tuple[Any, float] = None, 0.0    # policies: why, and when
@@ -123,6 +125,9 @@ class Follower:
             self._as_of = self._missing = None
             if not (self._watch.should_follow and self._follow_by_itself(here)):
                 self._host.sleep(POLL if self._watch.is_urgent else ROUND)
+            return
+        if answer.rescues:
+            self._save_hidden(here)
             return
         began, there = self._host.now(), self._upstream_state()
         if there.table.follows and there.table.upstream.cluster_id == here.cluster_id:
@@ -390,6 +395,18 @@ class Follower:
     def _hide(self, here: State) -> None:
         self._set(here, here.table.upstream._replace(whole=here.last))
 
+    def _save_hidden(self, here: State) -> None:
+        """Save what a promotion is about to remove.  The upstream is not needed for that."""
+        hidden = here.table.whole, here.last
+        try:
+            if self._saved[0] != (here.history, hidden):
+                self._saved = (here.history, hidden), self._host.keep(*hidden)
+            report = ReportRescue(*hidden, True, as_reason(self._saved[1]))
+        except StorageError as error:
+            report = ReportRescue(*hidden, False, as_reason(str(error)))
+        self._here.ask(report)
+        self._host.sleep(ROUND)
+
     def _forbid_undos(self, here: State, there: State) -> None:
         """Prepare for a pack's deletions: no undo here may refer to their objects again."""
         try:
@@ -512,6 +529,8 @@ class Follower:
         if not answer.appointed or (now.last, now.history, now.table.upstream) != (
                 before.last, before.history, before.table.upstream):
             raise TransactionFailed('another admin node has taken over replication')
+        if answer.rescues and not self._awaited.is_reached(now.last):
+            raise TransactionFailed('a promotion is waiting')
         return now
 
     def _check_same(self, before: State, after: int = -1) -> State:

@@ -15,12 +15,19 @@ from ZODB.utils import p64, u64
 
 from ..client.blobs.imports import ForeignBlob
 from ..client.copying.filestorage_limits import LONGEST
-from ..client.exception import MissingObject, NEOStorageError
+from ..client.exception import BrokenData, MissingObject, NEOStorageError
 from ..client.Storage import Storage
+from ..cluster.table.sites import RESCUER
 from ..disk import fsync_path
 from ..migrate.filestorage import NewFileSide
 from ..migrate.sides import MigrationError, Past
 from .rescued import MISSING_BLOBS
+
+
+class Rescuer(Storage):
+    """Also reads the transactions that a standby hides from applications."""
+
+    _client_name = RESCUER
 
 
 def rescue(storage: Storage, after: int, last: int, directory: str) -> str:
@@ -100,7 +107,12 @@ def _blob_of(storage: Storage, record: Any, directory: str) -> ForeignBlob | Non
         return ForeignBlob(partial(storage.openCommittedBlobFile, record.oid, record.tid))
     except POSKeyError:
         return None
-    except MissingObject as error:      # waiting cannot help, and the rest is worth saving
+    except (MissingObject, BrokenData) as error:
+        # Waiting brings back neither that object, nor chunks that an upstream pack has removed.
+        whole = storage._history.table().whole
+        is_hidden = whole is not None and u64(record.tid) > whole
+        if not (is_hidden or isinstance(error, MissingObject)):
+            raise
         with open(os.path.join(directory, MISSING_BLOBS), 'a') as file:
             print('%#x %#018x %s' % (u64(record.oid), u64(record.tid), error), file=file)
         return None

@@ -52,7 +52,7 @@ def _read(directory: Path, last: int) -> Rescue:
     if not problem and (not found or found[-1].tid != last):
         problem = 'Data.fs is incomplete: it should end with %s' % tid_text(last)
     if not problem and (directory / MISSING_BLOBS).exists():
-        problem = 'the bucket no longer had some blobs: the file %s lists them' % MISSING_BLOBS
+        problem = 'some blobs no longer existed: the file %s lists them' % MISSING_BLOBS
     return Rescue(directory, found, problem)
 
 

@@ -9,7 +9,6 @@ from contextlib import closing
 from typing import Any, NamedTuple
 
 from ..client.session.access import Session
-from ..client.Storage import Storage
 from ..cluster.addresses import readable
 from ..cluster.nodes.discovery import Seek
 from ..cluster.nodes.roles import FOLLOWER
@@ -19,7 +18,7 @@ from ..runtime.system import clock
 from ..runtime.threads.threaded import ThreadedNode
 from .connection import Core
 from .follower import AGAIN, Follower
-from .rescue import rescue
+from .rescue import Rescuer, rescue
 
 
 class Cluster(NamedTuple):
@@ -70,6 +69,6 @@ class ThreadHost:
         name, _, files = self._here
         masters = self._seeks[True].masters
         addresses = [readable(address) for address in masters]
-        with closing(Storage(addresses, name, read_only=True, cache_size=0, **files)) as storage:
+        with closing(Rescuer(addresses, name, read_only=True, cache_size=0, **files)) as storage:
             path = rescue(storage, after, last, self._directory)
         return '%s on %s, where `neoctl print rescued` lists them' % (path, socket.gethostname())

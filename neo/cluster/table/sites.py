@@ -9,6 +9,8 @@ from enum import Enum
 from ...protocol.types import Claim, Site, SiteReport, Table
 from .partition_table import PartitionTable
 
+RESCUER = 'rescue of transactions'      # the name of the client to which a standby hides nothing
+SAVING = 'incomplete transactions are being saved in `rescue-dir`'      # a promotion waits
 IMPORTING = 'an import or a restore has not finished'       # the `obstacle` of a SiteReport
 
 

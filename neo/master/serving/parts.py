@@ -32,6 +32,7 @@ from .history.hold_limits import LimitedHolds
 from .history.holds import Holds
 from .history.packing import PACK, Packing
 from .history.pruning import PRUNE, Pruning
+from .history.standby_waits import StandbyWaits
 from .history.truncation import Truncation
 from .reachability.reachability import REACH, Reachability
 from .settings.pending_commands import PendingCommands
@@ -80,10 +81,11 @@ class Serving:
             may_exclude=lambda: master.phase == ClusterState.RUNNING and not master.hand_over.begun,
             on_change=self._reachability_changed)
         self.departures = Departures(tables)
+        self.standby_waits = StandbyWaits(node, tables, self.holds)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
                                is_replicating=lambda: self.replication.is_advancing()
                                or self.turns.holds_pack(),
-                               pruning=lambda: self.pruning)
+                               pruning=lambda: self.pruning, standbys=self.standby_waits)
         self.pruning = Pruning(node, members, tables, transactions, self.holds, self.packing,
                                on_over=self._pruned)
         self.turns: Turns = Turns(tables, self.packing)
@@ -124,7 +126,7 @@ class Serving:
             node, members, tables, transactions, master.notes, self.turns, self.findings,
             self.checking, master.amounts.fill_chunk)
         self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
-                                     master.amounts.collect)
+                                     master.amounts.collect, self.standby_waits)
         self.deletion = BlobDeletion(node, members, tables, transactions, self.clock,
                                      master.amounts.collect)
         self.policies: list[PolicyPart] = [self.automatic_packs, self.rebuilding,

@@ -4,7 +4,7 @@ import shutil
 import sqlite3
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,11 +15,14 @@ from neo.backup.source.source import Source
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import STORED
 from neo.backup.store.errors import LostObjects
+from neo.client.core.client import Client
 from neo.client.exception import BrokenData
 from neo.client.packing.deletions import Change, deletion, return_of
+from neo.client.writing.imports import BATCH_BYTES
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import CHUNKS
 from neo.simulation.two_sites import START
+from neo.standby.rescued import rescues
 
 from ..daemons import Cluster, wait_for
 from .sites import Site, address, contents, fails, succeeds
@@ -82,7 +85,8 @@ def test_a_chunk_that_a_pack_has_brought_back_is_read_from_any_copy(replicated: 
     assert found == sorted(it.oid for it in chunks)
 
 
-def on_a_standby(site: Site) -> object:
+@contextmanager
+def standby_of(site: Site) -> Iterator[Cluster]:
     with Cluster(name='standby', admin=True, start=False) as standby:
         standby.admin = standby.daemon(
             'neoadmin', 'admin', '--bind', standby.admin_port, '--upstream-cluster', 'test',
@@ -90,6 +94,11 @@ def on_a_standby(site: Site) -> object:
         standby.start()
         standby.wait_running()
         standby.ask(START)
+        yield standby
+
+
+def on_a_standby(site: Site) -> object:
+    with standby_of(site) as standby:
         last = site.cluster.describe().last_tid
         wait_for(lambda: standby.describe().last_tid == last, 'the standby has everything')
         return contents(standby.client(read_only=True), Site.OIDS)
@@ -148,6 +157,23 @@ def test_an_imported_undo_may_point_to_a_deletion(single: Site) -> None:
         with pytest.raises(POSKeyError):
             site.storage.load(p64(1))
     assert on_a_standby(site) == site.contents()
+
+
+@pytest.mark.long
+def test_a_standby_stops_at_a_loss_and_a_takeover_saves_what_it_hides(single: Site) -> None:
+    site, large = single, b'1' * BATCH_BYTES
+    first = site.commit({0: b'root 1'}, {1: large})
+    lost = site.commit({2: b'lost'})
+    site.storage._access.run(Client.order_pack, first, lost)
+    lose(site, 'oid = 2')
+    assert 'missing object 0x2' in fails(site.folder, *address(site.cluster))
+    with standby_of(site) as standby:
+        standby.wait_log(standby.admin, 'missing object 0x2')
+        said, status = standby.ctl('takeover', '--force', '-y')
+    saved, = rescues(site.directory)
+    assert status == 0 and str(saved.directory) in said and not saved.problem
+    assert [it.tid for it in saved.transactions] == [first]
+    assert [path.read_bytes() == large for path in saved.directory.rglob('*.blob')] == [True]
 
 
 def test_a_copy_that_is_down_is_not_waited_for(replicated: Site) -> None:

@@ -8,8 +8,8 @@ from neo.cluster.nodes import roles
 from neo.master.serving.sites.standby import FRESH, NOBODY
 from neo.protocol.limits import FOLLOWER_WAIT
 from neo.protocol.packets import (Error, Follow, Invalidate, OrderPack, PackProgress, PlanFollowing,
-                                  RemoveAbove, SetClusterState, SetUpstream, TableTaken, Truncate,
-                                  WriteTable)
+                                  RemoveAbove, ReportRescue, SetClusterState, SetUpstream,
+                                  TableTaken, Truncate, WriteTable)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, Pack, Upstream
 
 from .checked import Checked
@@ -237,6 +237,11 @@ def test_an_incomplete_state_is_not_shown_and_does_not_survive_a_takeover() -> N
     assert desk.lag.transactions == 5
     desk.applies(desk.client)
     assert desk.talk.client().welcome.last_tid == 0 and desk.lag[1:3] == (1, True)
+    saved = ReportRescue(0, desk.told, True, 'a file')
+    assert desk.refuses(desk.talk.client(), saved) == ErrorCode.READ_ONLY
+    desk.client.say(ReportRescue(0, 1, True, ''))
+    assert desk.refuses(desk.admin, STOP) == ErrorCode.NOT_READY
+    desk.client.say(saved)
     desk.admin.say(STOP)
     assert desk.recovers() == 0
     assert 'it has nothing of' in desk.admin.take(SetClusterState.Answer)[0].message

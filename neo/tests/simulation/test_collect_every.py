@@ -126,6 +126,27 @@ def test_a_new_primary_collects_nothing_until_the_standby_reports(scene: Scene) 
     assert sim.run_for(2 * GRACE, lambda: not scene.left())
 
 
+def test_nothing_is_removed_beyond_what_a_standby_has(scene: Scene) -> None:
+    """It may have taken over behind a cut link, and this cluster must be able to follow it."""
+    def report() -> Generator[Any, Any, Any]:
+        client = sim.applications['C1'].client
+        yield client.hold_history(HoldKind.STANDBY, (yield client.sync()), 7)
+    sim = scene.sim
+    sim.amounts = sim.amounts._replace(holds=sim.amounts.holds._replace(standby=10 * GRACE))
+    sim.kill('M1')
+    sim.restart('M1')
+    scene.do(report())
+    tables, copied = sim.primary().tables, sim.primary().serving.transactions.last_told
+    sim.wait(sim.commit('C1', o900=1))
+    scene.collect_every()
+    sim.run_for(1.5 * GRACE)
+    assert scene.runs() and tables.in_force.last_pack.collected <= copied
+    assert 'waiting for standby 00000007' in scene.status().text and not scene.status().problem
+    scene.do(report())
+    assert sim.run_for(5, lambda: '6 objects removed' in scene.status().text)
+    assert tables.in_force.last_pack.collected > copied
+
+
 def test_no_worker_starts_while_there_is_nothing_to_do(scene: Scene) -> None:
     runs = len(scene.workers.results)
     scene.sim.wait(scene.sim.commit('C1', o900=1))

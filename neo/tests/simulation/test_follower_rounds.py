@@ -151,7 +151,8 @@ def test_hidden_transactions_do_not_count_as_caught_up(sites: TwoSites, host: By
     assert not sites.b.sim.past().transactions          # nothing is copied before it is hidden
     told = reports(host)
     host.rounds(1)
-    assert told[-1][:2] == (None, 0) and host.states()[0].last == 0
+    assert all(lag.milliseconds is None for lag in told)
+    assert host.states()[0].last == sites.a.tids[-1]    # without another round
 
 
 def test_nothing_is_copied_in_a_round_that_changes_the_table(sites: TwoSites, host: ByHand) -> None:

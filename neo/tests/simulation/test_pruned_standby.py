@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from neo.protocol.packets import SetBlobStore, SetPolicy
+from neo.protocol.packets import SetBlobStore, SetPolicy, Takeover
 from neo.protocol.types import Bucket
 from neo.simulation.two_sites import START, STOP, Site, TwoSites
 from neo.standby.follower import Follower
@@ -160,7 +160,7 @@ def test_a_standby_starts_no_worker_until_it_is_promoted(sites: TwoSites) -> Non
     assert described(sites.b).table.packed and not jobs
     status = sites.b.sim.primary().serving.collecting.status()
     assert status.text.endswith('this cluster is a standby') and not status.problem
-    sites.b.order(STOP)
+    sites.b.order(Takeover(False))
     sites.run_for(1)
     assert [(job.objects, job.candidates) for job in jobs] == [(True, 0)]
 

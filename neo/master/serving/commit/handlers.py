@@ -5,6 +5,7 @@ from ....cluster.ids import highest_oid, term_of
 from ....cluster.nodes.node import Peer, Refused, handles
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.cluster_version import TOO_OLD
+from ....cluster.table.sites import RESCUER
 from ....cluster.table.sites import is_paused
 from ....protocol.limits import MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
 from ....protocol.packets import (ClientIsSilent, Finish, Lock, MayBeAhead, Sync, TakeOids,
@@ -48,7 +49,9 @@ def sync(master: MasterWithServing, peer: Peer, packet: Sync, request_id: int) -
 
     def confirmed() -> None:
         if peer.connection in master.peers:
-            master.answer(peer, request_id, Sync.Answer(serving.standby.last_shown))
+            last = (serving.transactions.last_told if peer.data.name == RESCUER
+                    else serving.standby.last_shown)
+            master.answer(peer, request_id, Sync.Answer(last))
     serving.confirmation.ask(confirmed)
 
 

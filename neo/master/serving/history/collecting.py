@@ -8,19 +8,21 @@ from ....cluster.durations import period_words
 from ....cluster.formatting import printable, size_text
 from ....cluster.ids import utc
 from ....cluster.nodes.context import Context
-from ....cluster.nodes.node import Node, Peer
+from ....cluster.nodes.node import Node, Peer, Refused
 from ....cluster.table.collecting import WORKER, nothing_removed, obstacle
+from ....cluster.table.facts import Facts
 from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES
 from ....protocol.limits import MAX_MESSAGE, CollectLimits
 from ....protocol.packets import Collect, CollectProgress, Error, Finish, OrderPack, StopCollecting
-from ....protocol.types import (CHUNKS, MAX_ID, MAX_TIME, ClusterState, Collected, Figure, Outcome,
-                                PolicyStatus, as_reason)
+from ....protocol.types import (CHUNKS, MAX_ID, MAX_TIME, ClusterState, Collected, ErrorCode,
+                                Figure, Outcome, PolicyStatus, as_reason)
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .collection_schedule import PATIENT_FAILURES, ChunkSchedule, Schedule
 from .holds import Holds
+from .standby_waits import StandbyWaits
 
 COLLECT = 'collect'             # timer
 POLL = 2.0                      # seconds between two looks while a run is overdue
@@ -30,13 +32,14 @@ NO_ADMIN = 'no admin node is connected to run the worker: start neoadmin'
 class Run(Context):
     """One run of a worker, and the context of its request."""
 
-    __slots__ = '_ended', 'admin', 'job', 'began', 'heard', 'last_tid', 'text', 'records'
+    __slots__ = '_ended', 'admin', 'job', 'began', 'heard', 'last_tid', 'text', 'records', 'wait'
 
     def __init__(self, part: 'Collecting', admin: Peer, job: Collect, now: float,
                  last_tid: int) -> None:
         self._ended, self.admin, self.job, self.last_tid = part.ended, admin, job, last_tid
         self.began = self.heard = now
         self.text, self.records = '', 0
+        self.wait = ''                  # what its last step waits for
 
     @property
     def subject(self) -> str:
@@ -60,7 +63,8 @@ class Collecting:
     """The PolicyPart.  While it `watches`, it is shown each commit."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 holds: Holds, notes: Notes, limits: CollectLimits) -> None:
+                 holds: Holds, notes: Notes, limits: CollectLimits, standbys: StandbyWaits) -> None:
+        self._standbys = standbys
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._holds, self._limits = transactions, holds, limits
         self._garbage = Schedule(notes, limits, node.now)
@@ -83,6 +87,8 @@ class Collecting:
             self._garbage.forgive()
             if not self.watches:
                 self._chunks = ChunkSchedule(self._limits, self._transactions.last)
+                if policies.keep_history is not None:
+                    self._standbys.history_limited()
             self.watches = policies.keep_history is not None
         if self._tables.in_force.follows and self.watches and not self._garbage.is_unfinished:
             self._garbage.is_unfinished = True      # a promotion may interrupt the upstream's run
@@ -103,11 +109,25 @@ class Collecting:
             self._chunks.written(tid)
 
     def pack_ordered(self, peer: Peer, packet: OrderPack) -> None:
-        """Give way to a client that packs: the worker would restore what that deletes."""
-        if self.watches and peer.data.name != WORKER:
+        """Give way to a client that packs: the worker would restore what that deletes.  Raise
+        Refused while the worker has to wait."""
+        if peer.data.name == WORKER:
+            self._wait_for_standbys(packet.collected)
+        elif self.watches:
             self._packers[peer] = (self._node.now + self._limits.other_pack,
                                    packet.collected or MAX_ID)
             self._advance()
+
+    def _wait_for_standbys(self, collected: int) -> None:
+        """No truncation brings removed garbage back.  So this cluster could not follow a site that
+        takes over without the deletions."""
+        is_new = collected > Facts.of_table(self._tables.newest).whole_from
+        standby = self._standbys.lacking(collected) if is_new else ''
+        wait = standby and 'waiting for %s to copy the deletions' % standby
+        if self._run is not None:
+            self._run.heard, self._run.wait = self._node.now, wait
+        if wait:
+            raise Refused(ErrorCode.NOT_READY, wait)
 
     def progressed(self, admin: Peer, packet: CollectProgress) -> None:
         run = self._run
@@ -167,6 +187,8 @@ class Collecting:
         if standby := self._holds.unheard_standby():
             # It may have been promoted: after a collection, this cluster could not follow it.
             return standby + ' has not reported since the primary changed'
+        if self._standbys.is_drill() and not self._garbage.is_unfinished:
+            return 'this cluster is in a drill'
         if self._packers:
             return '%s is packing' % next(iter(self._packers)).id
         return '' if table.packed else 'no history has expired yet'
@@ -174,6 +196,8 @@ class Collecting:
     def _due(self) -> tuple[float, bool]:
         """Return the time of the next run, and whether it collects objects."""
         table, period, garbage = self._tables.in_force, self._period(), self._garbage
+        if garbage.is_unfinished and self._standbys.is_drill():
+            period = None               # only restore what the upstream's run has deleted
         objects = inf if period is None else garbage.due(period)
         if objects <= self._node.now or period is not None and garbage.is_retried_soon:
             return objects, True
@@ -245,8 +269,9 @@ class Collecting:
         if is_set and obstacle(table):
             parts.append('no object is removed: ' + obstacle(table))
         if run is not None:
+            step = run.wait or run.text
             parts.append('collecting %s on %s since %s%s' % (
-                run.subject, run.admin.id, utc(run.began), run.text and ': ' + run.text))
+                run.subject, run.admin.id, utc(run.began), step and ': ' + step))
         elif (period := self._period()) is not None:
             due = garbage.due(period)
             parts.append('next collection at ' + utc(min(due, MAX_TIME)) if due > self._node.now

@@ -39,6 +39,7 @@ def hold_history(master: MasterWithServing, peer: Peer, packet: HoldHistory,
                  request_id: int) -> None:
     if not is_too_old(peer, master.tables.newest):      # such a follower can copy nothing
         master.serving.holds.hold(peer, packet)
+        master.serving.standby_waits.reported(peer, packet)
     if not master.serving.holds.awaits_standby():       # so none has taken over
         master.serving.sites.allow_commits()
     master.answer(peer, request_id, HoldHistory.Answer())

@@ -82,6 +82,13 @@ class Holds:
                     for key, copy in self._standbys.by_key.items() if key != upstream]
         return last_backup + directories + running + standbys
 
+    def standby_progress(self) -> dict[int, tuple[int, float]]:
+        """Return, by key, how far each standby within its limit has itself copied, and since when.
+        """
+        kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
+        return {key: (copy.tid, copy.time) for key, copy in self._standbys.by_key.items()
+                if self.now() < copy.time + kept + self._limits.standby}
+
     def unheard_standby(self) -> str:
         """Return a standby that still holds packs back but has not reported in this term, or ''.
         The former upstream counts only once it has replicated something from this cluster."""

@@ -25,11 +25,14 @@ from ...past_cells import BEFORE_ALL
 from ...tables import Tables
 from ..commit.blocking_clients import BlockingClients
 from ..commit.tids import Transactions
+from .standby_waits import StandbyWaits
 
 DONE = 1000                     # thousandths
 COLLECTS = 'packs remove unreferenced objects'
 KEEPS = 'packs remove old revisions only, and keep unreferenced objects'
 CLAIM = 10.0                    # seconds in which a waiting command is repeated
+STANDBY_WAIT = 600.0            # seconds for which a client's pack waits for advancing standbys
+STANDBY_POLL = .2
 PACK = 'pack'                   # timer
 
 
@@ -48,7 +51,9 @@ class Packing:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  blocking: BlockingClients, is_replicating: Callable[[], bool],
-                 pruning: Callable[[], Pruner]) -> None:
+                 pruning: Callable[[], Pruner], standbys: StandbyWaits) -> None:
+        self._standbys = standbys
+        self._waits_until = 0.0         # for standbys
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking = transactions, blocking
         self._is_replicating, self._pruning = is_replicating, pruning
@@ -80,6 +85,9 @@ class Packing:
                               % tid_text(table.packed))
             self._due, self._is_automatic = True, False
             ordered(self._node, peer, 'a pack up to %s begins', tid_text(packet.tid))
+            if self._standbys.is_copying(packet.tid):
+                self._node.log('the pack waits for a standby to copy that history')
+                self._waits_until = self._node.now + STANDBY_WAIT
             self._tables.write(table.to_be_packed(packet.tid))
         if peer.data.name != WORKER:
             self._claimed_until = self._node.now + CLAIM    # its next step may follow
@@ -144,8 +152,10 @@ class Packing:
             return                      # it was scheduled while the previous one was running
         elif self._is_replicating():
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
+        elif self._node.now < self._waits_until and self._standbys.is_copying(self._packed):
+            self._node.set_timer(PACK, self._node.now + STANDBY_POLL)
         else:
-            self._due, self._upto = False, None
+            self._due, self._upto, self._waits_until = False, None, 0.0
             self._prunes = False
             self._tables.write(self._pruning().raised(self._tables.newest.with_pack(
                 self._transactions.last_told, self._collected)))

@@ -72,7 +72,8 @@ class Drills:
             raise refused('a switchover is in progress')
         text = ('the cluster %s writes for a drill: %s. The other site is not fenced, and nothing'
                 ' is replicated until `neoctl drill --end`' % (
-                    'would accept' if dry_run else 'now accepts', self._standby.replicated_text()))
+                    'would accept' if dry_run else 'now accepts',
+                    self._standby.prepare_promotion(dry_run)))
         if dry_run:
             node.answer(peer, request_id, Drill.Answer(text, True))
             return

@@ -3,7 +3,7 @@ from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import PASSIVE_WATCHER, may_send_commands
 from ....cluster.table.cluster_version import TOO_OLD, is_too_old
 from ....protocol.packets import (DescribeSite, Drill, Follow, PlanFollowing, RelaySite,
-                                  ReportTakeover, SetUpstream, Switchover, Takeover)
+                                  ReportRescue, ReportTakeover, SetUpstream, Switchover, Takeover)
 from ....protocol.types import ClusterState, NodeKind
 from ..parts import MasterWithServing
 
@@ -17,7 +17,14 @@ def follow(master: MasterWithServing, peer: Peer, packet: Follow, request_id: in
     serving = master.serving
     master.answer(peer, request_id, Follow.Answer(
         serving.standby.appoint(peer, packet.lag), serving.transactions.last_told,
-        serving.standby.is_dry_run, serving.standby.ends_drill))
+        serving.standby.is_dry_run, serving.standby.ends_drill, serving.standby.wants_rescue))
+
+
+@handles(ReportRescue, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def report_rescue(master: MasterWithServing, peer: Peer, packet: ReportRescue,
+                  request_id: int) -> None:
+    master.serving.standby.rescued(peer, packet)
+    master.answer(peer, request_id, ReportRescue.Answer())
 
 
 @handles(PlanFollowing, sender=NodeKind.ADMIN)

@@ -7,9 +7,9 @@ from ....cluster.ids import tid_text, time_of
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.partition_table import read_only_text
-from ....cluster.table.sites import is_paused, without_fence
+from ....cluster.table.sites import RESCUER, is_paused, without_fence
 from ....protocol.limits import FOLLOWER_WAIT
-from ....protocol.packets import Drill, PlanFollowing, SetClusterState, SetUpstream
+from ....protocol.packets import Drill, PlanFollowing, ReportRescue, SetClusterState, SetUpstream
 from ....protocol.types import NO_PACK, ErrorCode, Lag, Pack, Site, as_reason
 from ...announcements import ordered
 from ...members import Members
@@ -20,6 +20,7 @@ from ..history.holds import Holds
 from ..history.packing import Packing
 from ..history.truncation import Order, Truncation
 from ..settings.pending_commands import PendingCommands
+from .hidden import Hidden
 
 START = 'start following'       # timer
 FIRST_COPY = 'first copy'       # note: the upstream's last tid when this cluster began empty
@@ -43,7 +44,7 @@ class Standby:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._packing = transactions, packing
         self._truncation, self._commands, self._holds = truncation, commands, holds
-        self._notes = notes
+        self._notes, self._hidden = notes, Hidden(node)
         self._appointed: Peer | None = None
         self._gives_way = False                     # it has reported a problem, and may be replaced
         self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
@@ -59,6 +60,9 @@ class Standby:
         table, last = self._tables.in_force, self._transactions.last_told
         whole = table and table.whole
         return last if whole is None else min(whole, last)
+
+    def last_shown_to(self, peer: Peer) -> int:
+        return self._transactions.last_told if peer.data.name == RESCUER else self.last_shown
 
     def _follower(self) -> Peer | None:
         peer = self._appointed
@@ -174,15 +178,22 @@ class Standby:
             self._refuse_start(ErrorCode.REFUSED, 'it was cancelled by another command')
             node.answer(peer, request_id, SetClusterState.Answer('the cluster is not a standby'))
             return
-        text = 'the cluster now accepts writes: ' + self.replicated_text()
+        text = 'the cluster now accepts writes: ' + self.prepare_promotion()
         ordered(node, peer, '%s', text)
         self.promote(None, (peer, request_id, SetClusterState.Answer(text)))
 
-    def replicated_text(self) -> str:
-        last, lag = self.last_shown, self.lag()
+    def prepare_promotion(self, dry_run: bool = False, insists: bool = False) -> str:
+        """Return what a promotion keeps and removes.  Raises Refused: see `Hidden.save`."""
+        last, copied, lag = self.last_shown, self._transactions.last_told, self.lag()
+        if not dry_run:
+            follower = self._follower()
+            can_save = follower is not None and follower.knows(ReportRescue(0, 0, False, ''))
+            self._hidden.save(last, copied, can_save, insists)
         text = 'it has %s of cluster %s' % (
             'all transactions up to ' + tid_text(last) if last else 'nothing',
             self._tables.newest.upstream.cluster)
+        if last < copied:
+            text += '; ' + self._hidden.text(last, copied, dry_run)
         if lag is not None and lag.transactions != 0:
             text += '. That cluster %s later transactions, which are not here' % (
                 'has' if lag.transactions else 'may have')
@@ -220,7 +231,8 @@ class Standby:
         if self.ends_drill and not peer.knows(Drill):
             return False
         if peer is not follower:
-            if follower is not None and not (follows and self._gives_way):
+            is_replaceable = follows and self._gives_way and not self.wants_rescue
+            if follower is not None and not is_replaceable:
                 return False
             self._appointed, self._gives_way = peer, False
         if not follows and self._packing.yields():
@@ -229,6 +241,14 @@ class Standby:
             return False                # the previous follower is still committing
         self._check_settled()
         return True
+
+    @property
+    def wants_rescue(self) -> bool:
+        return self._hidden.is_wanted and self.last_shown < self._transactions.last_told
+
+    def rescued(self, peer: Peer, packet: ReportRescue) -> None:
+        self.check_writer(peer)
+        self._hidden.reported(packet)
 
     def _heard(self, lag: Lag) -> None:
         now = self._since = self._node.now

@@ -151,7 +151,7 @@ class Sites:
         text = 'the cluster %s the active site, in epoch %d' % (
             'would become' if dry_run else 'is now', epoch)
         if role is SiteRole.STANDBY:
-            text += ': ' + self._standby.replicated_text()
+            text += ': ' + self._standby.prepare_promotion(dry_run, insists=packet.needs_copy)
         elif self.drills.is_running:
             text += self._drill_text(table, dry_run)
         elif role is SiteRole.FENCED:

@@ -1,0 +1,60 @@
+"""When packs and collections wait for a standby (docs/design/standby.md, "Waiting for a standby").
+"""
+from ....cluster.ids import standby_key
+from ....cluster.nodes.node import Node, Peer
+from ....cluster.table.sites import SiteRole, role_of
+from ....protocol.packets import HoldHistory
+from ....protocol.types import HoldKind
+from ...tables import Tables
+from .holds import Holds
+
+STALLED = 15.0                  # seconds without progress; an idle follower reports more often
+
+
+class StandbyWaits:
+
+    def __init__(self, node: Node, tables: Tables, holds: Holds) -> None:
+        self._node, self._tables, self._holds = node, tables, holds
+        self._followers: dict[int, Peer] = {}       # by the key of their standby
+
+    def reported(self, peer: Peer, packet: HoldHistory) -> None:
+        if packet.kind == HoldKind.STANDBY:
+            known = self._holds.standby_progress()
+            followers = {**self._followers, packet.key: peer}
+            self._followers = {key: peer for key, peer in followers.items() if key in known}
+
+    def history_limited(self) -> None:
+        """Hold for the upstream if keep-history is first set during a drill."""
+        table = self._tables.in_force
+        if role_of(table) is SiteRole.TRIAL and table.packed <= table.upstream.whole:
+            if standby_key(table.upstream.cluster_id) not in self._holds.standby_progress():
+                self._holds.promoted(table.upstream.cluster_id, table.upstream.whole)
+
+    def is_copying(self, tid: int) -> bool:
+        """Return whether a connected standby is advancing towards this tid."""
+        connected = {key for key, peer in self._followers.items()
+                     if peer.connection in self._node.peers}
+        recently = self._holds.now() - STALLED
+        return any(key in connected and 0 < copied < tid and time > recently
+                   for key, (copied, time) in self._holds.standby_progress().items())
+
+    def lacking(self, tid: int) -> str:
+        """Return a site that lacks this tid, and that this cluster may have to follow, or ''."""
+        defeated = None if self.is_drill() else self._former_upstream()
+        return min(['standby %08x' % key
+                    for key, (copied, _) in self._holds.standby_progress().items()
+                    if copied < tid and key != defeated], default='')
+
+    def is_drill(self) -> bool:
+        """Return whether the cluster is expected to return to its upstream."""
+        is_trial = role_of(self._tables.in_force) is SiteRole.TRIAL
+        return is_trial and self._former_upstream() is not None
+
+    def _former_upstream(self) -> int | None:
+        """Return its key, while it holds packs back and has not followed this cluster."""
+        upstream = self._tables.in_force.upstream
+        if upstream is None or upstream.ended is None:
+            return None
+        key = standby_key(upstream.cluster_id)
+        copied, _ = self._holds.standby_progress().get(key, (None, 0))
+        return key if copied == upstream.whole and key not in self._followers else None
