@@ -2,12 +2,12 @@
 from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import IN_DOUBT, Refused, handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
-                                DescribeConflicts, DescribeIds, Drill, DropStorage, Error, Finalize,
-                                ForceStart, ForgetAdmin, KillNode, PlanFollowing, PlanForcedStart,
-                                PlanHistory, ReleaseHold, Retire, SetBlobStore, SetClusterState,
-                                SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
-                                SetPrimary, SetReplicas, Shrink, Switchover, Takeover, Truncate,
-                                Tweak)
+                                DescribeConflicts, DescribeHolds, DescribeIds, Drill, DropStorage,
+                                Error, Finalize, ForceStart, ForgetAdmin, KillNode, PlanFollowing,
+                                PlanForcedStart, PlanHistory, ReleaseHold, ResumePolicies, Retire,
+                                RetireHolder, SetBlobStore, SetClusterState, SetDeletion,
+                                SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
+                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak)
 from ..protocol.types import ErrorCode, NodeKind
 
 CTL = NodeKind.CTL
@@ -79,7 +79,7 @@ def describe(admin, peer, packet, request_id):
         admin.ask(admin.primary, DescribeIds(), Description(peer, request_id))
 
 
-@handles(SetBlobStore, SetDeletion, Drill,
+@handles(SetBlobStore, SetDeletion, DescribeHolds, RetireHolder, ResumePolicies, Drill,
          SetClusterState, ForceStart, AddStorages, Tweak, DropStorage, SetReplicas, KillNode, Check,
          Retire, Truncate, Shrink, SetPackGc, SetPrimary, PlanForcedStart, DescribeConflicts,
          PlanFollowing, SetPolicy, SetPackMetadata, PlanHistory, SetMaintenance, ReleaseHold,

@@ -2,9 +2,10 @@
 from ..cluster.addresses import readable
 from ..cluster.nodes.node import handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
-                                DescribeConflicts, Drill, DropStorage, Error, Finalize, ForceStart,
-                                ForgetAdmin, Identify, KillNode, PlanFollowing, PlanForcedStart,
-                                PlanHistory, ReleaseHold, Retire, SetBlobStore, SetClusterState,
+                                DescribeConflicts, DescribeHolds, Drill, DropStorage, Error,
+                                Finalize, ForceStart, ForgetAdmin, Identify, KillNode,
+                                PlanFollowing, PlanForcedStart, PlanHistory, ReleaseHold,
+                                ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
                                 SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
                                 SetPrimary, SetReplicas, Shrink, Switchover, Takeover, Truncate,
                                 Tweak)
@@ -27,6 +28,7 @@ def accepted(ctl, peer, answer, context):
 @handles(DescribeCluster.Answer, SetClusterState.Answer, ForceStart.Answer,
          PlanForcedStart.Answer, DescribeConflicts.Answer, AddStorages.Answer,
          ChangeMasters.Answer, SetBlobStore.Answer, SetDeletion.Answer,
+         DescribeHolds.Answer, RetireHolder.Answer, ResumePolicies.Answer,
          Check.Answer, Tweak.Answer, DropStorage.Answer, SetReplicas.Answer, KillNode.Answer,
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
          PlanFollowing.Answer, SetPolicy.Answer, SetPackMetadata.Answer, PlanHistory.Answer,

@@ -331,6 +331,7 @@ def add_commands(parser, parent):
     parser.elsewhere = {'status': 'print summary', **{name: 'set ' + name for name in sets.choices},
                         **{name: 'print ' + name for name in prints.choices}}
     _add_changes(commands, add)
+    _add_holds(commands, add)
     _add_pack(commands, add)
     _add_sites(commands, add)
     buckets = group('blobs', 'move, check and delete blobs in S3 buckets')
@@ -370,6 +371,8 @@ def _add_print(what, add):
         ' progress of each storage')
     add(what, 'blobs', None, 'where new blobs go, the owner and the pins of each bucket, and the'
         ' state of deletion')
+    add(what, 'holds', None, 'each standby and backup, what it keeps from being removed, and until'
+        ' when')
     add(what, 'ids', _print('ids'), 'the last oid and the last tid')
     add(what, 'primary', _print('primary'), 'the id of the primary master')
     sub = add(what, 'rescued', None, 'the transactions that were saved on this machine before the'
@@ -474,8 +477,7 @@ def _add_changes(commands, add):
     sub = add(commands, 'release', _release, 'let automatic packs pass a backup or a standby that'
               ' is no longer used')
     sub.add_argument('holder', type=node, metavar='backup|KEY',
-                     help='`backup`, or the 8 digits by which the summary names a backup directory'
-                          ' or a standby')
+                     help='`backup`, or the id of a backup directory or a standby in `print holds`')
     sub = add(commands, 'finalize', lambda options: message(Finalize(options.dry_run)),
               'end an upgrade: enable the formats of this release, and give up the downgrade. Asks'
               ' for confirmation on a terminal')
@@ -509,6 +511,17 @@ def _add_sites(commands, add):
                      help='take over even if the first copy is empty or incomplete, or if'
                      ' transactions that must be removed cannot be saved')
     _add_care(sub, 'only show what this cluster has and lacks')
+
+
+def _add_holds(commands, add):
+    sub = add(commands, 'retire', None, 'end the holds and pins of a standby or backup that is no'
+              ' longer used. Asks for confirmation on a terminal')
+    sub.add_argument('holder', type=node, metavar='NAME', help='its name or id in `print holds`')
+    sub.add_argument('--force', action='store_true', help='even if it was heard from recently')
+    _add_care(sub, 'only show what would end')
+    sub = add(commands, 'resume', None, 'end the suspensions that a restore, a truncation or a'
+              ' takeover began. Asks for confirmation on a terminal')
+    _add_care(sub, 'only show what may then be deleted')
 
 
 def _add_pack(commands, add):

@@ -61,11 +61,12 @@ from .serving.buckets import blob_store, deletion_requests
 from .serving.commit import handlers as commit_handlers
 from .serving.copies import handlers as copies_handlers
 from .serving.history import handlers as history_handlers
+from .serving.history import retirement
 from .serving.history import truncation
 from .serving.parts import MasterWithServing, Serving
 from .serving.reachability import handlers as reachability_handlers
 from .serving.settings import handlers as settings_handlers
-from .serving.settings import facts, finalize, placeholders
+from .serving.settings import facts, finalize, placeholders, resume
 from .serving.sites import handlers as sites_handlers
 from .serving.sites import seeding
 from .silent_storages import Suspicion
@@ -513,5 +514,6 @@ class Master(MasterWithServing):
     handlers = handler_table(
         master_handlers, site_watchers, vitals, leading_handlers, starting_handlers, commands,
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
+        retirement, resume,
         reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
         sites_handlers, seeding)

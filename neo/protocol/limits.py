@@ -377,6 +377,7 @@ INVALIDATIONS_HELD = 10_000     # transactions plus oids; more are sent at once
 # -- automatic packs ----------------------------------------------------------------------------
 EARLIER_ROUNDS = 32         # of deletion: a copy of a prefix may have their announcements
 MAX_STANDBYS = 32           # for which the history is held, and as many backup directories
+RECENT_CONTACT = .25        # of its limit: so long after a contact, `neoctl retire` needs --force
 
 
 class HoldLimits(NamedTuple):

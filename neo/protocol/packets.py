@@ -15,9 +15,9 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     BucketRound, Candidates, Certificate, CheckedRow, Checksum, Claim,
                     ClusterStateType, Collected, Columns, ConfirmedRound, Conflicts, Copies, Count,
                     Data, Database, DiskShortage, DiskUse, Durations, EncodingType, Entry,
-                    ErrorCodeType, Filling, Found, HoldKindType, Imported, IndexData, JobProblem,
-                    Label, Lag, LastRevision, Loaded, Machine, MasterId, MasterList, Member,
-                    Metadata, Name, NodeId, NodeInfo, NodeKindType, NodeProtocol, Note,
+                    ErrorCodeType, Filling, Found, HoldKindType, HolderInfo, Imported, IndexData,
+                    JobProblem, Label, Lag, LastRevision, Loaded, Machine, MasterId, MasterList,
+                    Member, Metadata, Name, NodeId, NodeInfo, NodeKindType, NodeProtocol, Note,
                     ObjectSerial, Oid, Origin, Pack, Packing, Part, PinnedStandby, Policies,
                     PolicyStatus, ProtectionType, Record, RecordPosition, Revision, RowCopy,
                     RowDigest, RowTid, Rows, SentAlert, Session, Site, SiteReport, SiteStatus,
@@ -1162,6 +1162,7 @@ class Follow:
         dry_run: Default(Bool, False)   # the operator waits for PlanFollowing
         ends_drill: New(Bool, False, since=4)   # the operator gives up the commits of a drill
         rescues: New(Bool, False, since=4)      # a promotion waits for ReportRescue
+        held: New(Optional(Tid), None, since=4)     # for this cluster's own backups and standbys
 
 
 @request(code=528, since=4, route='client -> master', writes=True)
@@ -1523,6 +1524,9 @@ class HoldHistory:
     tid: Optional(Tid)
     key: Count                      # tells standbys, or backup directories, apart; otherwise 0
     version: New(Version, 3, since=4)       # a standby's cluster version
+    name: New(Label, '', since=4)           # a standby's cluster name, or a backup's HOST:PATH
+    pin: New(Label, '', since=4)            # the name of its pins in buckets
+    copied: New(Tid, 0, since=4)            # above `tid` if a standby holds for its own backups
 
     class Answer:
         pass
@@ -1568,6 +1572,37 @@ class ReleaseHold:
 
     class Answer:
         message: Text
+
+
+@request(code=538, since=4, route='ctl -> admin, admin -> master')
+class DescribeHolds:
+    """List the standbys and backups that depend on this cluster."""
+    class Answer:
+        holders: List(HolderInfo)
+
+
+@request(code=539, since=4, route='ctl -> admin, admin -> master')
+class RetireHolder:
+    """Forget a standby or backup, also in the table's `standbys`.  Without `force`, one that was
+    heard from recently is refused."""
+    id: Name
+    force: Bool
+    dry_run: Bool
+
+    class Answer:
+        message: Text
+
+
+@request(code=540, since=4, route='ctl -> admin, admin -> master')
+class ResumePolicies:
+    """End the suspensions that no operator has requested.  Refused if a dry run would no longer
+    answer with the `plan` that the operator has confirmed."""
+    dry_run: Bool
+    plan: Optional(Text)
+
+    class Answer:
+        message: Text
+        changes: Bool
 
 
 @request(code=381, since=4, route='ctl -> admin, admin -> master')

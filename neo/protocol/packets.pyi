@@ -5,8 +5,8 @@ from .type_system import Type
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, BucketRound,
                     Candidates, Certificate, CheckedRow, Claim, Collected, Columns, ConfirmedRound,
                     Conflicts, Copies, DiskShortage, DiskUse, Durations, Entry, Filling, Found,
-                    Imported, JobProblem, Lag, LastRevision, Loaded, MasterList, Member, Metadata,
-                    NodeInfo, NodeProtocol, Note, ObjectSerial, Origin, Pack, Packing,
+                    HolderInfo, Imported, JobProblem, Lag, LastRevision, Loaded, MasterList, Member,
+                    Metadata, NodeInfo, NodeProtocol, Note, ObjectSerial, Origin, Pack, Packing,
                     PinnedStandby, Policies, PolicyStatus, Record, RecordPosition, Revision,
                     RowCopy, RowDigest, RowTid, SentAlert, Site, SiteReport, SiteStatus,
                     SlowOperation, Span, Spent, StorageActivity, StoredMetadata, StoredRecord,
@@ -676,6 +676,7 @@ class Follow(_Packet):
         dry_run: bool = ...
         ends_drill: bool = ...
         rescues: bool = ...
+        held: int | None = ...
 
 class ReportRescue(_Packet):
     after: int
@@ -876,6 +877,9 @@ class HoldHistory(_Packet):
     tid: int | None
     key: int
     version: int = ...
+    name: str = ...
+    pin: str = ...
+    copied: int = ...
     class Answer(_Packet): ...
 
 class OldestSnapshot(_Packet):
@@ -902,6 +906,24 @@ class ReleaseHold(_Packet):
     holder: str
     class Answer(_Packet):
         message: str
+
+class DescribeHolds(_Packet):
+    class Answer(_Packet):
+        holders: tuple[HolderInfo, ...]
+
+class RetireHolder(_Packet):
+    id: str
+    force: bool
+    dry_run: bool
+    class Answer(_Packet):
+        message: str
+
+class ResumePolicies(_Packet):
+    dry_run: bool
+    plan: str | None
+    class Answer(_Packet):
+        message: str
+        changes: bool
 
 class Finalize(_Packet):
     dry_run: bool

@@ -354,6 +354,11 @@ period.  The `pin` that has not confirmed the oldest of them has blocked it for 
                condemned=Count, condemned_bytes=Count, deleted=Count, deleted_bytes=Count,
                pinned=Count, pin=Label, holder=Label, blocked=Count, missing=Count)
 NOT_SWEPT = Swept('', False, '', 0, 0, 0, 0, 0, 0, 0, '', '', 0, 0)
+HolderInfo = Struct('HolderInfo', """A standby or backup that has `copied` everything up to a tid.
+It holds the history at `tid` `until` a time (0: no longer), and may have this `pin` in buckets.
+`contact` is when it was last heard from (0: unknown).""",
+                    kind=HoldKindType, id=Name, name=Label, copied=Tid, contact=Expiry, tid=Tid,
+                    until=Expiry, pin=Label)
 Note = Struct('Note', """Numbers and texts that a primary leaves for its successors.  The version
 with the highest `term`, then `serial`, counts.""",
               name=Name, term=Term, serial=Count, numbers=List(Count, limits.NOTE_NUMBERS),

@@ -471,6 +471,16 @@ class Swept(NamedTuple):
 
 NOT_SWEPT: Swept
 
+class HolderInfo(NamedTuple):
+    kind: int
+    id: str
+    name: str
+    copied: int
+    contact: int
+    tid: int
+    until: int
+    pin: str
+
 class Note(NamedTuple):
     name: str
     term: int

@@ -17,7 +17,7 @@ from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError
                                      tls_options, typed)
 from ..ctl import completion, masters, top
 from ..ctl.commands import Command, Misused, NotAvailable, add_commands, message, named, names_nodes
-from ..procedures import finalize, keep_history, sites
+from ..procedures import finalize, holds, keep_history, sites
 from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, settings_of,
                                            tls_files)
 from ..procedures.confirmation import confirm_minutes, confirmed, is_terminal
@@ -239,6 +239,8 @@ def run(options, admins=Admins):
         from ..procedures.blobs.unpinning import unpin
         text = unpin(options, answers)
         return report(options, {'message': text}, [text], 0)
+    if options.command in ('retire', 'resume') or getattr(options, 'what', None) == 'holds':
+        return report(options, *holds.run(options, answers))
     if options.command == 'watch':
         from ..procedures import watching
         return watching.watch(answers, answers.until)

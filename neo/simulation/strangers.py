@@ -20,14 +20,15 @@ from ..protocol import codec
 from ..protocol.checksum import checksum
 from ..protocol.declare import BY_CODE
 from ..protocol.errors import ProtocolError
-from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, Check, Conflict,
-                                DropStorage, Error, Finish, ForceStart, GaveWay, GiveWay, Identify,
-                                ChangeMasters, KillNode, Lock, MastersKnown, MasterListKnown,
-                                MarkPlaceholders, MayBeAhead, OrderPack, Ping, RelaySite,
-                                ReportTakeover, Retire, SetBlobStore, SetClusterState, SetDeletion,
-                                SetPackGc, SetPackMetadata, SetPolicy, SetPrimary, SetReplicas,
-                                Store, TableChanged, TableTaken, TakeOids, TakeTtids, Truncate,
-                                Tweak, Unlock, Vote, WhatBecameOf, Finalize, Drill)
+from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, ChangeMasters, Check,
+                                Conflict, Drill, DropStorage, Error, Finalize, Finish, ForceStart,
+                                GaveWay, GiveWay, Identify, KillNode, Lock, MarkPlaceholders,
+                                MasterListKnown, MastersKnown, MayBeAhead, OrderPack, Ping,
+                                RelaySite, ReportTakeover, ResumePolicies, Retire, RetireHolder,
+                                SetBlobStore, SetClusterState, SetDeletion, SetPackGc,
+                                SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Store,
+                                TableChanged, TableTaken, TakeOids, TakeTtids, Truncate, Tweak,
+                                Unlock, Vote, WhatBecameOf)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
                               Encoding, Metadata, NodeKind, Record)
 from ..protocol.versions import OLDEST, VERSIONS, preamble
@@ -498,7 +499,7 @@ class Liar:
             return None
         elif kind is SetDeletion:
             packet.grace = None
-        elif kind is SetBlobStore:
+        elif kind in (SetBlobStore, RetireHolder, ResumePolicies):
             packet.dry_run = True
         elif kind is SetClusterState and packet.state in (
                 ClusterState.RUNNING, ClusterState.STOPPING):

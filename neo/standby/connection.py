@@ -15,6 +15,7 @@ from ..client.reading.iteration import merged
 from ..cluster.ids import standby_key
 from ..cluster.nodes.events import Recheck
 from ..cluster.nodes.node import Peer
+from ..cluster.table.blob_settings import pin_of
 from ..cluster.table.facts import Facts, packed_so_far
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol.codec import inflated
@@ -235,10 +236,11 @@ class Site:
         table = self.session.core.table
         return table and table.site
 
-    def hold(self, standby: State, tid: int) -> None:
+    def hold(self, name: str, standby: State, tid: int, copied: int) -> None:
         """Hold the history at `tid` for this standby."""
         self.session.run(Client.hold_history, HoldKind.STANDBY, tid,
-                         standby_key(standby.cluster_id), standby.table.version)
+                         standby_key(standby.cluster_id), standby.table.version, name,
+                         pin_of(standby.cluster_id), copied)
 
     def abandon_hold(self) -> None:
         """Stop renewing the hold.  It stays until its limit, so that the sites can swap roles."""

@@ -59,6 +59,7 @@ class Host(Protocol):
 class Held(NamedTuple):
     """The last hold upstream, and the cluster version that it reported."""
     tid: int
+    copied: int
     time: float
     version: int
 
@@ -83,6 +84,7 @@ class Follower:
         self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
         self._saved: tuple[Any, str] = None, ''     # the same of hidden transactions
         self._held: Held | None = None
+        self._held_here: int | None = None      # by this cluster's own backups and standbys
         self._reconciled: Any = None            # see _close_gap
         self._refused: tuple[Any, float] = None, 0.0    # policies: why, and when
         self._counted: tuple[Any, str] = None, ''       # see _own
@@ -113,7 +115,10 @@ class Follower:
 
     def _report(self) -> tuple[Any, State]:
         age = None if self._as_of is None else max(0, int(1000 * (self._host.now() - self._as_of)))
-        return self._here.ask(Follow(Lag(age, self._missing, self._more, as_reason(self._problem))))
+        lag = Lag(age, self._missing, self._more, as_reason(self._problem))
+        answer, here = self._here.ask(Follow(lag))
+        self._held_here = answer.held
+        return answer, here
 
     def _round(self) -> None:
         self._watch.relay()
@@ -367,13 +372,16 @@ class Follower:
 
     # -- packs ------------------------------------------------------------------------------------
     def _hold(self, here: State, last: int) -> None:
-        """Keep the upstream's automatic packs from removing what this cluster still lacks."""
+        """Keep the upstream's automatic packs from removing what this cluster or its backups lack.
+        """
         now, held = self._host.now(), self._held
-        if held is not None and last >= held.tid and held.version == here.table.version:
-            if now - held.time < (SKIPPING if last == held.tid else COUNTING):
+        tid = last if self._held_here is None else min(last, self._held_here)
+        if held is not None and tid >= held.tid and held.version == here.table.version:
+            is_same = (tid, last) == (held.tid, held.copied)
+            if now - held.time < (SKIPPING if is_same else COUNTING):
                 return
-        self._there.hold(here, last)
-        self._held = Held(last, now, here.table.version)
+        self._there.hold(self._here.name, here, tid, last)
+        self._held = Held(tid, last, now, here.table.version)
 
     def _apply_pack(self, here: State, there: State) -> bool:
         """Apply an upstream pack.  Return True if copying can continue in this round."""

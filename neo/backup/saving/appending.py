@@ -64,8 +64,6 @@ class Copying:
         self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
         self._beside: Tip | None = None         # of the file that another thread is writing
         self._file_beside: Generator[None, None, Summary | None] | None = None
-        # A directory that is used only once must not hold packs back for days.
-        self._key = directory.key_of_hold if directory.branches else 0
         # The full backup that this process has begun: its number, and the oids that it has.
         self._announced: set[str] = set()
         self._stored: tuple[int, Oids] = 0, Oids()
@@ -77,6 +75,8 @@ class Copying:
         try:
             while True:
                 state = self.read_state()
+                if not state.last:
+                    self._hold(0)
                 if not state.last or self._advance(self._tip(state), state, FILE_SECONDS):
                     return state
         finally:
@@ -238,12 +238,16 @@ class Copying:
         with self._directory.new_file() as writer:
             return self._add(writer, self._writing(writer, tip, state, seconds, self._pace)())
 
+    def _hold(self, tid: int) -> None:
+        directory = self._directory
+        self.source.hold(tid, directory.key_of_hold, directory.location, self.pinning.name_in_use)
+
     def _may_start(self, tip: Tip, state: State) -> bool:
         """Hold the history that the next file needs, and return whether it can be read now."""
         if self._stop():
             raise Interrupted
         tips = tip, self.unfinished(state), self._beside
-        self.source.hold(min(end.after for end in tips if end), self._key)
+        self._hold(min(end.after for end in tips if end))
         if not tip.after:
             # A copy that is being packed may still serve objects whose deletion has been pruned.
             if state.pruned and self.source.facts.is_packing():

@@ -46,6 +46,11 @@ class Pinning:
         inode = os.stat(self._path(LOCK)).st_ino
         return 'backup-%08x' % zlib.crc32(b'%d' % inode, self._directory.key_of_hold)
 
+    @property
+    def name_in_use(self) -> str:
+        """The name of this directory's pins, or '' if it needs none."""
+        return self._name if self.references or os.path.exists(self._path(self._name + PIN)) else ''
+
     def choose(self, references: bool) -> None:
         """Record whether this and later runs only reference."""
         if references != self.references:
@@ -89,7 +94,7 @@ class Pinning:
                   if name != self._name and pins.read(client, name)]
         if others:
             self._notify('%s was moved or copied, and has the new pin %s in %s. If it was moved,'
-                         ' run `neoctl blobs unpin %s`' % (path, self._name, url, others[0]))
+                         ' run `neoctl retire %s --force`' % (path, self._name, url, others[0]))
         else:
             self.was_unpinned = True
             self._notify('the pin of %s in %s was removed, so blobs that it references may have'

@@ -29,6 +29,7 @@ from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import Load, ObjectHistory, ReportBackupCheck
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
                                StoredMetadata, StoredRecord)
+from ...protocol.versions import PRESENT
 from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORED_BLOB, Entry,
                              logical)
 from .chunks import ChunkReader
@@ -92,11 +93,12 @@ class Source:
             if state.past == past:
                 return state
 
-    def hold(self, tid: int, key: int = 0) -> None:
+    def hold(self, tid: int, key: int = 0, name: str = '', pin: str = '') -> None:
         """Keep automatic packs from passing `tid` while this client is connected.  With the `key`
         of a directory, the backups that it reports keep holding after others have been made."""
         if (tid, key) != self._held:
-            self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key)
+            self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key, PRESENT,
+                             printable(name)[-MAX_NAME:], pin)
             self._held = tid, key
 
     def report_check(self, directory: str, passed: bool) -> None:

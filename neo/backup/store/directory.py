@@ -1,6 +1,7 @@
 """A backup directory: its files, and the locks for reading, adding and removing them."""
 import fcntl
 import os
+import socket
 import zlib
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
@@ -36,6 +37,7 @@ class Directory:
         self.extents: set[Extent] = set()
         self.covered: dict[Name, list[str]] = {}
         self.unswept = 0                # the removals since the last sweep: see sweep.py
+        self.location = '%s:%s' % (socket.gethostname(), os.path.abspath(path))
         self.key_of_hold = 0            # by which the cluster knows it; set by `writing`
         self._stamps: dict[Name, tuple[int, int] | None] = {}   # size and mtime at load
         self._is_writer = False

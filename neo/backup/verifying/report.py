@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from ...cluster.formatting import duration
 from ...cluster.ids import tid_text, utc
 from ...cluster.table.facts import Facts
-from ...cluster.table.policies import POLICIES
 from ...migrate.progress import MB
 from ...protocol.types import NO_POLICIES
 from ..store.branches import Branch
@@ -56,9 +55,8 @@ def suspensions(facts: Facts) -> Iterator[str]:
     """Yield a line for each policy that is suspended in a restored cluster."""
     policies = facts.policies or NO_POLICIES
     for name in policies.suspended:
-        policy = POLICIES[name]
-        yield ('%s is suspended, so that nothing restored is removed. To resume it: neoctl set %s'
-               ' %s' % (name, name, policy.text(policy.of(policies))))
+        yield ('%s is suspended, so that nothing restored is removed. To resume it: neoctl resume'
+               % name)
 
 
 def problems(directory: Directory) -> list[str]:

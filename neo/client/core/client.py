@@ -197,10 +197,11 @@ class Client(ClientNode):
     def has_automatic_packs(self):
         return self.table is not None and removes_history(self.table.policies)
 
-    def hold_history(self, kind, tid, key=0, version=OLDEST):
+    def hold_history(self, kind, tid, key=0, version=OLDEST, name='', pin='', copied=0):
         """Hold the history at `tid` for a BACKUP, a STANDBY or an IMPORT, in place of this client's
         previous hold of that HoldKind, also under later primaries.  None ends the hold."""
-        return self.attempt(HoldRequest(self.holds, HoldHistory(kind, tid, key, version)))
+        packet = HoldHistory(kind, tid, key, version, name, pin, copied)
+        return self.attempt(HoldRequest(self.holds, packet))
 
     def hold_snapshot(self, snapshot):
         """Hold the history for a Snapshot (holds.py).  Afterwards `table.packed` shows whether a

@@ -6,7 +6,7 @@ holder is expected or claims to be, and the packets that it sends.
 from collections.abc import Iterable
 from typing import Any
 
-from ...protocol.packets import DescribeCluster, DescribeRole, ReportTakeover
+from ...protocol.packets import DescribeCluster, DescribeHolds, DescribeRole, ReportTakeover
 from ...protocol.types import NodeKind
 
 NODE, MASTER, STORAGE, ADMIN = NODES = 'node', 'master', 'storage', 'admin'
@@ -57,7 +57,7 @@ def may_send_commands(role: str | None) -> bool:
 def may_send(role: str, packet: Any) -> bool:
     """Return whether the role may send a packet that its kind of node may send."""
     if role == MONITOR:
-        return packet is DescribeCluster
+        return packet in (DescribeCluster, DescribeHolds)
     if role in WATCHERS:
         return packet in (DescribeRole, ReportTakeover)
     return role != READER or not packet.writes

@@ -11,6 +11,7 @@ ENDPOINT = re.compile(r'https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:(?P<port>
                       r'(/[A-Za-z0-9._~-]+)*')
 UNITS = {'GB': 1024 * MiB, 'MB': MiB, 'KB': KiB, '': 1}
 LARGEST = 1024 * UNITS['GB']    # of `above`
+BY_OPERATOR = '`neoctl blobs suspend`'      # a reason for a suspension, as the table stores it
 NO_CREDENTIALS = ('a URL must not contain credentials, because the cluster would keep them: use'
                   ' AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or ~/.aws/credentials')
 
@@ -130,3 +131,9 @@ def suspend_deletion(policies: Policies, reason: str) -> Policies:
     """Return the policies with deletion suspended, if there is a bucket."""
     blobs = policies.blobs
     return policies._replace(blobs=blobs._replace(suspended=reason)) if blobs.buckets else policies
+
+
+def suspension_text(settings: BlobSettings) -> str:
+    if settings.suspended == BY_OPERATOR:
+        return 'deletion is suspended since %s, until `neoctl blobs resume`' % BY_OPERATOR
+    return 'deletion is suspended since %s, until `neoctl resume`' % settings.suspended

@@ -11,7 +11,7 @@ def obstacle(table: PartitionTable) -> str:
     """Return which setting keeps `collect-every` from removing anything, or ''."""
     policies = table.policies
     if COLLECT_EVERY in policies.suspended:
-        return 'it is suspended until `neoctl set collect-every` is run again'
+        return 'it is suspended until `neoctl resume`'
     if not table.collects:
         return 'pack-gc is false'
     if policies.keep_history is None:

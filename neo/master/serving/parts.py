@@ -32,6 +32,7 @@ from .history.hold_limits import LimitedHolds
 from .history.holds import Holds
 from .history.packing import PACK, Packing
 from .history.pruning import PRUNE, Pruning
+from .history.registry import Registry
 from .history.standby_waits import StandbyWaits
 from .history.truncation import Truncation
 from .reachability.reachability import REACH, Reachability
@@ -72,8 +73,12 @@ class Serving:
         self.blocking = BlockingClients(node, members, announcements, master.idle_timeout,
                                         master.vote_timeout, self._has_nothing_older)
 
-        self.holds = Holds(node, members, tables, transactions, self.clock, master.backups,
-                           master.notes, master.amounts.holds)
+        limits = master.amounts.holds
+        self.registry = Registry(master.cluster.id, tables, master.backups, master.notes, limits,
+                                 self.clock.cautious_time)
+        self.holds = Holds(node, members, tables, transactions, self.clock, self.registry, limits)
+        self.limited_holds = LimitedHolds(node, members, tables, self.clock, self.holds,
+                                          self.registry, master.notes, limits, last_told)
 
         # Copies.
         self.reachability = Reachability(
@@ -113,9 +118,8 @@ class Serving:
 
         # Policies.
         self.automatic_packs = AutomaticPacks(
-            node, tables, transactions, self.packing, self.holds, LimitedHolds(
-                node, members, tables, self.clock, self.holds, master.notes, master.amounts.holds,
-                last_told), self._obstacle_to_packs, master.amounts.packs)
+            node, tables, transactions, self.packing, self.holds, self.limited_holds,
+            self._obstacle_to_packs, master.amounts.packs)
         self.rebuilding = Rebuilding(
             node, members, tables, storages, master.notes, self.kept_cells, self.departures,
             MaintenanceWindows(node, tables, master.notes),

@@ -21,6 +21,7 @@ from neo.client.blobs.deletion import ownership, pins
 from neo.cluster.table.blob_settings import url_of
 from neo.protocol.limits import MiB
 
+from ..advice import advised
 from ..bucket_faults import Exchange, FaultyStore, Hold, away, corrupt_answer, error
 from ..buckets import new_prefix, server, use_bucket
 from ..daemons import Cluster, wait_for
@@ -36,7 +37,8 @@ class Store(FaultyStore):
         super().__init__(server().endpoint)
         prefix = new_prefix()
         self.client = BucketClient(prefix)
-        ownership.claim(self.client, ownership.Owner(prefix.id, 'test', bytes(16)))
+        owner = ownership.Owner(prefix.id, 'test', site.storage._access.ready().core.cluster_id)
+        ownership.claim(self.client, owner)
         use_bucket(site.cluster, prefix._replace(endpoint=self.endpoint))
         site.storage.sync()
 
@@ -248,13 +250,14 @@ def test_referenced_blobs_are_pinned_found_and_verified(single: Site, store: Sto
     # A mirror on another host may have the same path, and must not confirm for the original.
     os.rename(site.folder, site.directory / 'original')
     shutil.copytree(site.directory / 'original', site.folder)
-    assert 'neoctl blobs unpin ' + name in site.back_up()
+    retire = advised(site.back_up(), 'If it was moved, run `neoctl retire %s --force`')
     site.back_up('--include-blobs', '--full')
     assert len([it for it in pins.names(client) if it.startswith('backup')]) == 2
     with Directory(str(site.folder)).writing() as directory:
         directory.remove(directory.branches[0].names)
     assert 'its pin was removed' in site.back_up()
     assert [it for it in pins.names(client) if it.startswith('backup')] == [name]
+    assert not site.cluster.ctl(*retire)[1] and name not in pins.names(client)
 
 
 def test_referenced_blobs_are_restored_into_a_cluster(single: Site, store: Store) -> None:

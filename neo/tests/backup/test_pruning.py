@@ -23,6 +23,7 @@ from neo.migrate.migration import Interrupted, Migration
 from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
 from neo.protocol.types import CHUNKS, MAX_TID
 
+from ..advice import advised
 from ..daemons import Cluster
 from ..migrate.copies import silence
 from ..migrate.test_neomigrate import neomigrate
@@ -45,10 +46,11 @@ def backed_up(site: Site) -> list[int]:
 
 
 def delete_without_a_trace(site: Site) -> int:
-    """Delete object 1, and pack.  A backup elsewhere has ended the hold of the site's own."""
+    """Delete object 1, and pack.  The site's own backup is retired, for one elsewhere."""
     deletion = site.commit({0: b'root 2', 1: None})
     site.commit({0: b'root 2'})
     succeeds(site.directory / 'elsewhere', *address(site.cluster))
+    site.cluster.ctl('retire', Directory(str(site.folder)).location, '--force')
     site.pack()
     assert deletion not in tids(site)
     return deletion
@@ -84,10 +86,10 @@ def test_a_backup_continues_from_a_pruned_transaction(site: Site) -> None:
     assert copies(site) == {'0001'} and site.restored() == site.contents()
 
 
-def test_each_directory_that_is_used_again_holds_for_itself(site: Site) -> None:
+def test_each_directory_holds_for_itself_from_its_first_run(site: Site) -> None:
     site.commit({0: b'root 1', 1: b'deleted'})
-    for _ in range(2):
-        site.back_up()
+    site.back_up()
+    assert ':%s | backup | ' % site.folder in site.cluster.ctl('print', 'holds')[0]
     held = site.commit({0: b'root', 1: None})
     site.commit({0: b'root'})
     succeeds(site.directory / 'elsewhere', *address(site.cluster))
@@ -205,12 +207,13 @@ def test_a_restore_adopts_the_policies_and_suspends_two(site: Site) -> None:
         other.wait_running()
         other.ask(SetPolicy('keep-history', 0))
         said = succeeds('--restore', site.folder, *address(other))
-        assert 'To resume it: neoctl set keep-history 7d' in said
         assert 'collect-every is suspended' in said
         assert facts_of(other).policies == site.cluster.describe().table.policies._replace(
             suspended=('keep-history', 'collect-every'))
         other.ask(SetPolicy('keep-history', 3600))
         assert other.describe().table.policies.suspended == ('collect-every',)
+        assert not other.ctl(*advised(said, 'To resume it: neoctl resume'))[1]
+        assert not other.describe().table.policies.suspended
 
         other.close_clients()
         other.ask(Truncate(0))

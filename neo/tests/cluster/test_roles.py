@@ -29,7 +29,7 @@ def test_each_packet_of_clients_reads_or_writes() -> None:
 
 def test_a_monitor_only_asks_for_the_state() -> None:
     assert [cls.__name__ for cls in BY_CODE.values() if may_send(MONITOR, cls)] == [
-        'DescribeCluster']
+        'DescribeCluster', 'DescribeHolds']
 
 
 @pytest.mark.parametrize('role, kinds', [

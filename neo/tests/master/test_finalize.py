@@ -6,7 +6,7 @@ import pytest
 from neo.cluster.nodes.roles import CLIENT, FOLLOWER, READER, WATCHER
 from neo.cluster.table.cluster_version import TOO_OLD
 from neo.cluster.table.policies import KEEP_HISTORY
-from neo.master.serving.history.remembered_copies import Progress, RememberedCopies
+from neo.master.serving.history.registry import Dependent, Registry
 from neo.master.serving.settings.finalize import RECONNECTING
 from neo.protocol.packets import (DescribeSite, Error, Finalize, Follow, ForgetAdmin, HoldHistory,
                                   KeepBackup, RelaySite, ReleaseHold, ReportBackup, RequestTerm,
@@ -134,7 +134,7 @@ def replicate(desk: Desk, version: int) -> None:
 def test_the_last_report_of_a_copy_counts(report: Any) -> None:
     desk = settled()
     report(desk, NEO_2_2)
-    assert '`neoctl release 000000b1`' in desk.refusal(FINALIZE)
+    assert '`neoctl retire 000000b1`' in desk.refusal(FINALIZE)
     report(desk, NEO_2_3)
     assert desk.order(PLAN).changes
     report(desk, NEO_2_2)
@@ -155,10 +155,15 @@ def test_a_copy_counts_for_as_long_as_it_holds_packs_back(report: Any, limit: in
 
 
 def test_one_upgraded_copy_does_not_vouch_for_the_others() -> None:
-    notes = settled().talk.node.notes
-    notes.put('directories', 0xb1, 0, 100, 0xb2, 0, 100)        # as NEO 2.2 does
-    RememberedCopies(notes, 'directories', DAY, 200).put(0xb1, Progress(0, 200), NEO_2_3)
-    assert RememberedCopies(notes, 'directories', DAY, 200).not_upgraded(0) == [0xb2]
+    node = settled().talk.node
+
+    def read() -> Registry:
+        return Registry(node.cluster.id, node.tables, node.backups, node.notes, node.amounts.holds,
+                        lambda: 200)
+    node.notes.put('directories', 0xb1, 0, 100, 0xb2, 0, 100)       # as NEO 2.2 does
+    read().put(Dependent(HoldKind.BACKUP, 0xb1, 5, 200, name='db1:/backup', release='2.3'))
+    assert [entry.key for entry in read().not_upgraded(HoldKind.BACKUP)] == [0xb2]
+    assert node.notes.get('directories') == (0xb1, 5, 200, 0xb2, 0, 100)    # as it reads them
 
 
 @pytest.mark.parametrize('wanted', [NEO_2_2, NEO_2_3])

@@ -112,7 +112,7 @@ def test_a_promotion_notes_a_hold_for_the_previous_upstream(command: Any, text: 
     site.ask(site.watcher, HoldHistory(HoldKind.STANDBY, site.first, key))
     site.admin.say(command)
     assert site.has_logged_order(text)
-    assert site.talk.node.notes.get('standbys')[:2] == (key, site.last)
+    assert site.talk.node.notes.get('standbys')[:2] == (key, site.last if command is STOP else 0)
 
 
 def test_a_standby_notes_that_a_collection_may_be_unfinished() -> None:

@@ -9,6 +9,7 @@ from ZODB.blob import Blob
 from ...client.blobs.bucket.names import BLOBS, Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.deletion import ownership, pins
+from ..advice import advised
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
 
@@ -39,11 +40,16 @@ def test_unreferenced_objects_go_and_referenced_ones_stay() -> None:
             pins.create(bucket, 'backup-1', 'a lost backup')
             db.pack()
             assert 'it was 7 days' in ctl('set', 'blob-grace', '1s')
-            wait_for(lambda: 'neoctl blobs unpin backup-1' in status(), 'the pin blocks', 90)
+            wait_for(lambda: 'neoctl retire backup-1' in status(), 'the pin blocks', 90)
             assert len(digests()) == 3 and not [*bucket.unfinished()]
-            assert 'has the pin backup-2' in cluster.ctl('blobs', 'unpin', 'backup-2')[0]
+            unknown, invalid = [cluster.ctl('blobs', 'unpin', pin)[0] for pin in ('backup-2', '?')]
+            assert 'backup-1' in ctl(*advised(unknown, 'has the pin %s: see `neoctl print blobs`'))
+            assert 'backup-1' in ctl(*advised(invalid, 'no such pin: see `neoctl print blobs`'))
+            refusal, _ = cluster.ctl(*advised(status(), 'gone for good: neoctl retire %s'))
             ctl('blobs', 'suspend')
-            assert 'no longer keeps objects for a lost backup' in ctl('blobs', 'unpin', 'backup-1')
+            ctl(*advised(refusal, 'gone for good, run `neoctl retire %s --force`'))
+            pins.create(bucket, 'backup-2', 'a lost backup')
+            assert 'no longer keeps objects for a lost backup' in ctl('blobs', 'unpin', 'backup-2')
             assert 'since `neoctl blobs suspend`' in ctl('blobs', 'resume')
             wait_for(lambda: digests() == {sha256(b'new').hexdigest()}, 'garbage goes', 60)
         with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:

@@ -19,6 +19,9 @@ from neo.simulation.inventory import Thread, record_of
 from neo.simulation.switchovers import SWITCHOVER, TAKEOVER, table_of
 from neo.simulation.two_sites import START, STOP, Site
 
+from ..advice import advised
+from ..advice.following import Simulated
+
 GRACE = 7
 
 
@@ -126,7 +129,7 @@ def test_a_trial_promotion_blocks_until_it_is_unpinned(scene: Scene):
     assert scene.goes(scene.leftover())
     scene.b.order(STOP)
     left, pin = scene.leftover(), pin_of(owner_of(scene.b).cluster_id)
-    assert scene.has_problem('neoctl blobs unpin ' + pin) and scene.keys() == {left.key}
+    assert scene.has_problem('neoctl retire ' + pin) and scene.keys() == {left.key}
     assert 'so this cluster deletes nothing' in scene.status(scene.b).text
     pins.confirm(scene.bucket, pin, 'seeded again', 0, ())
     scene.run_for(3)
@@ -148,7 +151,7 @@ def test_the_prefix_passes_to_the_active_site(scene: Scene, command: Any):
     left = scene.leftover()
     if command is TAKEOVER:
         assert not scene.goes(left, 2 * GRACE) and 'since a takeover' in scene.status().problem
-        scene.b.order(RESUME)
+        Simulated(scene.b.sim)(*advised(scene.status().problem, 'since %s, until `neoctl resume`'))
     assert scene.goes(left)
     assert scene.status(scene.a).text == 'only the active site deletes'
 
@@ -243,7 +246,25 @@ def test_a_restore_suspends_deletion(scene: Scene):
     def begin(client: Any) -> Thread:
         yield client.attempt(Question(AdoptFacts(0, 0, 0, True)))
     scene.a.sim.wait(scene.a.do(begin(scene.a.client)))
+    assert 'a restore has not finished' in Simulated(scene.a.sim).refused('resume')
     assert 'since a restore' in scene.status().problem
+
+
+def test_resume_leaves_the_suspension_of_an_operator(scene: Scene):
+    neoctl, left = Simulated(scene.a.sim), scene.leftover()
+    command = advised(neoctl('blobs', 'suspend'), 'from buckets until `neoctl blobs resume`')
+    assert command == advised(neoctl('resume'), 'since %s, until `neoctl blobs resume`')
+    assert not scene.goes(left, 2 * GRACE)
+    neoctl(*command)
+    assert scene.goes(left)
+
+
+def test_deletion_resumes_after_existing_objects_were_adopted(scene: Scene):
+    neoctl, left = Simulated(scene.a.sim), scene.leftover()
+    said = scene.a.order(SetBlobStore(BUCKET, None, False, adopts=True))
+    assert 'unreferenced for 7 seconds' in neoctl('resume', '-n') and scene.status().problem
+    neoctl(*advised(said, 'Deletion is suspended until `neoctl resume`'))
+    assert scene.goes(left)
 
 
 @pytest.mark.long

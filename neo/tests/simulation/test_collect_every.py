@@ -264,9 +264,14 @@ def test_unreadable_references_are_reported_and_not_retried_soon(scene: Scene) -
     assert scene.status().problem.startswith('garbage cannot be collected: only the application')
 
 
-def test_a_suspended_policy_collects_nothing_until_it_is_set_again() -> None:
+@pytest.mark.parametrize('is_set_again', [False, True])
+def test_a_suspended_policy_collects_nothing_until_it_is_resumed(is_set_again: bool) -> None:
     scene = Scene(collect_every=EVERY, suspended=('collect-every',))
     with closing(scene.sim):
         assert 'it is suspended' in scene.status().text and not scene.runs()
-        scene.collect_every()
+        if is_set_again:
+            scene.collect_every()
+        else:
+            command = advised(scene.status().text, 'it is suspended until `neoctl resume`')
+            assert 'collect-every removes' in Simulated(scene.sim)(*command)
         assert scene.sim.run_for(5, lambda: scene.runs() == 1)

@@ -8,13 +8,15 @@ import pytest
 from neo.cluster.table.cluster_version import is_finalized
 from neo.cluster.table.sites import SiteRole
 from neo.master.serving.settings.finalize import RECONNECTING
-from neo.protocol.packets import Finalize, ReleaseHold, WriteTable
+from neo.protocol.packets import Finalize, WriteTable
 from neo.protocol.versions import VERSIONS
 from neo.simulation.simulation import Simulation
 from neo.simulation.switchovers import SWITCHOVER, TAKEOVER, role
 from neo.simulation.two_sites import START, TwoSites
 from neo.simulation.upgrades import OLDER, Barrier, in_new_format, install
 
+from ..advice import advised
+from ..advice.following import Simulated
 from .clusters import Neoctl
 from .test_following import described, following, write
 from .test_switchover import problem
@@ -142,8 +144,9 @@ def test_the_upstream_waits_for_its_standby(sites: TwoSites) -> None:
     assert 'run `neoctl finalize` there first' in refusal
     change_primary(sites)
     assert sites.a.ask(FINALIZE)[1] == refusal
+    assert 'Standby %s has' % described(sites.b).cluster in refusal
     sites.heal()
-    sites.b.order(FINALIZE)
+    Simulated(sites.b.sim)(*advised(refusal, 'it is finalized: run `neoctl finalize`'))
     write(sites.a, 4)
     change_primary(sites)
     assert sites.a.ask(FINALIZE)[0].changes
@@ -163,8 +166,8 @@ def test_a_switchover_needs_equal_versions(sites: TwoSites) -> None:
     sites.b.order(FINALIZE)
     sites.run_for(2)
     for site in sites.a, sites.b:
-        assert 'run `neoctl finalize` in cluster' in str(site.ask(SWITCHOVER)[1])
-    sites.a.order(FINALIZE)
+        command = advised(site.ask(SWITCHOVER)[1], 'upgrade is finalized: run `neoctl finalize`')
+    Simulated(sites.a.sim)(*command)
     sites.a.order(SWITCHOVER)
     sites.run_for(4)
     assert (role(sites.a), role(sites.b)) == (SiteRole.STANDBY, SiteRole.ACTIVE)
@@ -193,16 +196,17 @@ def test_after_a_takeover_the_old_site_follows_once_it_is_finalized(sites: TwoSi
 
 def test_a_new_standby_is_finalized_before_it_copies(sites: TwoSites) -> None:
     sites.a.order(FINALIZE)
-    assert 'run `neoctl finalize` here' in str(sites.b.ask(START)[1])
-    sites.b.order(FINALIZE)
+    refusal = sites.b.ask(START)[1]
+    Simulated(sites.b.sim)(*advised(refusal, 'this one is not: run `neoctl finalize`'))
     follow(sites)
 
 
-def test_a_released_standby_stops_copying_until_it_is_finalized(sites: TwoSites) -> None:
+def test_a_retired_standby_stops_copying_until_it_is_finalized(sites: TwoSites) -> None:
     follow(sites)
     sites.cut_line()
-    key = str(sites.a.ask(FINALIZE)[1]).split('`neoctl release ')[1][:8]
-    sites.a.order(ReleaseHold(key))
+    neoctl = Simulated(sites.a.sim)
+    refusal = neoctl.refused(*advised(sites.a.ask(FINALIZE)[1], 'first, or `neoctl retire %s`'))
+    neoctl(*advised(refusal, 'stopped for good, run `neoctl retire %s --force`'))
     sites.a.order(FINALIZE)
     last = sites.a.tids[-1]
     write(sites.a, 1)

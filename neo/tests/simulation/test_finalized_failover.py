@@ -44,7 +44,7 @@ def test_a_backup_during_a_downgrade_counts() -> None:
     storage.reply(Settle, 0)
     admin = talk.admin()
     talk.wait(RECONNECTING)
-    assert 0xb1 in talk.node.serving.holds._directories.by_key
+    assert 0xb1 in [entry.key for entry in talk.node.serving.registry.dependents()]
     admin.say(PLAN)
     assert admin.hears(Error) and '000000b1' in admin.take(Error)[0].message
 

@@ -11,9 +11,12 @@ from neo.cluster.monitoring import summary
 from neo.protocol.limits import AMOUNTS, FILL_STUCK, HoldLimits, PackCadence
 from neo.protocol.packets import DescribeCluster, PlanHistory, ReleaseHold, SetPolicy, Truncate
 from neo.protocol.types import MAX_TID, HoldKind
+from neo.scripts.neoctl import parser
 from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, STOP, TwoSites
 
+from ..advice import advised
+from ..advice.following import Simulated
 from .clusters import Neoctl, disk
 
 HOLDS = HoldLimits(snapshot=40, backup=80, standby=60, storage=40, reconnect=10)
@@ -163,16 +166,24 @@ def test_a_client_that_keeps_reconnecting_does_not_stop_the_packs(is_forgotten: 
     assert site.packed() > site.first
 
 
-def test_holds_that_succeed_each_other_without_end_are_reported() -> None:
-    site = Site().begin()
+@pytest.mark.parametrize('packs', [False, True])
+def test_holds_that_succeed_each_other_without_end_are_reported(packs: bool) -> None:
+    site = Site(kept=2).begin()
     for turn in range(6):
         snapshot = Snapshot(0)
         site.call('hold_snapshot', snapshot)
         site.write()
         assert turn > 3 or not site.report()['problem']
         site.run_for(HOLDS.snapshot / 3)
-    assert 'clients have prevented every pack' in site.report()['problem']
-    snapshot.release()
+    problem = site.report()['problem']
+    if packs:                   # neoctl would need a real client for that
+        options = parser().parse_args(advised(problem, 'or run `neoctl pack --no-gc --days %g`'))
+        assert round(options.days * 86400) == 2 and not options.gc
+        site.call('order_pack', site.primary().serving.automatic_packs.wanted(2), 0)
+    else:
+        shown = Simulated(site)(*advised(problem, 'end the one that `neoctl print summary`'))
+        assert 'held back by a snapshot of C' in shown
+        snapshot.release()
     assert site.packed(5) > site.first and not site.report()['problem']
 
 

@@ -23,7 +23,7 @@ def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, 
     settings = before._replace(current=bucket and bucket.id, buckets=buckets, above=above)
     if bucket is not None and packet.adopts:
         settings = settings._replace(suspended='a change of blob-store to existing objects')
-        moved += '. Deletion is suspended until `neoctl blobs resume`'
+        moved += '. Deletion is suspended until `neoctl resume`'
     if len(buckets) > MAX_BUCKETS:
         raise refused('the blobs are already in %d prefixes, which is the limit: empty one with'
                       ' `neoctl blobs move` and a pack, and wait for its deletion', MAX_BUCKETS)

@@ -3,7 +3,7 @@ from ....cluster.durations import period_text, period_words
 from ....cluster.formatting import printable
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
-from ....cluster.table.blob_settings import pin_of
+from ....cluster.table.blob_settings import BY_OPERATOR, pin_of
 from ....cluster.table.policies import LONGEST
 from ....protocol.limits import MAX_NAME, MAX_STANDBYS
 from ....protocol.packets import CommitRound, PinStandby, SetDeletion
@@ -28,7 +28,7 @@ def _changed(settings: BlobSettings, packet: SetDeletion) -> tuple[BlobSettings,
                      if packet.suspends else 'deletion is not suspended' if not settings.suspended
                      else 'deletion resumes; it was suspended since ' + settings.suspended)
         settings = settings._replace(
-            suspended=(settings.suspended or '`neoctl blobs suspend`') if packet.suspends else '')
+            suspended=(settings.suspended or BY_OPERATOR) if packet.suspends else '')
     for standby in settings.standbys:
         if pin_of(standby.cluster_id) == packet.unpin:
             texts.append('standby %s is no longer pinned' % standby.cluster)
@@ -76,8 +76,8 @@ def pin_standby(master: MasterWithServing, peer: Peer, packet: PinStandby, reque
                       ' them from being deleted: follow cluster %s instead', table.upstream.cluster)
     master.check_no_change()
     if len(settings.standbys) == MAX_STANDBYS:
-        raise refused('%d standbys are pinned, which is the limit: see `neoctl blobs unpin`',
-                      MAX_STANDBYS)
+        raise refused('%d standbys are pinned, which is the limit: on the upstream, retire one'
+                      ' that `neoctl print holds` lists', MAX_STANDBYS)
     standby = packet.standby._replace(cluster=printable(packet.standby.cluster)[:MAX_NAME])
     ordered(master, peer, 'standby %s has the pin %s', standby.cluster, pin_of(id))
     master.serving.commands.write(peer, request_id, table.with_policies(table.policies._replace(

@@ -2,7 +2,7 @@
 from dataclasses import dataclass
 
 from ....cluster.formatting import count, duration, size_text
-from ....cluster.table.blob_settings import url_of
+from ....cluster.table.blob_settings import suspension_text, url_of
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.policies import BLOB_GRACE
 from ....protocol.types import MAX_ID, Figure, PolicyStatus, Swept, as_reason
@@ -34,8 +34,7 @@ def status(table: PartitionTable, prefixes: dict[bytes, Prefix], activity: str,
         return PolicyStatus(BLOB_GRACE, 'only the active site deletes', '', ())
     texts, problems = [], [problem]
     if settings.suspended:
-        texts.append('deletion is suspended since %s, until `neoctl blobs resume`'
-                     % settings.suspended)
+        texts.append(suspension_text(settings))
         problems.append(texts[0])
     for bucket in settings.buckets:
         prefix, url = prefixes.get(bucket.id, Prefix()), url_of(bucket)
@@ -76,7 +75,7 @@ def _result_problem(url: str, result: Swept, grace: int) -> str:
             url, count(result.missing, 'referenced object'))
     if result.pin and result.blocked >= min(grace, PATIENT_BLOCK):
         return ('pin %s (%s) has blocked deletion in %s for %s. Bring its holder up to date, or if'
-                ' that is gone for good: neoctl blobs unpin %s' % (
+                ' that is gone for good: neoctl retire %s' % (
                     result.pin, result.holder, url, duration(result.blocked), result.pin))
     return ''
 

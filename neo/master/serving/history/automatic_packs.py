@@ -184,7 +184,8 @@ class AutomaticPacks:
         if POLICY.active(table.policies) is None:
             return None
         if kept is None:
-            return PolicyStatus(KEEP_HISTORY, 'a standby packs when its upstream does', '', ())
+            return PolicyStatus(KEEP_HISTORY, 'a standby packs when its upstream does',
+                                self._limited.expiry_warning(table.policies.keep_history), ())
         text = ('old revisions were removed up to %s' % utc(time_of(table.packed)) if table.packed
                 else 'no revision was removed yet')
         figures = [Figure('automatic_packs', None, self._count),

@@ -50,7 +50,7 @@ def release_hold(master: MasterWithServing, peer: Peer, packet: ReleaseHold,
                  request_id: int) -> None:
     master.status.check_runs()
     text = ('%s no longer holds packs back, unless it is brought up to date again'
-            % master.serving.holds.release(packet.holder))
+            % master.serving.registry.release(packet.holder))
     ordered(master, peer, '%s', text)
     master.answer(peer, request_id, ReleaseHold.Answer(text))
 

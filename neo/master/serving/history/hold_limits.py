@@ -1,19 +1,27 @@
 """The limits of the holds on automatic packs, and the warnings before one is passed."""
 import logging
+from typing import NamedTuple
 
 from ....cluster.formatting import duration
 from ....cluster.ids import time_of, utc
 from ....cluster.nodes.node import Node
+from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import HoldLimits
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Clock
 from .holds import Hold, Holds
-from .remembered_copies import Progress
+from .registry import Registry
 
 NOTICE = 3600.0                 # seconds between a warning and its limit, at least
 SLOW_CLOCK = 'slow clock'       # note: the last tid before, and when a right clock took over
+
+
+class Progress(NamedTuple):
+    """A storage has everything up to `tid`, and was last present at `time`."""
+    tid: int
+    time: float
 
 
 class LimitedHolds:
@@ -21,9 +29,9 @@ class LimitedHolds:
     keep-history."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, clock: Clock, holds: Holds,
-                 notes: Notes, limits: HoldLimits, last_told: int) -> None:
+                 registry: Registry, notes: Notes, limits: HoldLimits, last_told: int) -> None:
         self._node, self._members, self._tables, self._clock = node, members, tables, clock
-        self._holds, self._notes, self._limits = holds, notes, limits
+        self._holds, self._registry, self._notes, self._limits = holds, registry, notes, limits
         self._first_tid = last_told     # of the term
         self._snapshots: list[Hold] = []
         self._stopped_at = 0.0          # since when there have been such snapshots
@@ -45,8 +53,8 @@ class LimitedHolds:
         for id, (tid, since) in self._behind.items():
             if id in self._members.storages:
                 self._behind[id] = Progress(tid, self._holds.now())
-            elif any(len(table.readable[partition]) <= table.replicas
-                     for partition in table.out_of_date.get(id, ())):
+            elif not table.follows and any(len(table.readable[partition]) <= table.replicas
+                                           for partition in table.out_of_date.get(id, ())):
                 holds.append(Hold('the absent storage ' + id, tid, since + kept + limit, limit))
         return holds
 
@@ -68,9 +76,29 @@ class LimitedHolds:
         """Return the holds of copies.  None expires without a warning, even after a downtime."""
         now, packed = self._holds.now(), self._tables.in_force.packed
         holds = [hold if hold.tid < packed else hold._replace(until=max(
-            hold.until, self._warned.get(hold.holder, now) + min(NOTICE, hold.limit / 4)))
+            hold.until, self._warned.get(hold.key, now) + min(NOTICE, hold.limit / 4)))
             for hold in [*self._holds.copies(kept), *self._of_storages(kept)]]
         return [hold for hold in holds if hold.until > now]
+
+    def _of_dependents(self) -> list[Hold]:
+        """Without automatic packs, nothing warns, and a hold ends at its limit."""
+        policies, now = self._tables.in_force.policies, self._holds.now()
+        kept = POLICIES[KEEP_HISTORY].active(policies)
+        holds = (self._holds.copies(policies.keep_history or 0) if kept is None
+                 else self._limited(kept))
+        return [hold for hold in holds if hold.id and hold.until > now]
+
+    def deadlines(self) -> dict[str, float]:
+        """Return until when each standby and backup holds the history, by id."""
+        return {hold.id: hold.until for hold in self._of_dependents()}
+
+    def for_upstream(self) -> int | None:
+        """Return the tid at which this standby's own backups and standbys hold the history.  It
+        repeats every pack of its upstream, so that cluster has to wait for them."""
+        kept = POLICIES[KEEP_HISTORY].active(self._tables.in_force.policies)
+        if kept is not None:
+            self.warn(kept)
+        return min([hold.tid for hold in self._of_dependents()], default=None)
 
     def without_snapshots(self, kept: int) -> list[Hold]:
         return [*self._limited(kept), *self._of_clock(kept), *self._holds.of_importers()]
@@ -90,13 +118,13 @@ class LimitedHolds:
         self._of_clock(kept)
         now = self._holds.now()
         for hold in self._expiring([*self._limited(kept), *self._snapshots]):
-            if hold.holder not in self._warned:
-                self._warned[hold.holder] = now
-                self._node.log('%s', _warning(hold), level=logging.WARNING)
+            if hold.key not in self._warned:
+                self._warned[hold.key] = now
+                self._node.log('%s', self._warning(hold), level=logging.WARNING)
         if self._warned:
-            self._warned = {hold.holder: self._warned[hold.holder] for hold in self._expiring([
+            self._warned = {hold.key: self._warned[hold.key] for hold in self._expiring([
                 *self._holds.copies(kept), *self._of_storages(kept), *self._snapshots])
-                if hold.holder in self._warned}
+                if hold.key in self._warned}
 
     def problem(self, kept: int) -> str:
         if kept and self._clock.is_behind:
@@ -105,9 +133,13 @@ class LimitedHolds:
         endless = 1.5 * self._limits.snapshot   # each client applies the limit by itself
         if self._snapshots and self._holds.now() - self._stopped_at > endless:
             return ('clients have prevented every pack for more than %s: end the one that `neoctl'
-                    ' print summary` names, or run `neoctl pack`' % duration(endless))
+                    ' print summary` names, or run `neoctl pack --no-gc --days %g`'
+                    % (duration(endless), kept / 86400))
+        return self.expiry_warning(kept)
+
+    def expiry_warning(self, kept: int) -> str:
         expiring = self._expiring([*self._limited(kept), *self._snapshots])
-        return _warning(min(expiring, key=lambda hold: hold.holder)) if expiring else ''
+        return self._warning(min(expiring, key=lambda hold: hold.holder)) if expiring else ''
 
     # -- in words -------------------------------------------------------------------------------
     def describe(self, hold: Hold) -> str:
@@ -132,9 +164,12 @@ class LimitedHolds:
                     has, 'holds' if hold.tid < wanted else 'can hold', utc(hold.until)))
         return lines
 
-
-def _warning(hold: Hold) -> str:
-    return ('%s is close to the limit of %s for which it can hold back packs; then revisions that'
-            ' it needs are removed. Bring it up to date or end it, or raise keep-history. For a'
-            ' retired backup or standby, run `neoctl release`'
-            % (hold.holder, duration(hold.limit)))
+    def _warning(self, hold: Hold) -> str:
+        text = ('%s is close to the limit of %s for which it can hold back packs; then revisions'
+                ' that it needs are removed. Bring it up to date or end it, or raise keep-history'
+                % (hold.holder, duration(hold.limit)))
+        for entry in self._registry.dependents():
+            if entry.id == hold.id:
+                return text + '. If it is no longer used, run `neoctl retire %s`' % (
+                    self._registry.argument(entry))
+        return text

@@ -4,7 +4,6 @@ A hold at a tid keeps everything that is needed to read the database at that tid
 and standbys report theirs.  Clients are asked for their snapshots just before a pack.
 """
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from math import inf
 from typing import Any, NamedTuple
 
@@ -12,19 +11,18 @@ from ....cluster.ids import standby_key
 from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import READER
+from ....cluster.table.blob_settings import pin_of
+from ....cluster.table.cluster_version import RELEASES
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES
-from ....protocol.limits import MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
+from ....protocol.limits import MAX_NAME, MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
 from ....protocol.packets import HoldHistory, Identify, OldestSnapshot
-from ....protocol.types import MAX_TID, Backup, ErrorCode, HoldKind
-from ....protocol.versions import OLDEST
-from ...last_backup import Backups
+from ....protocol.types import MAX_TID, Backup, ErrorCode, HoldKind, Upstream
+from ....protocol.versions import PRESENT
 from ...members import Members
-from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Clock, Transactions
-from .remembered_copies import Progress, RememberedCopies
+from .registry import BACKUP, STANDBY, Dependent, Registry
 
-RELEASED = 'released backup'    # note: its tid and time
 AWAY = 16                       # holds of disconnected clients that are kept apart
 
 
@@ -35,24 +33,25 @@ class Hold(NamedTuple):
     tid: int
     until: float = inf
     limit: float = 0.0
+    id: str = ''                # of a standby or backup
+
+    @property
+    def key(self) -> str:
+        return self.id or self.holder
 
 
 class Holds:
     """The holds of one term."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 clock: Clock, backups: Backups, notes: Notes, limits: HoldLimits) -> None:
+                 clock: Clock, registry: Registry, limits: HoldLimits) -> None:
         self._node, self._members, self._tables = node, members, tables
-        self._transactions, self._clock, self._backups = transactions, clock, backups
-        self._notes, self._limits = notes, limits
+        self._transactions, self._clock = transactions, clock
+        self._registry, self._limits = registry, limits
         self._snapshots: dict[Peer, Hold] = {}
         self._asked: dict[Peer, float] = {}             # since when each owes an answer
-        self._running: dict[Peer, Progress] = {}        # backups and exports
-        self._writing_to: dict[Peer, int] = {}          # the keys of their directories
+        self.running: dict[Peer, Dependent] = {}        # backups and exports
         self._importers: dict[Peer, None] = {}
-        self._standbys = RememberedCopies(notes, 'standbys', limits.standby, self.now())
-        self._directories = RememberedCopies(notes, 'directories', limits.backup, self.now())
-        self._unheard = set(self._standbys.by_key)      # in this term
         self._away: list[Hold] = []     # ordered by `until` and by tid
         if transactions.last_told:
             self._leave('clients that may still reconnect', 0)
@@ -64,52 +63,34 @@ class Holds:
     def copies(self, kept: int) -> list[Hold]:
         """Return the holds of backups and standbys, including those beyond their limit, which comes
         on top of the `kept` seconds of keep-history."""
-        limits, last, table = self._limits, self._last_backup(), self._tables.in_force
-        self._running = {peer: self._advanced(copy, copy.tid)
-                         for peer, copy in self._running.items()}
-        upstream = standby_key(table.upstream.cluster_id) if table.follows else None
-
-        def hold(holder: str, tid: int, time: float, limit: float) -> Hold:
-            return Hold(holder, tid, time + kept + limit, limit)
-        last_backup = [hold('the last backup', last.tid, last.time, limits.backup)] if last else []
-        directories = [hold('backup directory %08x' % key, *copy, limits.backup)
-                       for key, copy in self._directories.by_key.items()
-                       if not last or copy.tid != last.tid]
-        running = [
-            hold('the backup or export by ' + self._members.describe(peer.id), *copy, limits.backup)
-            for peer, copy in self._running.items()]
-        standbys = [hold('standby %08x' % key, *copy, limits.standby)
-                    for key, copy in self._standbys.by_key.items() if key != upstream]
-        return last_backup + directories + running + standbys
+        registry, holds = self._registry, []
+        for entry in registry.dependents():
+            limit = registry.limit(entry)
+            hold = Hold(entry.title, entry.tid, entry.time + kept + limit, limit, entry.id)
+            if entry.time and not entry.is_one_off:
+                holds.append(hold)
+            elif entry.time and hold.until > self.now():        # it expires without a warning
+                holds.append(hold._replace(limit=0.0))
+        self.running = {peer: self._dated(entry, entry) for peer, entry in self.running.items()}
+        limit = self._limits.backup
+        return holds + [Hold('the backup or export by ' + self._members.describe(peer.id),
+                             entry.tid, entry.time + kept + limit, limit, peer.id)
+                        for peer, entry in self.running.items()]
 
     def standby_progress(self) -> dict[int, tuple[int, float]]:
         """Return, by key, how far each standby within its limit has itself copied, and since when.
         """
-        kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
-        return {key: (copy.tid, copy.time) for key, copy in self._standbys.by_key.items()
-                if self.now() < copy.time + kept + self._limits.standby}
+        return {entry.key: (entry.copied, entry.time) for entry in self._registry.of_kind(STANDBY)
+                if self._registry.is_holding(entry)}
 
     def unheard_standby(self) -> str:
         """Return a standby that still holds packs back but has not reported in this term, or ''.
         The former upstream counts only once it has replicated something from this cluster."""
-        table = self._tables.in_force
-        kept, upstream = POLICIES[KEEP_HISTORY].of(table.policies) or 0, table.upstream
+        registry, upstream = self._registry, self._tables.in_force.upstream
         former = upstream and (standby_key(upstream.cluster_id), upstream.whole)
-        return min(['standby %08x' % key for key, copy in self._standbys.by_key.items()
-                    if key in self._unheard and (key, copy.tid) != former
-                    and self.now() < copy.time + kept + self._limits.standby], default='')
-
-    def not_upgraded(self) -> tuple[list[int], list[int]]:
-        """Return the keys of the backup directories, and of the standbys, that still hold packs
-        back and need the formats of the previous release."""
-        table, limits = self._tables.in_force, self._limits
-        since = self.now() - (POLICIES[KEEP_HISTORY].of(table.policies) or 0)
-        return (self._directories.not_upgraded(since - limits.backup),
-                self._standbys.not_upgraded(since - limits.standby))
-
-    def _last_backup(self) -> Backup | None:
-        last = self._backups.last
-        return last if last and (last.tid, int(last.time)) != self._notes.get(RELEASED) else None
+        return min([entry.title for entry in registry.of_kind(STANDBY)
+                    if entry.key in registry.unheard and (entry.key, entry.copied) != former
+                    and registry.is_holding(entry)], default='')
 
     def of_importers(self) -> list[Hold]:
         """Return the holds of importers, which no `poll` changes."""
@@ -176,30 +157,31 @@ class Holds:
     def lost(self, peer: Peer) -> None:
         """Keep a client's holds while it may reconnect, and ask for the outcome of its commits."""
         tid = self._of_client(peer).tid
-        if peer in self._running:
-            tid = min(tid, self._running.pop(peer).tid)
+        if peer in self.running:
+            tid = min(tid, self.running.pop(peer).tid)
         self._leave('the disconnected client ' + peer.id,
                     0 if peer in self._importers else tid)
         self._snapshots.pop(peer, None)
         self._asked.pop(peer, None)
         self._importers.pop(peer, None)
-        self._writing_to.pop(peer, None)
 
-    def promoted(self, upstream: bytes, last: int) -> None:
+    def promoted(self, upstream: Upstream, last: int, is_drill: bool) -> None:
         """The former upstream cluster may return as a standby, with everything up to `last`.  That
-        replaces a hold from its own time as a standby."""
-        key, policies = standby_key(upstream), self._tables.in_force.policies
-        if policies.keep_history is not None or key in self._standbys.by_key:
-            self._standbys.remove(key)      # so that the new hold is noted before this term ends
-            with suppress(Refused):
-                self._hold_for_standby(key, last, OLDEST)
+        replaces a hold from its own time as a standby.  Until it reports, its backups may need
+        whatever it has not packed."""
+        key, table, now = standby_key(upstream.cluster_id), self._tables.in_force, self.now()
+        if table.policies.keep_history is not None or self._registry.get(STANDBY, key):
+            self._registry.remove(STANDBY, key)     # so that the new hold is noted in this term
+            tid = last if is_drill else min(last, table.packed)
+            self._registry.put(Dependent(STANDBY, key, tid, now, last, now, upstream.cluster,
+                                         pin_of(upstream.cluster_id)))
 
     def has_standbys(self) -> bool:
-        return bool(self._standbys.by_key)
+        return bool(self._registry.of_kind(STANDBY))
 
     def awaits_standby(self) -> bool:
         """Return whether a remembered standby has not reported in this term."""
-        return bool(self._unheard)
+        return bool(self._registry.unheard)
 
     def has_importers(self) -> bool:
         return bool(self._importers)
@@ -223,12 +205,12 @@ class Holds:
             self._snapshots[peer] = before._replace(
                 tid=MAX_TID if tid is None else min(tid, before.tid))
         elif packet.kind == HoldKind.STANDBY:
-            self._hold_for_standby(packet.key, tid, packet.version)
+            self._hold_for_standby(peer, packet)
         elif tid is None:
-            (self._running if packet.kind == HoldKind.BACKUP else self._importers).pop(peer, None)
+            (self.running if packet.kind == HoldKind.BACKUP else self._importers).pop(peer, None)
         elif packet.kind == HoldKind.BACKUP:
-            self._running[peer] = self._advanced(self._running.get(peer), tid)
-            self._writing_to[peer] = packet.key
+            entry = self._reported(peer, packet, tid, peer.version)
+            self.running[peer] = self._dated(entry, self.running.get(peer))
         elif peer.role == READER:
             raise Refused(ErrorCode.READ_ONLY, "this client's certificate is read-only")
         else:
@@ -236,44 +218,47 @@ class Holds:
 
     def backed_up(self, peer: Peer, backup: Backup) -> None:
         """Hold the history for the directory in which this client has completed a backup."""
-        key = self._writing_to.get(peer)
-        if key:     # beyond the limit, it only counts as the last backup
-            progress = Progress(backup.tid, min(backup.time, self.now()))
-            self._directories.put(key, progress, peer.version)
-
-    def release(self, holder: str) -> str:
-        """End the hold of a retired copy, and return its description.  Raises Refused."""
-        last, directories = self._last_backup(), self._directories
-        if holder == 'backup' and last:
-            self._notes.put(RELEASED, last.tid, int(last.time))
-            for key in [key for key, copy in directories.by_key.items() if copy.tid == last.tid]:
-                directories.remove(key)
-            return 'the last backup'
-        named = {'%08x' % key: (kind, copies, key) for kind, copies in (
-            ('backup directory ', directories), ('standby ', self._standbys))
-            for key in copies.by_key}
-        if holder in named:
-            kind, copies, key = named[holder]
-            copies.remove(key)
-            return kind + holder
-        known = ['backup'] * bool(last) + sorted(named)
-        raise refused('%s', 'there is no such hold: use one of ' + ', '.join(known) if known
-                      else 'there is no hold of a backup or a standby')
-
-    def _advanced(self, before: Progress | None, tid: int) -> Progress:
-        if before is not None and before.tid == tid < self._transactions.last_told:
-            return before
-        return Progress(tid, self.now())
-
-    def _hold_for_standby(self, key: int, tid: int | None, version: int) -> None:
-        self._unheard.discard(key)
-        if tid is None:
-            self._standbys.remove(key)
+        entry, now = self.running.get(peer), self.now()
+        if entry is None or not entry.key:
             return
-        progress = self._advanced(self._standbys.by_key.get(key), tid)
-        if not self._standbys.put(key, progress, version):
+        # NEO 2.2 sends a key only from the second run on.
+        is_first = peer.version == PRESENT and not self._registry.get(BACKUP, entry.key)
+        # If the registry is full, this only counts as the last backup.
+        self._registry.put(entry._replace(tid=backup.tid, copied=backup.tid, contact=now,
+                                          time=min(backup.time, now), is_one_off=is_first))
+
+    def _reported(self, peer: Peer, packet: HoldHistory, tid: int, version: int) -> Dependent:
+        entry = self._registry.get(packet.kind, packet.key) or Dependent(packet.kind, packet.key)
+        return entry._replace(
+            tid=tid, copied=max(tid, packet.copied), release=RELEASES[version],
+            name=packet.name or entry.name or _name_of_older(peer, packet)[-MAX_NAME:],
+            pin=packet.pin or entry.pin)
+
+    def _dated(self, entry: Dependent, before: Dependent | None) -> Dependent:
+        now = self.now()
+        if before is not None and before.copied == entry.copied < self._transactions.last_told:
+            return entry._replace(time=before.time, contact=now)
+        return entry._replace(time=now, contact=now)
+
+    def _hold_for_standby(self, peer: Peer, packet: HoldHistory) -> None:
+        registry = self._registry
+        registry.unheard.discard(packet.key)
+        if packet.tid is None:
+            registry.remove(STANDBY, packet.key)
+            return
+        entry = self._reported(peer, packet, packet.tid, packet.version)
+        if not registry.put(self._dated(entry, registry.get(STANDBY, packet.key))):
             raise refused('the history is already held for %d standbys, which is the limit',
                           MAX_STANDBYS)
+
+
+def _name_of_older(peer: Peer, packet: HoldHistory) -> str:
+    """Return a name for a holder of NEO 2.2, which sends none, or ''."""
+    if peer.version == PRESENT:
+        return ''
+    if packet.kind == STANDBY:          # its client is the "follower in ADMIN of CLUSTER"
+        return str(peer.data.name.rpartition(' of ')[2])
+    return '%s:%08x' % (peer.host, packet.key) if peer.host else ''
 
 
 class Asking(Gathering):

@@ -14,6 +14,7 @@ from ....protocol.versions import PRESENT
 from ...announcements import ordered
 from ...members import Members
 from ...roster import Roster
+from ..history.registry import BACKUP, STANDBY, Registry
 from ..parts import MasterWithServing
 
 RECONNECTING = 1.5 * RECONNECT_DELAY_MAX    # seconds in which clients return to a new primary
@@ -31,10 +32,9 @@ def finalize(master: MasterWithServing, peer: Peer, packet: Finalize, request_id
             'the cluster is already finalized for NEO ' + CURRENT, False))
         return
     members, serving = master.members, master.serving
-    directories, standbys = serving.holds.not_upgraded()
     exempt = _need_not_go_first(master.tables.in_force, serving.sites.other)
     _refuse_for(_older_peers(members, master.peers.values()), _absent_nodes(members, master.roster),
-                directories, [key for key in standbys if key not in exempt])
+                serving.registry, exempt)
     if serving.switching.is_urgent():
         raise refused('a switchover is in progress')
     master.check_no_change()
@@ -49,8 +49,7 @@ def finalize(master: MasterWithServing, peer: Peer, packet: Finalize, request_id
                            Finalize.Answer(DONE, True))
 
 
-def _refuse_for(older: list[str], absent: list[str], directories: list[int],
-                standbys: list[int]) -> None:
+def _refuse_for(older: list[str], absent: list[str], registry: Registry, exempt: list[int]) -> None:
     """Raise Refused while any of these may still need the previous release's formats."""
     obstacles = []
     if older:
@@ -58,14 +57,17 @@ def _refuse_for(older: list[str], absent: list[str], directories: list[int],
     if absent:
         obstacles.append('A node that is down may still run NEO %s: start or drop %s'
                          % (PREVIOUS, _some(absent)))
-    obstacles += ['Backup directory %08x has no backup since the upgrade: make one with NEO %s, or'
-                  ' run `neoctl release %08x` if it is no longer used' % (key, CURRENT, key)
-                  for key in directories[:NAMED]]
+    obstacles += ['Backup directory %s has no backup since the upgrade: make one with NEO %s, or'
+                  ' run `neoctl retire %s` if it is no longer used'
+                  % (entry.name or entry.id, CURRENT, registry.argument(entry))
+                  for entry in registry.not_upgraded(BACKUP)[:NAMED]]
     # A standby that was just finalized reports that within a moment.
     code = ErrorCode.REFUSED if obstacles else ErrorCode.NOT_READY
-    obstacles += ['Standby %08x has not reported that it is finalized: run `neoctl finalize` there'
-                  ' first, or `neoctl release %08x` here if it is no longer used' % (key, key)
-                  for key in standbys[:NAMED]]
+    standbys = [entry for entry in registry.not_upgraded(STANDBY) if entry.key not in exempt]
+    obstacles += ['Standby %s has not reported that it is finalized: run `neoctl finalize` there'
+                  ' first, or `neoctl retire %s` here if it is no longer used'
+                  % (entry.name or entry.id, registry.argument(entry))
+                  for entry in standbys[:NAMED]]
     if obstacles:
         raise Refused(code, 'the cluster cannot be finalized yet. ' + '. '.join(obstacles))
 

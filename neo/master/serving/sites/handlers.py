@@ -15,9 +15,10 @@ def follow(master: MasterWithServing, peer: Peer, packet: Follow, request_id: in
     if is_too_old(peer, master.tables.newest):
         raise refused(TOO_OLD)
     serving = master.serving
+    held = serving.limited_holds.for_upstream() if master.tables.in_force.follows else None
     master.answer(peer, request_id, Follow.Answer(
         serving.standby.appoint(peer, packet.lag), serving.transactions.last_told,
-        serving.standby.is_dry_run, serving.standby.ends_drill, serving.standby.wants_rescue))
+        serving.standby.is_dry_run, serving.standby.ends_drill, serving.standby.wants_rescue, held))
 
 
 @handles(ReportRescue, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)

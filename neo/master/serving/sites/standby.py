@@ -203,7 +203,7 @@ class Standby:
         """Promote the standby, on a new timeline so that clients discard their prefetched oids.
         Begin this site `epoch`, if one is given.  `operator` is a peer, request id and answer."""
         node, table, last = self._node, self._tables.newest, self.last_shown
-        self._holds.promoted(table.upstream.cluster_id, last)
+        self._holds.promoted(table.upstream, last, is_drill=epoch is None)
         history = node.rnd.randbytes(16)
         table = table.with_upstream(table.upstream._replace(whole=last, ended=history))
         if epoch is not None:

@@ -8,13 +8,13 @@ from ..sites import DEADLINE, Site
 
 
 def _finalize(life: Life, site: Site, standby: str = '') -> None:
-    """Release whatever copies a refusal names, except the standby with this key."""
+    """Retire whatever copies a refusal names, except the standby with this key."""
     def attempt() -> bool:
         said, status = site.ctl('finalize')
         life.say('%s: %s' % (site, said))
-        for key in re.findall(r'`neoctl release (\w+)`', said):
-            if key != standby:
-                site.must('release', key)
+        for name in re.findall(r'`neoctl retire (\S+)`', said):
+            if not (standby and name in (standby, life.other.cluster.describe().cluster)):
+                site.must('retire', name, '--force')
         return not status
     site.connect()                      # an admin node that is down would prevent it
     site.wait()

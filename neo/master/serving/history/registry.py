@@ -1,0 +1,218 @@
+"""The standbys and backups that depend on this cluster (docs/design/policies.md, "The registry").
+
+Their holds on packs, the wait for standbys after an outage, and what `finalize` waits for are all
+derived from this list.
+"""
+import re
+from collections.abc import Callable
+from typing import NamedTuple
+
+from ....cluster.formatting import printable
+from ....cluster.ids import standby_key
+from ....cluster.nodes.node import refused
+from ....cluster.table.blob_settings import pin_of
+from ....cluster.table.cluster_version import CURRENT, PREVIOUS
+from ....protocol.limits import MAX_NAME, MAX_STANDBYS, HoldLimits
+from ....protocol.types import Backup, HoldKind
+from ...last_backup import Backups
+from ...notes import Notes
+from ...tables import Tables
+
+STANDBY, BACKUP = HoldKind.STANDBY, HoldKind.BACKUP
+# Notes that NEO 2.2 reads too: key, tid and time.  It drops their texts, which name the releases.
+PROGRESS = {STANDBY: 'standbys', BACKUP: 'directories'}
+DETAILS = 'registry'            # note: the other fields
+RELEASED = 'released backup'    # note: the tid and time of a last backup that holds nothing
+NOTE_EVERY = 60.0               # seconds; an older note holds more
+LAST_BACKUP = 'last-backup'     # the id of a backup without a directory, such as an export
+ONE_WORD = re.compile(r'\w[\w.:/@=+-]{0,79}', re.ASCII)
+
+
+class Dependent(NamedTuple):
+    """A standby or a backup."""
+    kind: int
+    key: int
+    tid: int = 0                # it needs the history from here on, also for its own backups
+    time: float = 0.0           # when it last advanced, or lacked nothing; 0 if it only has a pin
+    copied: int = 0             # it has everything up to this tid
+    contact: float = 0.0
+    name: str = ''
+    pin: str = ''               # the name of its pin, in those buckets in which it has one
+    release: str = PREVIOUS     # whose formats it needs
+    is_one_off: bool = False    # a directory that has reported only one backup
+
+    @property
+    def id(self) -> str:
+        return '%08x' % self.key if self.key or self.kind == STANDBY else LAST_BACKUP
+
+    @property
+    def title(self) -> str:
+        if self.id == LAST_BACKUP:
+            return 'the last backup'
+        noun = 'standby' if self.kind == STANDBY else 'backup directory'
+        return '%s %s' % (noun, self.name or self.id)
+
+
+class Registry:
+    """One term's view of the list, which outlasts connections and terms."""
+
+    def __init__(self, cluster_id: bytes, tables: Tables, backups: Backups, notes: Notes,
+                 limits: HoldLimits, now: Callable[[], float]) -> None:
+        self._cluster_id, self._tables, self._backups = cluster_id, tables, backups
+        self._notes, self._limits, self._now = notes, limits, now
+        self._entries = _read(notes, now())
+        self._noted = dict(self._entries)
+        self.unheard = {entry.key for entry in self.of_kind(STANDBY)}       # in this term
+
+    # -- the list -------------------------------------------------------------------------------
+    def get(self, kind: int, key: int) -> Dependent | None:
+        return self._entries.get((kind, key))
+
+    def of_kind(self, kind: int) -> list[Dependent]:
+        return [entry for entry in self._entries.values() if entry.kind == kind]
+
+    def dependents(self) -> list[Dependent]:
+        return self._all_backups() + self._all_standbys()
+
+    def _all_backups(self) -> list[Dependent]:
+        """The last backup counts for the directories that end with it, or else for itself."""
+        last, entries = self._last_backup(), []
+        for entry in self.of_kind(BACKUP):
+            if last and entry.tid == last.tid:
+                entry = entry._replace(time=last.time, is_one_off=False)
+            entries.append(entry)
+        if last and all(entry.tid != last.tid for entry in entries):
+            entries.insert(0, Dependent(BACKUP, 0, last.tid, last.time, last.tid, last.time))
+        return entries
+
+    def _all_standbys(self) -> list[Dependent]:
+        """A standby has its upstream's table of pins, and holds nothing for that cluster."""
+        table = self._tables.in_force
+        entries = {entry.key: entry for entry in self.of_kind(STANDBY)}
+        if table.follows:
+            entries.pop(standby_key(table.upstream.cluster_id), None)
+            return list(entries.values())
+        for name, cluster_id in table.policies.blobs.standbys:
+            if cluster_id != self._cluster_id:
+                key = standby_key(cluster_id)
+                entry = entries.get(key) or Dependent(STANDBY, key)
+                entries[key] = entry._replace(name=name, pin=pin_of(cluster_id))
+        return list(entries.values())
+
+    def _last_backup(self) -> Backup | None:
+        last = self._backups.last
+        return last if last and (last.tid, int(last.time)) != self._notes.get(RELEASED) else None
+
+    # -- what follows from it -------------------------------------------------------------------
+    def limit(self, entry: Dependent) -> float:
+        return self._limits.standby if entry.kind == STANDBY else self._limits.backup
+
+    def is_holding(self, entry: Dependent) -> bool:
+        kept = self._tables.in_force.policies.keep_history or 0
+        return self._now() < entry.time + kept + self.limit(entry)
+
+    def not_upgraded(self, kind: int) -> list[Dependent]:
+        """Return those that still hold packs back, and need the previous release's formats."""
+        return sorted([entry for entry in self.of_kind(kind)
+                       if entry.release != CURRENT and self.is_holding(entry)])
+
+    def argument(self, entry: Dependent) -> str:
+        """Return the word by which advice names this entry in a command."""
+        is_shared = any(entry.name in (other.name, other.id) and other.id != entry.id
+                        for other in self.dependents())
+        return entry.name if ONE_WORD.fullmatch(entry.name) and not is_shared else entry.id
+
+    # -- changes --------------------------------------------------------------------------------
+    def put(self, entry: Dependent) -> bool:
+        """Record a report.  Return False if too many others still hold."""
+        index = entry.kind, entry.key
+        if index not in self._entries and not self._make_room(entry):
+            return False
+        entry = self._entries[index] = entry._replace(name=printable(entry.name)[-MAX_NAME:])
+        if self._is_worth_a_note(entry, self._noted.get(index)):
+            self._note()
+        return True
+
+    def _make_room(self, new: Dependent) -> bool:
+        others = self.of_kind(new.kind)
+        if len(others) < MAX_STANDBYS:
+            return True
+        spare = [entry for entry in others
+                 if entry.is_one_off or new.time - entry.time >= self.limit(entry)]
+        if spare:
+            del self._entries[new.kind, min(spare, key=lambda entry: entry.time).key]
+        return bool(spare)
+
+    def _is_worth_a_note(self, entry: Dependent, noted: Dependent | None) -> bool:
+        """Standbys report every second.  In an idle cluster, only the times change."""
+        if noted is None or entry.kind == BACKUP or entry.tid < noted.tid:
+            return True
+        if (entry.release, entry.name) != (noted.release, noted.name):
+            return True
+        is_idle = (entry.tid, entry.copied) == (noted.tid, noted.copied)
+        return entry.contact - noted.contact >= (self.limit(entry) / 100 if is_idle else NOTE_EVERY)
+
+    def remove(self, kind: int, key: int) -> None:
+        self._entries.pop((kind, key), None)
+        self._note()
+
+    def retire(self, entry: Dependent) -> None:
+        """Forget everything about this entry, except its pin."""
+        self.remove(entry.kind, entry.key)
+        if entry.kind == STANDBY:
+            self.unheard.discard(entry.key)
+            return
+        last = self._last_backup()
+        if last and last.tid == entry.tid:
+            self._notes.put(RELEASED, last.tid, int(last.time))
+        # Checks are reported by path, which another host may use too.
+        paths = [other.name.partition(':')[2] for other in self.of_kind(BACKUP)]
+        if (path := entry.name.partition(':')[2]) not in paths:
+            self._backups.checked(path, passed=True)
+
+    def release(self, holder: str) -> str:
+        """Carry out `neoctl release`, and return what it has released.  Raises Refused."""
+        last = self._last_backup()
+        if holder == 'backup' and last:
+            self._notes.put(RELEASED, last.tid, int(last.time))
+            for entry in self.of_kind(BACKUP):
+                if entry.tid == last.tid:
+                    self.remove(BACKUP, entry.key)
+            return 'the last backup'
+        by_id = {entry.id: entry for entry in self.of_kind(BACKUP) + self.of_kind(STANDBY)}
+        if holder in by_id:
+            self.remove(by_id[holder].kind, by_id[holder].key)
+            return by_id[holder].title
+        known = ['backup'] * bool(last) + sorted(by_id)
+        raise refused('%s', 'there is no such hold: use one of ' + ', '.join(known) if known
+                      else 'there is no hold of a backup or a standby')
+
+    def _note(self) -> None:
+        self._noted = dict(self._entries)
+        for kind, note in PROGRESS.items():
+            self._notes.put_records(note, [
+                ((entry.release,), (entry.key, entry.tid, int(entry.time)))
+                for entry in self.of_kind(kind)])
+        self._notes.put_records(DETAILS, [
+            ((entry.name, entry.pin),
+             (int(entry.kind), entry.key, entry.copied, int(entry.contact), int(entry.is_one_off)))
+            for entry in self._entries.values()])
+
+
+def _read(notes: Notes, now: float) -> dict[tuple[int, int], Dependent]:
+    """Return the entries by kind and key.  After a downgrade, their details may be outdated."""
+    entries: dict[tuple[int, int], Dependent] = {}
+    for kind, note in PROGRESS.items():
+        numbers = notes.get(note)[:3 * MAX_STANDBYS]
+        releases = {key: release for (release,), (key, _, _) in notes.records(note, 1, 3)}
+        for key, tid, noted in zip(numbers[::3], numbers[1::3], numbers[2::3]):
+            time = min(noted, now)
+            entries[kind, key] = Dependent(kind, key, tid, time, tid, time,
+                                           release=releases.get(key, PREVIOUS))
+    for (name, pin), (code, key, copied, contact, is_one_off) in notes.records(DETAILS, 2, 5):
+        if entry := entries.get((code, key)):
+            entries[code, key] = entry._replace(
+                name=name, pin=pin, copied=max(entry.tid, copied),
+                contact=max(entry.time, min(contact, now)),
+                is_one_off=bool(is_one_off) and entry.time <= contact)
+    return entries

@@ -1,0 +1,50 @@
+"""`neoctl resume` ends the suspensions that the cluster has begun by itself."""
+from ....cluster.durations import period_words
+from ....cluster.nodes.node import Peer, handles, refused
+from ....cluster.table.blob_settings import BY_OPERATOR, suspension_text
+from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY
+from ....protocol.packets import ResumePolicies
+from ....protocol.types import NodeKind, Policies
+from ...announcements import ordered
+from ..parts import MasterWithServing
+
+
+@handles(ResumePolicies, sender=NodeKind.ADMIN)
+def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, request_id: int) -> None:
+    master.status.check_runs()
+    master.check_no_change()
+    table = master.tables.newest
+    if table.restoring:
+        raise refused('a restore has not finished, and could lose what it has restored: let it'
+                      ' finish, or repeat it if it was interrupted')
+    policies, effects = _resumed(table.policies)
+    changes = policies != table.policies
+    if changes:
+        master.check_writable()
+    plan = 'after resuming, ' + effects if changes else 'there is nothing to resume'
+    rest = '; ' + suspension_text(policies.blobs) if policies.blobs.suspended else ''
+    if packet.dry_run or not changes:
+        master.answer(peer, request_id, ResumePolicies.Answer(plan + rest, changes))
+        return
+    if packet.plan not in (None, plan + rest):
+        raise refused('the suspensions have changed meanwhile: repeat the command')
+    answer = ResumePolicies.Answer('resumed: ' + effects + rest, True)
+    ordered(master, peer, '%s', answer.message)
+    master.serving.commands.write(peer, request_id, table.with_policies(policies), answer)
+
+
+def _resumed(policies: Policies) -> tuple[Policies, str]:
+    """Return the new policies, and what they may delete."""
+    blobs, kept, effects = policies.blobs, policies.keep_history, []
+    if KEEP_HISTORY in policies.suspended:
+        effects.append('keep-history removes %s, including restored ones' % (
+            'the revisions that were replaced more than %s ago' % period_words(kept) if kept
+            else 'all old revisions'))
+    if policies.suspended and policies.collect_every is not None:       # it needs both
+        effects.append(COLLECT_EVERY + ' removes the objects that no kept revision refers to')
+    if blobs.suspended not in ('', BY_OPERATOR):
+        effects.append('objects in buckets are deleted once they have been unreferenced for %s,'
+                       ' including those kept since %s'
+                       % (period_words(blobs.grace), blobs.suspended))
+        blobs = blobs._replace(suspended='')
+    return policies._replace(suspended=(), blobs=blobs), '; '.join(effects)

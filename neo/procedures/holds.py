@@ -1,0 +1,146 @@
+"""`neoctl print holds`, `neoctl retire` and `neoctl resume`."""
+import time
+from argparse import Namespace
+from typing import TYPE_CHECKING, NamedTuple
+
+from ..cluster.ids import time_of, utc
+from ..cluster.monitoring.summary import Data, Nothing
+from ..cluster.table.blob_settings import url_of
+from ..protocol.limits import RECENT_CONTACT, HoldLimits
+from ..protocol.packets import DescribeCluster, DescribeHolds, ResumePolicies, RetireHolder
+from ..protocol.types import HolderInfo, HoldKind, Policies
+from .admin_connection import Admins
+from .confirmation import asks, confirm_plan
+from .waiting import answer_when_ready
+
+if TYPE_CHECKING:               # only a cluster with buckets needs the client
+    from .blobs.unpinning import FoundPin
+
+Result = tuple[Data, list[str], int]    # for --json, for people, and the exit status
+
+
+class Holder(NamedTuple):
+    """A standby or backup, with its pins.  Unless it `is_registered`, only those show it."""
+    info: HolderInfo
+    pins: list['FoundPin']
+    is_registered: bool = True
+
+    @property
+    def contact(self) -> float:
+        return self.info.contact or max([found.pin.modified for found in self.pins], default=0)
+
+
+def run(options: Namespace, answers: Admins) -> Result:
+    if options.command == 'print':
+        holders, problems = _survey(options, answers)
+        found = [_data(holder) for holder in holders]
+        lines = [*map(_line, found), *problems] or ['no standby or backup is registered']
+        return {'holds': found, 'problems': problems}, lines, int(bool(problems))
+    text = (_retire if options.command == 'retire' else _resume)(options, answers)
+    return {'message': text}, [text], 0
+
+
+def _survey(options: Namespace, answers: Admins) -> tuple[list[Holder], list[str]]:
+    """Return the holders, and why the pins of some buckets are missing from them."""
+    registered, description = answers(DescribeHolds()).holders, answers(DescribeCluster())
+    if description.table is None:
+        raise Nothing(description.reason)
+    if not Policies.of(description.table.policies).blobs.buckets:
+        return [Holder(info, []) for info in registered], []
+    from .blobs.unpinning import find_pins
+    pins, problems = find_pins(description, options.timeout)
+    holders = [Holder(info, pins.pop(info.pin, [])) for info in registered]
+    for name, found in pins.items():
+        if not any(pin.is_owned for pin in found):
+            continue
+        kind = HoldKind.BACKUP if found[0].is_of_backup else HoldKind.STANDBY
+        info = HolderInfo(kind, name, found[0].pin.holder, 0, 0, 0, 0, name)
+        holders.append(Holder(info, found, is_registered=False))
+    return holders, problems
+
+
+# -- print holds ----------------------------------------------------------------------------------
+def _data(holder: Holder) -> Data:
+    def point(tid: int) -> Data:
+        return {'tid': '%#018x' % tid, 'time': utc(time_of(tid)) if tid else None}
+    info = holder.info
+    return {'name': info.name, 'kind': HoldKind(info.kind).name.lower(), 'id': info.id,
+            'last_contact': utc(holder.contact) if holder.contact else None,
+            'copied': point(info.copied) if info.copied else None,
+            'history': {**point(info.tid), 'until': utc(info.until)} if info.until else None,
+            'pins': [{'name': found.pin.name, 'url': url_of(found.bucket)}
+                     for found in holder.pins]}
+
+
+def _line(data: Data) -> str:
+    keeps = ['objects in %s, until it is retired' % pin['url'] for pin in data['pins']]
+    if history := data['history']:
+        since = 'the history after ' + history['time'] if history['time'] else 'all history'
+        keeps.insert(0, '%s, until %s' % (since, history['until']))
+    return ' | '.join([
+        data['name'], data['kind'], data['id'],
+        'last contact ' + (data['last_contact'] or 'unknown'),
+        'copied up to ' + data['copied']['time'] if data['copied'] else 'no progress reported',
+        'keeps ' + ('; '.join(keeps) or 'nothing')])
+
+
+# -- retire ---------------------------------------------------------------------------------------
+def _retire(options: Namespace, answers: Admins) -> str:
+    holder = _choose(options, answers)
+    if asks(options):
+        confirm_plan(_retirement(holder, options, answers, dry_run=True), 'Retire it?')
+        confirmed, holder = holder, _choose(options, answers)
+        if (holder.info.id, len(holder.pins)) != (confirmed.info.id, len(confirmed.pins)):
+            raise Nothing('the holds have changed meanwhile: repeat the command')
+    # First the primary, or a worker would write a standby's pin again.
+    text = _retirement(holder, options, answers, options.dry_run)
+    if not options.dry_run:
+        for found in holder.pins:
+            found.remove(options.timeout)
+    return text
+
+
+def _choose(options: Namespace, answers: Admins) -> Holder:
+    """Return the holder that the operator means.  Raises Nothing unless its pins can be removed."""
+    holders, problems = _survey(options, answers)
+    name = options.holder
+    matches = [holder for holder in holders if name in (holder.info.id, holder.info.pin)] or [
+        holder for holder in holders if holder.info.name == name]
+    if len(matches) > 1:
+        raise Nothing('%d standbys or backups are named %s: give one of the ids %s' % (
+            len(matches), name, ', '.join([holder.info.id for holder in matches])))
+    if problems and (not matches or matches[0].info.pin):
+        raise Nothing('nothing was changed: ' + problems[0])
+    if not matches:
+        raise Nothing('no standby or backup is named %s: see `neoctl print holds`' % name)
+    holder = matches[0]
+    is_recent = time.time() - holder.contact < RECENT_CONTACT * HoldLimits().backup
+    if is_recent and not holder.info.contact and not options.force:     # else the primary decides
+        raise Nothing('the pin of %s was written at %s, and may still be in use. If its holder is'
+                      ' gone for good, run `neoctl retire %s --force`'
+                      % (holder.info.name, utc(holder.contact), holder.info.id))
+    return holder
+
+
+def _retirement(holder: Holder, options: Namespace, answers: Admins, dry_run: bool) -> str:
+    """Send the request to the primary, and return all its effects in words."""
+    info = holder.info
+    text = '%s %s retired' % (info.name, 'would be' if dry_run else 'is')
+    if holder.is_registered:
+        text = answer_when_ready(answers, RetireHolder(info.id, options.force, dry_run)).message
+    if holder.pins:
+        losers = 'all its restore points' if info.kind == HoldKind.BACKUP else 'that cluster'
+        text += '. Its pin in %s ends: %s may lose the blobs that this cluster no longer needs' % (
+            ', '.join([url_of(found.bucket) for found in holder.pins]), losers)
+    return text
+
+
+# -- resume ---------------------------------------------------------------------------------------
+def _resume(options: Namespace, answers: Admins) -> str:
+    confirmed = None
+    if asks(options):
+        plan = answer_when_ready(answers, ResumePolicies(True, None))
+        if plan.changes:
+            confirm_plan(plan.message, 'Resume?')
+        confirmed = plan.message
+    return str(answer_when_ready(answers, ResumePolicies(options.dry_run, confirmed)).message)

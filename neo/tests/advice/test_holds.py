@@ -1,0 +1,195 @@
+"""`neoctl print holds`, `retire` and `resume`, and the advice that leads to them."""
+import json
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from neo.cluster.nodes.roles import FOLLOWER
+from neo.protocol.limits import MAX_STANDBYS
+from neo.protocol.packets import (AdoptPolicies, HoldHistory, KeepBackup, ReportBackup,
+                                  ReportBackupCheck, ResumePolicies, SetPolicy)
+from neo.protocol.types import HoldKind
+from neo.protocol.versions import NEO_2_2, PRESENT
+from neo.simulation.switchovers import SWITCHOVER, table_of
+from neo.simulation.two_sites import START, TwoSites
+
+from ..master.conversation import Desk, write_all
+from ..master.test_finalize import DAY, FINALIZE, settled
+from ..simulation.test_following import write
+from ..simulation.test_keep_history import HOLDS, SHORT, Site
+from . import advised
+from .following import Neoctl, Simulated, Stepped
+
+NIGHTLY = 'db1:/srv/backup'
+
+
+def holds(neoctl: Neoctl) -> dict[str, Any]:
+    return {hold['name']: hold for hold in json.loads(neoctl('print', 'holds', '--json'))['holds']}
+
+
+def back_up(desk: Desk, key: int, name: str, age: int = 0, **peer: Any) -> None:
+    client = desk.talk.client(**peer)
+    client.say(HoldHistory(HoldKind.BACKUP, 0, key, name=name))
+    client.say(ReportBackup(0, age))
+    desk.storages[0].reply(KeepBackup)
+    client.leave()
+
+
+@pytest.mark.parametrize('kind, name, limit, effect', [
+    (HoldKind.BACKUP, NIGHTLY, HOLDS.backup, 'restore points that it lacks, after 20'),
+    (HoldKind.STANDBY, 'lyon', HOLDS.standby, 'fencing delay ends')], ids=['backup', 'standby'])
+def test_a_holder_is_listed_until_it_is_retired(kind, name, limit, effect):
+    site = Site().begin()
+    neoctl = Simulated(site)
+    site.call('hold_history', kind, site.first, 7, PRESENT, name)
+    if kind == HoldKind.BACKUP:
+        site.call('report_backup', site.first, 0)
+    site.kill('C2')
+    last, before = site.write(), holds(neoctl)
+    assert list(before) == [name] and int(before[name]['history']['tid'], 16) == site.first
+    site.fail_over()
+    site.run_for(2)
+    assert holds(neoctl) == before and 'may still be in use' in neoctl.refused('retire', name)
+    listing = neoctl(*advised(neoctl.refused('retire', 'x'), 'named %s: see `neoctl print holds`'))
+    assert listing.startswith(name) and listing.endswith(before[name]['history']['until'])
+
+    site.run_for(limit * .75)
+    command = advised(neoctl.problems(), 'no longer used, run `neoctl retire %s`')
+    assert name in command and effect in neoctl(*command, '-n') and site.packed(2) == site.first
+    neoctl(*command)
+    site.kill('M1', 'S1', 'S2')
+    site.restart('M1', 'S1', 'S2')
+    site.run_for(3)
+    assert not holds(neoctl) and not site.primary().serving.holds.awaits_standby()
+    assert site.packed(15) == last and not site.report()['problem']
+
+
+def test_a_running_backup_is_listed_and_counts_as_in_use():
+    desk = settled()
+    back_up(desk, 1, NIGHTLY)
+    desk.talk.now += 5 * DAY
+    for key, name in (1, NIGHTLY), (2, 'db2:/new'):
+        desk.talk.client().say(HoldHistory(HoldKind.BACKUP, 0, key, name=name))
+    neoctl = Stepped(desk.talk, desk.storages)
+    assert list(holds(neoctl)) == [NIGHTLY, 'db2:/new']
+    assert 'heard from 0 s ago' in neoctl.refused('retire', NIGHTLY)
+    assert 'only while it runs' in neoctl.refused('retire', 'db2:/new', '--force')
+
+
+def test_namesakes_are_retired_by_id_and_the_last_ends_the_failed_check():
+    desk = settled()
+    for key in 1, 2:
+        back_up(desk, key, NIGHTLY)
+    desk.talk.client().say(ReportBackupCheck('/srv/backup', False))
+    neoctl = Stepped(desk.talk, desk.storages)
+    assert 'ids 00000001, 00000002' in neoctl.refused('retire', NIGHTLY, '--force')
+    assert '`neoctl retire 00000001 --force`' in neoctl.refused('retire', '00000001')
+    for name in '00000001', NIGHTLY:
+        assert desk.talk.node.backups.failed_check()
+        neoctl('retire', name, '--force')
+    assert not holds(neoctl) and not desk.talk.node.backups.failed_check()
+
+
+def test_directories_that_are_used_once_do_not_displace_the_others():
+    desk = settled()
+    for key in 1, *range(1, 2 * MAX_STANDBYS):
+        back_up(desk, key, 'db1:/%d' % key)
+    assert {'db1:/1', 'db1:/%d' % key} < holds(Stepped(desk.talk)).keys()
+
+
+def test_a_directory_that_is_used_once_expires_without_an_alert():
+    site = Site().begin()
+    site.call('hold_history', HoldKind.BACKUP, site.first, 1)
+    site.call('report_backup', site.first, 0)
+    last = site.write()
+    site.run_for(HOLDS.backup * .8)
+    site.call('hold_history', HoldKind.BACKUP, last, 2)
+    site.call('report_backup', last, 0)
+    assert site.packed(5) == site.first and not site.report()['problem']
+    assert site.packed(HOLDS.backup * .2) == last
+
+
+def test_finalize_names_the_holders_of_the_previous_release():
+    desk = settled()
+    back_up(desk, 0xb1, '', version=NEO_2_2, host='10.0.0.9')
+    follower = desk.talk.client(version=NEO_2_2, name=FOLLOWER + 'admin of lyon')
+    follower.say(HoldHistory(HoldKind.STANDBY, 0, 7))
+    follower.leave()
+    desk.talk.now += 3 * DAY
+    neoctl, refusal = Stepped(desk.talk, desk.storages), desk.refusal(FINALIZE)
+    assert 'Backup directory 10.0.0.9:000000b1 has' in refusal and 'Standby lyon has' in refusal
+    neoctl(*advised(refusal, 'make one with NEO %s, or run `neoctl retire %s`'))
+    neoctl(*advised(refusal, 'there first, or `neoctl retire %s`'))
+    neoctl(*advised(neoctl('print', 'summary'), 'not finalized: run `neoctl finalize`'))
+    assert 'not finalized' not in neoctl('print', 'summary')
+
+
+def test_resume_ends_only_what_was_confirmed():
+    desk = settled()
+
+    def restore(kept: int) -> None:
+        desk.talk.client().say(AdoptPolicies(desk.table.policies._replace(keep_history=kept)))
+        write_all(*desk.storages)
+    restore(7 * DAY)
+    plan = desk.order(ResumePolicies(True, None)).message
+    assert 'more than 7 days ago' in plan
+    restore(0)
+    assert 'changed meanwhile' in desk.refusal(ResumePolicies(False, plan))
+    neoctl = Stepped(desk.talk, desk.storages)
+    assert 'all old revisions' in neoctl('resume') and not desk.table.policies.suspended
+    assert neoctl('resume') == 'there is nothing to resume'
+
+
+# -- backups of a standby -------------------------------------------------------------------------
+@pytest.fixture
+def sites() -> Iterator[TwoSites]:
+    amounts = SHORT._replace(holds=HOLDS._replace(standby=16, backup=40, reconnect=1))
+    with closing(TwoSites(1, storages=1, replicas=0, masters=1, stateful=(),
+                          amounts=amounts)) as sites:
+        sites.a.order(SetPolicy('keep-history', 0))
+        sites.b.order(START)
+        write(sites.a)
+        yield sites
+        assert not sites.judge()
+
+
+def back_up_site(site: Any, tid: int) -> int:
+    def run() -> Iterator[Any]:
+        yield site.client.hold_history(HoldKind.BACKUP, tid, 1, name=NIGHTLY)
+        yield site.client.report_backup(tid, 0)
+        yield site.client.hold_history(HoldKind.BACKUP, None)
+    site.sim.wait(site.do(run()))
+    return tid
+
+
+def are_packed_to(sites: TwoSites, tid: int, seconds: float = 6) -> bool:
+    sites.run_for(seconds)
+    return table_of(sites.a).packed == table_of(sites.b).packed == tid
+
+
+def test_a_backup_of_a_standby_holds_the_upstream_for_its_own_limit(sites):
+    held = back_up_site(sites.b, sites.a.tids[-1])
+    write(sites.a)
+    assert are_packed_to(sites, held, 30)
+    upstream, standby = Simulated(sites.a.sim), Simulated(sites.b.sim)
+    assert NIGHTLY in standby.problems() and 'limit' not in upstream.problems()
+    assert 'restore points that its backups lack' in upstream.refused('retire', *holds(upstream))
+    assert are_packed_to(sites, sites.a.tids[-1], 14)
+
+
+def test_backups_hold_across_switchovers_and_the_sites_do_not_hold_each_other(sites):
+    held = back_up_site(sites.a, sites.a.tids[-1])
+    write(sites.a)
+    for _ in range(2):
+        old, new = sites.serving, sites.following
+        old.order(SWITCHOVER)
+        assert sites.run_for(10, lambda new=new: not (table_of(new) and table_of(new).follows))
+        sites.cut_line()                # before the old site can report its backup
+        sites.swap()
+        write(new, 4)
+        sites.heal()
+        assert are_packed_to(sites, held, 8)
+        held = back_up_site(sites.a, new.tids[-2])
+        assert are_packed_to(sites, held)
