@@ -77,10 +77,9 @@ class Holds:
                              entry.tid, entry.time + kept + limit, limit, peer.id)
                         for peer, entry in self.running.items()]
 
-    def standby_progress(self) -> dict[int, tuple[int, float]]:
-        """Return, by key, how far each standby within its limit has itself copied, and since when.
-        """
-        return {entry.key: (entry.copied, entry.time) for entry in self._registry.of_kind(STANDBY)
+    def standby_progress(self) -> dict[int, Dependent]:
+        """Return the standbys that are within their limit, by key."""
+        return {entry.key: entry for entry in self._registry.of_kind(STANDBY)
                 if self._registry.is_holding(entry)}
 
     def unheard_standby(self) -> str:

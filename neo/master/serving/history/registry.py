@@ -145,7 +145,9 @@ class Registry:
 
     def _is_worth_a_note(self, entry: Dependent, noted: Dependent | None) -> bool:
         """Standbys report every second.  In an idle cluster, only the times change."""
-        if noted is None or entry.kind == BACKUP or entry.tid < noted.tid:
+        if noted is None or entry.kind == BACKUP:
+            return True
+        if entry.tid < noted.tid or entry.copied < noted.copied:
             return True
         if (entry.release, entry.name) != (noted.release, noted.name):
             return True
@@ -211,8 +213,8 @@ def _read(notes: Notes, now: float) -> dict[tuple[int, int], Dependent]:
                                            release=releases.get(key, PREVIOUS))
     for (name, pin), (code, key, copied, contact, is_one_off) in notes.records(DETAILS, 2, 5):
         if entry := entries.get((code, key)):
-            entries[code, key] = entry._replace(
-                name=name, pin=pin, copied=max(entry.tid, copied),
-                contact=max(entry.time, min(contact, now)),
-                is_one_off=bool(is_one_off) and entry.time <= contact)
+            if entry.time <= contact:
+                entry = entry._replace(copied=max(entry.tid, copied), contact=min(contact, now),
+                                       is_one_off=bool(is_one_off))
+            entries[code, key] = entry._replace(name=name, pin=pin)
     return entries

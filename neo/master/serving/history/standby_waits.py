@@ -28,22 +28,21 @@ class StandbyWaits:
         table = self._tables.in_force
         if role_of(table) is SiteRole.TRIAL and table.packed <= table.upstream.whole:
             if standby_key(table.upstream.cluster_id) not in self._holds.standby_progress():
-                self._holds.promoted(table.upstream.cluster_id, table.upstream.whole)
+                self._holds.promoted(table.upstream, table.upstream.whole, is_drill=True)
 
     def is_copying(self, tid: int) -> bool:
         """Return whether a connected standby is advancing towards this tid."""
         connected = {key for key, peer in self._followers.items()
                      if peer.connection in self._node.peers}
         recently = self._holds.now() - STALLED
-        return any(key in connected and 0 < copied < tid and time > recently
-                   for key, (copied, time) in self._holds.standby_progress().items())
+        return any(key in connected and 0 < standby.copied < tid and standby.time > recently
+                   for key, standby in self._holds.standby_progress().items())
 
     def lacking(self, tid: int) -> str:
         """Return a site that lacks this tid, and that this cluster may have to follow, or ''."""
         defeated = None if self.is_drill() else self._former_upstream()
-        return min(['standby %08x' % key
-                    for key, (copied, _) in self._holds.standby_progress().items()
-                    if copied < tid and key != defeated], default='')
+        return min([standby.title for key, standby in self._holds.standby_progress().items()
+                    if standby.copied < tid and key != defeated], default='')
 
     def is_drill(self) -> bool:
         """Return whether the cluster is expected to return to its upstream."""
@@ -56,5 +55,6 @@ class StandbyWaits:
         if upstream is None or upstream.ended is None:
             return None
         key = standby_key(upstream.cluster_id)
-        copied, _ = self._holds.standby_progress().get(key, (None, 0))
+        standby = self._holds.standby_progress().get(key)
+        copied = standby.copied if standby else None
         return key if copied == upstream.whole and key not in self._followers else None
