@@ -155,6 +155,28 @@ def test_nothing_is_rebuilt_while_most_storages_are_away() -> None:
     site.until_redundant()
 
 
+def test_two_replaced_disks_of_three_are_used() -> None:
+    site = Site(replicas=2, **MASTERS)
+    site.swap('S1')
+    site.swap('S3')
+    assert site.report()['status'].count('will take its place') == 2
+    site.assert_is_as_before(S1='S4', S3='S5')
+
+
+def test_two_unmounted_disks_of_three_may_return_during_their_replacement() -> None:
+    site = Site(replicas=2, **MASTERS)
+    site.swap('S1')
+    site.swap('S3')
+    for name in 'S1', 'S3':
+        cut_off(site.sim, name)
+    site.until(lambda: len(site.table.rebuild.replacements) == 2)
+    for name in 'S1', 'S3':
+        site.swap(name, back=True)
+    for name in 'S1', 'S3':
+        cut(site.sim, site.sim.storage_names, name, undo=True)
+    site.assert_is_as_before()
+
+
 def test_without_replicas_there_is_nothing_to_rebuild() -> None:
     site = Site(replicas=0, partitions=2)
     site.lose('S3')

@@ -114,9 +114,14 @@ class Rebuilding:
         return found
 
     def _is_most_away(self) -> bool:
+        """Return whether this looks like an outage of the network or of a zone.  A machine that
+        is back with an empty disk is not part of one."""
         ids = self._members_in_use()
         present = self._members.storages
-        return 2 * sum(id not in present or present[id].data.unreachable for id in ids) > len(ids)
+        away = {id for id in ids if id not in present or present[id].data.unreachable}
+        if away:
+            away.difference_update(self._newcomers(self._tables.in_force))
+        return 2 * len(away) > len(ids)
 
     # -- who can take copies --------------------------------------------------------------------
     def _machines(self) -> dict[str, str]:
