@@ -482,9 +482,9 @@ def history_of(application, oid, before, limit):
     return revisions
 
 
-def prepare_undo(application, tid, oids):
-    """`[Undone]` of all these objects."""
-    client, waiting, undone = application.client, [list(oids)], []
+def prepare_undo(client, tid, oids):
+    """`[Undone]` of all these objects, through the core in which the transaction began."""
+    waiting, undone = [list(oids)], []
     while waiting:
         asked = waiting.pop()
         found = yield client.prepare_undo(tid, asked)

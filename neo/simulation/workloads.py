@@ -390,7 +390,7 @@ class Undos(Workload):
                 doubts.append(problem)
         application = work.application
         try:
-            prepared = yield from prepare_undo(application, tid, self.oids)
+            prepared = yield from prepare_undo(work.client, tid, self.oids)
         except NoRevision as error:
             suspect('the undo of %d finds no revision: %s' % (tid, error))
             raise GaveUp from None

@@ -151,7 +151,7 @@ def test_a_pack_ends_a_voted_undo_only_if_it_covers_the_undone_transaction(beyon
     def undo() -> Generator[Any, Any, Any]:
         yield from work.begin()
         client.begin_undo(work.transaction, change.tid)
-        (oid, base, _, before), = yield from prepare_undo(application, change.tid, [0])
+        (oid, base, _, before), = yield from prepare_undo(application.client, change.tid, [0])
         work.restore(oid, base, (yield from load(application, oid, before + 1))[4], before)
         return (yield from work.commit())
 

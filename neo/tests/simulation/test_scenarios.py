@@ -6,7 +6,7 @@ import pytest
 from neo.client.exception import OutcomeUnknown, TransactionFailed
 from neo.protocol.types import MAX_ID
 from neo.simulation.simulation import Simulation
-from neo.simulation.workloads import Watched
+from neo.simulation.workloads import Undos, Watched
 
 
 def add(old, committed, new):
@@ -246,3 +246,15 @@ def test_who_has_begun_and_cannot_read_leaves_no_transaction():
     sim.kill('M1', 'S1')
     sim.wait(transaction)
     assert transaction.error is not None and not client.transactions
+
+
+def test_an_undo_fails_cleanly_if_its_core_is_replaced_after_it_has_begun() -> None:
+    """The new core has no partition table yet."""
+    sim = Simulation().start()
+    sim.wait(done := sim.commit('C1', o0=1))
+    work, undos = sim.work('C1'), Undos.__new__(Undos)
+    undos.oids = [0]
+    sim.wait(sim.do('C1', work.begin()))
+    work.application.replace()
+    sim.wait(undo := sim.do('C1', undos._undo(work, done.tid, [], [])))
+    assert 'replaced' in str(undo.error) and not sim.world.violations
