@@ -1,6 +1,7 @@
 """The history that this client needs, and automatic packs must keep (docs/design/policies.md)."""
 import logging
 from collections.abc import Callable, Iterable
+from math import inf
 from typing import Any, Protocol
 from weakref import ref
 
@@ -10,6 +11,11 @@ from ...protocol.packets import HoldHistory, OldestSnapshot
 from ...protocol.types import MAX_TID, HoldKind, NodeKind
 from .operation import Member, Operation
 from .primary_requests import PrimaryRequest, Requester
+
+AFTER_FAILURE = 10.0            # seconds for which a failed transaction holds packs back
+SUSPECT_AFTER = 60.0            # seconds after which a snapshot's owner may be garbage
+SEARCH_PAUSE = 600.0            # seconds between two searches for such garbage
+FAILED = 'failed'
 
 
 class Holder(Member, Protocol):
@@ -39,10 +45,14 @@ class Snapshot:
 
 class Holds:
     """A core passes these on to the one that replaces it.  `connections()` returns the tids at
-    which the application's open connections read."""
+    which the application's open connections read, except those of `failed_connections()`, whose
+    commit has failed.  `free_garbage()` has Python free unreferenced connections soon."""
 
     def __init__(self) -> None:
         self.connections: Callable[[], Iterable[int]] = tuple
+        self.failed_connections: Callable[[], Iterable[int]] = tuple
+        self.free_garbage: Callable[[], None] = lambda: None
+        self._searched = -inf
         self.standing: dict[int, HoldHistory] = {}      # by kind: repeated to each primary
         self._snapshots: list[ref[Snapshot]] = []
         self._since: dict[tuple[int, Any], float] = {}  # when each first held a pack back
@@ -51,6 +61,7 @@ class Holds:
     def inherit(self, parent: 'Holds') -> None:
         """After a fork: the inherited connections must not start a new limit in each child."""
         self._since, self._expired = parent._since, parent._expired
+        self._searched = parent._searched
 
     def add(self, snapshot: Snapshot) -> None:
         self._snapshots = [*[ref(older) for older in self._open()], ref(snapshot)]
@@ -62,11 +73,14 @@ class Holds:
     def oldest(self, client: Holder, wanted: int, limit: int) -> OldestSnapshot.Answer:
         # The next tid is read first: a connection that begins meanwhile does not read below it.
         found = [(client.next_snapshot(), None), *[(tid, None) for tid in self.connections()],
+                 *[(tid, FAILED) for tid in self.failed_connections()],
                  *[(snapshot.tid, id(snapshot)) for snapshot in self._open()]]
         self._since = {hold: self._since.get(hold, client.now) for hold in found
                        if hold[0] < wanted or hold in self._since}
-        expired = {hold for hold, since in self._since.items() if client.now - since >= limit}
-        for tid in sorted({tid for tid, _ in expired - self._expired}):
+        self._search_garbage(client.now)
+        expired = {hold for hold, since in self._since.items()
+                   if client.now - since >= (AFTER_FAILURE if hold[1] == FAILED else limit)}
+        for tid in sorted({tid for tid, owner in expired - self._expired if owner != FAILED}):
             client.log('the snapshot at %s has held back packs for %d s, and is no longer'
                        ' protected: close idle connections, or abort their transactions',
                        tid_text(tid), limit, level=logging.WARNING)
@@ -75,6 +89,15 @@ class Holds:
                     default=client.now)
         oldest = min([hold[0] for hold in found if hold not in expired], default=MAX_TID)
         return OldestSnapshot.Answer(oldest, max(0, int(client.now - since)))
+
+    def _search_garbage(self, now: float) -> None:
+        """A connection is part of reference cycles, which a quiet process may never free.  The
+        search pauses the application, so each snapshot causes at most one."""
+        has_new_suspect = any(self._searched < since + SUSPECT_AFTER <= now
+                              for (_, owner), since in self._since.items() if owner != FAILED)
+        if has_new_suspect and now - self._searched >= SEARCH_PAUSE:
+            self._searched = now
+            self.free_garbage()
 
     def repeat(self, client: Member) -> None:
         """Report the standing holds to a new primary."""

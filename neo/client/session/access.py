@@ -17,7 +17,7 @@ from ..core.client import Client
 from ..core.holds import Snapshot
 from ..exception import ClientReplaced, NEOStorageError, Reentered, StorageClosed
 from .delivery import Delivery
-from .open_connections import OpenConnections
+from .open_connections import OpenConnections, free_garbage
 from .read_connections import ReadConnections
 
 ATTEMPTS = 4            # of what is lost again and again, and not by chance
@@ -80,6 +80,8 @@ class Access:
 
         core.certificate_for = certificate_for
         core.holds.connections = self.connections.tids
+        core.holds.failed_connections = lambda: self.connections.tids(failed=True)
+        core.holds.free_garbage = lambda: self.later(free_garbage)
         threads = ThreadedNode(core, StorageClosed, ClientReplaced, Reentered, self._log, news,
                                tell, certificates=protection)
         readers = threads.attached = ReadConnections(core, threads, protection, self._log)

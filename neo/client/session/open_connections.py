@@ -2,14 +2,19 @@
 
 ZODB tells a storage nothing about connections, so this module watches its MVCC adapter, like
 timeline_change.py.  A connection calls `afterCompletion` of its adapter instance, if there is one,
-when it is closed or its transaction ends, and gets a new `_start` when the next one begins.
+when it is closed or its transaction ends, and gets a new `_start` when the next one begins.  The
+adapter keeps an instance forever if its connection is dropped without being closed.
 """
+import gc
 import sys
 from collections.abc import Callable
 from functools import partial
+from types import FrameType
 from typing import Any
 from weakref import ref
 
+from transaction._transaction import Status
+from ZODB.Connection import Connection
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
@@ -44,11 +49,15 @@ class OpenConnections:
              **options: Any) -> Any:
         instance = make(*args, **options)
         watch(instance)
+        _note_connection(instance, sys._getframe(1))
         return instance
 
     def _watch_current(self, instance: Any) -> None:
         def ended() -> None:
             instance._neo_ended = instance._start
+            if instance._neo_connection is None:        # it is older than `watch`
+                _note_connection(instance, sys._getframe(1))
+        instance._neo_connection = None
         instance.afterCompletion = ended
         self._guard_blobs(instance, lambda: instance._start)
 
@@ -78,19 +87,23 @@ class OpenConnections:
             if hasattr(instance, name):
                 setattr(instance, name, partial(guarded, getattr(instance, name)))
 
-    def _starts(self) -> list[bytes]:
-        """Return what each open connection passes to `loadBefore`."""
-        starts = [start for instance in list(getattr(self.adapter, '_instances', ()))
-                  if (start := instance._start) is not vars(instance).get('_neo_ended')]
+    def _starts(self) -> list[tuple[bytes, bool]]:
+        """Return what each open connection passes to `loadBefore`, and whether its commit has
+        failed."""
+        starts = [(start, _has_failed(instance))
+                  for instance in list(getattr(self.adapter, '_instances', ()))
+                  if (start := instance._start) is not vars(instance).get('_neo_ended')
+                  and not _is_orphan(instance)]
         for key, weak in list(self._historical.items()):
             if (instance := weak()) is None:
                 self._historical.pop(key, None)
             else:
-                starts.append(instance._before)
+                starts.append((instance._before, False))
         return starts
 
-    def tids(self) -> list[int]:
-        return [max(0, u64(start) - 1) for start in self._starts()]
+    def tids(self, failed: bool = False) -> list[int]:
+        return [max(0, u64(start) - 1) for start, has_failed in self._starts()
+                if has_failed == failed]
 
     def check(self, start: bytes) -> None:
         """After a failed load: raise SnapshotExpired if `start` is a connection's snapshot, and an
@@ -100,9 +113,34 @@ class OpenConnections:
             return
         if u64(start) > table.packed:
             return
-        starts = self._starts()
+        starts = [known for known, _ in self._starts()]
         starts += [instance._start for instance in list(getattr(self.adapter, '_instances', ()))]
         if any(start is known for known in starts):
             raise SnapshotExpired(
                 'the history was packed up to %s, after the snapshot that this connection reads:'
                 ' abort the transaction and retry it' % tid_text(table.packed))
+
+
+def free_garbage() -> None:
+    if gc.isenabled():
+        gc.collect()
+
+
+def _note_connection(instance: Any, caller: FrameType) -> None:
+    connection = caller.f_locals.get('self')
+    if isinstance(connection, Connection):
+        instance._neo_connection = ref(connection)
+
+
+def _is_orphan(instance: Any) -> bool:
+    weak = vars(instance).get('_neo_connection')
+    return weak is not None and weak() is None
+
+
+def _has_failed(instance: Any) -> bool:
+    """Return whether the transaction can only be aborted, which takes a new snapshot.  `with
+    db.transaction()` leaves its connection in that state after a ConflictError."""
+    weak = vars(instance).get('_neo_connection')
+    manager = getattr(weak and weak(), 'transaction_manager', None)
+    transaction = getattr(manager, '_txn', None)
+    return transaction is not None and transaction.status == Status.COMMITFAILED
