@@ -58,6 +58,7 @@ class Sparing(Unattended):
             if not (self.ripe and revision <= self.ripe.tid and oid in listed):
                 self._marks.reach(oid)
         self._marks.follow()
+        self._spare_unreadable()
         doomed = candidates.Cursor(oid for oid, _ in self._unreached())
         self._spared, self.spared = candidates.encode(
             (oid for oid in candidates.decode(found) if oid not in doomed), MAX_ID)
@@ -65,6 +66,20 @@ class Sparing(Unattended):
         for oid, _, size in self._marks.unreached():
             self.objects += oid < CHUNKS
             self.bytes += size
+
+    def _spare_unreadable(self) -> None:
+        """Being spared does not make an unreadable object an obstacle.  But if it is newer than the
+        candidates, it may refer to them, and they wait for it."""
+        spared = self._kept_unreadable() - self._unreferenced
+        if self.ripe and any(self._unreadable[oid].tid > self.ripe.tid for oid in spared):
+            self._say('all objects are spared this time: a new unreferenced one cannot be read')
+            self._marks.keep(CHUNKS)
+            self._marks.follow()
+        excused = self._kept_unreadable()
+        if not (self._unreferenced and self._marks.reference_to(self._unreferenced)):
+            excused -= self._unreferenced       # a new reference to these can still be noticed
+        for oid in excused:
+            del self._unreadable[oid]
 
     def remaining(self) -> Iterator[int]:
         """Yield the objects that were found unreferenced, and were spared."""

@@ -9,8 +9,8 @@ from ...protocol.types import MAX_ID, Candidates, Collected, Outcome
 from ..core.client import Client
 from ..core.upkeep.candidate_lists import Exchange
 from ..exception import NEOStorageError, NoObject, NoRevision
-from ..packing.collector import ROOT
 from ..packing.pack import Packer
+from ..packing.unreadable import ROOT, UNLINK, UnknownFormat
 from ..reading.reads import stored
 from ..session.log import LOGGER
 from . import candidates
@@ -19,6 +19,8 @@ from .unreadable_references import Opaque, check_root, references
 
 OPAQUE = ('only the application can read references, so only old revisions are removed. Call'
           ' db.pack() in the application instead, and run `neoctl set collect-every never`')
+ONE_OPAQUE = ('object %#x cannot be read, and object %#x refers to it. If the application cannot'
+              ' load it either, %s. Otherwise %s')
 CHANGED = 'the settings or the timeline of the cluster have changed'
 NO_ROOT = 'the database has no root object, so only old revisions are removed'
 
@@ -44,10 +46,13 @@ class Job(Packer):
                 return self._carry_out(self._history.table().packed)
         except NoRoot:
             return nothing_removed(Outcome.IMPOSSIBLE, NO_ROOT)
-        except (NEOStorageError, Opaque) as error:
-            if isinstance(error.__cause__ or error, Opaque):
-                LOGGER.warning('%s', error)
+        except (UnknownFormat, Opaque) as error:
+            LOGGER.warning('%s', error)
+            if isinstance(error, Opaque) or error.referrer is None:
                 return nothing_removed(Outcome.IMPOSSIBLE, OPAQUE)
+            return nothing_removed(Outcome.IMPOSSIBLE,
+                                   ONE_OPAQUE % (error.oid, error.referrer, UNLINK, OPAQUE))
+        except NEOStorageError as error:
             return nothing_removed(Outcome.FAILED, str(error))
 
     def _carry_out(self, tid: int) -> Collected:

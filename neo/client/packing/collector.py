@@ -19,7 +19,7 @@ from ZODB.utils import p64
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..core.client import Client
-from ..exception import NEOStorageError, NoObject, NoRevision
+from ..exception import BrokenData, NEOStorageError, NoObject, NoRevision
 from ..reading.iteration import chunks
 from ..reading.reads import stored
 from .blocks import COLLECTED
@@ -28,8 +28,8 @@ from .fingerprint import fingerprint
 from .index import Index, Misleading
 from .marks import Marks
 from .references import fast
+from .unreadable import MOST, ROOT, Unreadable
 
-ROOT = 0
 OID = 8                 # bytes
 DELETED_AT_ONCE = 2000  # objects in one transaction
 RETURNED_AT_ONCE = 20   # the same of those that come back, which are in memory with their data
@@ -67,6 +67,9 @@ class Collector:
         self._say = say
         self._directory = directory
         self._marks = Marks(directory)
+        self._unreadable = {}           # oid -> Unreadable
+        self._unreferenced = set()      # those that are kept, though nothing referred to them
+        self._not_restored = None       # the BrokenData of an object that could not come back
         self.known = 0                  # the tid up to which all is taken into account
         self._completed = self._table().last_pack.collected     # up to there nothing comes back
         self.interrupted = False        # another pack has deleted something, and has not ended
@@ -87,6 +90,11 @@ class Collector:
             pass
         self._begin_with_root(count)
         self._marks.follow()
+        if error := self._obstacle():
+            raise error
+        if self._unreadable:
+            self._say('%d unreferenced objects cannot be read, such as %#x'
+                      % (len(self._unreadable), min(self._unreadable)))
 
     def _mark(self, fetch, groups, start, count):
         """Mark the objects of a scan from oid `start` on, and return `count` plus their number."""
@@ -107,6 +115,7 @@ class Collector:
                           ' much data to be recognized by the next pack')
             return 0, 0
         index = Index(self._access, self._history, self.past, self._fingerprint, self._described,
+                      self._unreadable, self._note_unreadable,
                       updates=not dry_run, background=self.background)
         try:
             count = self._mark_blocks(index.scan(tid))
@@ -131,7 +140,8 @@ class Collector:
             self._marks.write(older)
             for oid, *_ in older:
                 self._say('the latest revision of object %#x is missing on all copies; the'
-                          ' objects that it refers to are kept. Run `neoctl check`' % oid)
+                          ' objects that it refers to are kept. Applications read an older'
+                          ' revision: write the object again, with the correct state' % oid)
             count += len(live)
             self._progress('%d objects were scanned', count)
         return count
@@ -203,18 +213,61 @@ class Collector:
                 found.append((oid, tid, 0, b''))
             if encoding == Encoding.CHUNK or data is None:
                 continue
-            plain = decode(encoding, checksum, data, oid, tid)
+            references = b''
             try:
-                oids = referencesf(plain)
-                references = b''.join(oids)
-            except Exception as error:
-                raise _unreadable(oid, tid, '%s: %s' % (type(error).__name__, error)) from error
-            if len(references) != OID * len(oids):
-                raise _unreadable(oid, tid, 'these are not oids: %r' % (oids,))
-            if encoding == Encoding.BLOB:
-                references += b''.join(map(p64, self._chunks(checksum, data, oid, tid)))
+                plain = decode(encoding, checksum, data, oid, tid)
+                if encoding == Encoding.BLOB:
+                    references = b''.join(map(p64, self._chunks(checksum, data, oid, tid)))
+            except BrokenData as error:
+                self._note_unreadable(oid, tid, error, encoding == Encoding.BLOB)
+            else:
+                try:
+                    oids = referencesf(plain)
+                    joined = b''.join(oids)
+                    if len(joined) != OID * len(oids):
+                        raise ValueError('these are not oids: %r' % (oids,))
+                    references = joined + references
+                except Exception as error:
+                    self._note_unreadable(oid, tid, error)
             found.append((oid, tid, len(data), references))
         return found
+
+    def _note_unreadable(self, oid: int, tid: int, error: Exception,
+                         may_be_blob: bool = True) -> None:
+        if self.only_blobs:             # all objects are kept
+            raise error
+        record = Unreadable.of(oid, tid, error, may_be_blob)
+        is_first_scan = not self.known
+        if oid == ROOT and is_first_scan or len(self._unreadable) >= MOST:
+            raise record.error() from error
+        if record.hides_chunks or oid not in self._unreadable:
+            self._unreadable[oid] = record
+
+    def _kept_unreadable(self) -> set[int]:
+        """Return the unreadable objects that stay, and keep all chunks that may be theirs."""
+        kept = set(filter(self._marks.is_reached, self._unreadable))
+        if any(self._unreadable[oid].hides_chunks for oid in kept):
+            self._marks.keep(MAX_ID + 1, CHUNKS)
+        return kept
+
+    def _obstacle(self) -> NEOStorageError | None:
+        """Return the error for an unreadable object to which something refers, if there is one."""
+        kept = self._kept_unreadable()
+        if ROOT in kept:
+            return self._unreadable[ROOT].error()
+        if kept and self.collects and (found := self._marks.reference_to(kept)):
+            referrer, oid = found
+            return self._unreadable[oid].error(referrer)
+        self._unreferenced = kept
+        return None
+
+    def _stop_at_obstacle(self) -> None:
+        """An unreadable object may refer to anything, so all that was deleted comes back first."""
+        if error := self._obstacle():
+            self._marks.keep(MAX_ID + 1)
+            self._bring_back()
+        if error := error or self._not_restored:
+            raise error
 
     def _progress(self, message, *args):
         now = time.monotonic()
@@ -246,6 +299,7 @@ class Collector:
         self._catch_up()
         while self._bring_back():
             self._catch_up()
+        self._stop_at_obstacle()
 
     def delete(self):
         """Delete what can't be reached, unless that is to be kept; how many objects that were."""
@@ -259,6 +313,9 @@ class Collector:
                 former, change = change, self._change(records)
                 if former is not None:
                     self._end(former)
+                    if self._kept_unreadable() != self._unreferenced and self._obstacle():
+                        change.abort()
+                        self._stop_at_obstacle()
             if change is not None and self._may_delete():
                 self._end(change)
         finally:
@@ -284,6 +341,7 @@ class Collector:
         """What is missed by now; whether that was anything."""
         self._may_delete()              # if not, more is missed
         self._marks.follow()
+        self._kept_unreadable()         # likewise
         missed = False
         while oids := list(islice(self._marks.missed(), RETURNED_AT_ONCE)):
             missed = True
@@ -300,8 +358,11 @@ class Collector:
         try:
             self._access.run(Client.load_before, oid, MAX_ID)
         except NoObject:
-            with suppress(NoObject, NoRevision):    # a pack of somebody else has removed them
-                found, record = self._former(oid)
+            try:
+                with suppress(NoObject, NoRevision):    # a pack of somebody else has removed them
+                    found, record = self._former(oid)
+            except BrokenData as error:                 # the others come back first
+                self._not_restored = error
         self._marks.write(found or [(oid, 0, 0, b'')])
         return record
 
@@ -331,9 +392,3 @@ class ChunkCollector(Collector):
 
     def _begin_with_root(self, count):
         self._marks.keep(CHUNKS)
-
-
-def _unreadable(oid, tid, reason):
-    return NEOStorageError('the pack has stopped: cannot read the references of object %#x in'
-                           ' transaction %#x: %s. `neoctl pack --no-gc` removes old revisions only'
-                           % (oid, tid, reason))

@@ -6,7 +6,7 @@ docs/design/history.md explains why this is exact.
 """
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from itertools import compress, islice, repeat
 from operator import ne
 from random import Random
@@ -17,10 +17,12 @@ from ...protocol.packets import LoadIndex, StoreIndex, TrimIndex
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..core.reads.scans import Regroup
 from ..core.upkeep.reference_index import BlockRequest, ObjectsLoad, SerialsChunk
+from ..exception import BrokenData
 from ..reading.all_copies import by_storage
 from ..reading.iteration import Asked, chunks
 from .blocks import COLLECTED, DELETED, LIVE, Block, Entry, unsealed
 from .fingerprint import STANDARD
+from .unreadable import ROOT
 
 SAMPLES = 8                     # entries of a block that are verified, unless ZODB reads them
 _new = tuple.__new__            # takes half the time of a NamedTuple's constructor
@@ -49,12 +51,16 @@ def every_copy(history: Any) -> list[tuple[str | None, tuple[int, ...]]]:
 
 class Index:
     """`fingerprint` identifies the function with which `describe` reads references.  A scan in
-    the `background` is unattended, so it lists the revisions of every copy."""
+    the `background` is unattended, so it lists the revisions of every copy.  The oids in
+    `unreadable` are never indexed; `on_corrupt(oid, tid, error)` adds one that no storage sends."""
 
     def __init__(self, access: Any, history: Any, past: Any, fingerprint: bytes,
-                 describe: Describe, *, updates: bool, background: bool) -> None:
+                 describe: Describe, unreadable: Collection[int],
+                 on_corrupt: Callable[[int, int, Exception], None], *,
+                 updates: bool, background: bool) -> None:
         self._access, self._history, self._past = access, history, past
         self._fingerprint, self._describe = fingerprint, describe
+        self._unreadable, self._on_corrupt = unreadable, on_corrupt
         self._variant = int(fingerprint != STANDARD)
         self._updates, self._background = updates, background
         self._before = 0
@@ -120,7 +126,7 @@ class Index:
         expected.update(serials)
         self._verify(base, indexed, expected)
         changes: dict[int, Entry | None] = dict.fromkeys(expected)
-        self._load(base, changes, [base + slot for slot in sorted(expected)], None)
+        self._load_around_damage(base, changes, sorted(expected), expected)
         doubtful = [base + slot for slot, entry in changes.items()
                     if (entry.tid if entry else 0) < expected[slot]]
         for storage in self._storages() if doubtful else ():
@@ -142,13 +148,29 @@ class Index:
             indexed.slots[i]: None for i in chosen if indexed.slots[i] not in stale}
         self._load(base, entries, [base + slot for slot in sorted(entries)], None)
         for slot, entry in entries.items():
-            known = indexed.entry(slot)
+            known = None if base + slot in self._unreadable else indexed.entry(slot)
             if entry and known and entry.tid == known.tid and entry.references != known.references:
                 raise Misleading('object %#x' % (base + slot))
 
     def _storages(self) -> list[str]:
         return sorted({storage for storages in self._history.table().readable
                        for storage in storages})
+
+    def _load_around_damage(self, base: int, entries: dict[int, Entry | None], slots: list[int],
+                            tids: dict[int, int]) -> None:
+        """A storage refuses a whole request for one record that it cannot read: find that one."""
+        try:
+            self._load(base, entries, [base + slot for slot in slots], None)
+        except BrokenData as error:
+            if middle := len(slots) // 2:
+                self._load_around_damage(base, entries, slots[:middle], tids)
+                self._load_around_damage(base, entries, slots[middle:], tids)
+            elif base + slots[0] == ROOT:
+                raise
+            else:
+                slot, = slots
+                self._on_corrupt(base + slot, tids[slot], error)
+                entries[slot] = Entry(tids[slot], LIVE)
 
     def _load(self, base: int, entries: dict[int, Entry | None], oids: list[int],
               storage: str | None) -> None:
@@ -195,6 +217,9 @@ class Index:
 
     def _store(self, number: int, block: Block) -> None:
         if self._updates:
+            if self._unreadable:
+                block = block.changed({slot: None for slot in block.slots
+                                       if number * INDEX_SPAN + slot in self._unreadable})
             packet = StoreIndex(number, self._variant, block.sealed(self._label(number)))
             self._await_store()
             self._storing = self._ask_block(number, packet)

@@ -94,10 +94,10 @@ class Marks:
             page[oid & MASK] = WAITING if known == FOUND else MISSED
         return known != NOTHING
 
-    def keep(self, end):
-        """As if something referred to all objects below this oid, the first one of a page."""
+    def keep(self, end, start=0):
+        """As if something referred to all objects from `start` to below `end`; both begin pages."""
         for number, page in self._pages.items():
-            if number < end >> BITS:
+            if start >> BITS <= number < end >> BITS:
                 page[:] = page.translate(_REACHED)
 
     def _page(self, number):
@@ -189,6 +189,25 @@ class Marks:
                         elif known == COLLECTED:
                             other[target & MASK] = MISSED
             slot = page.find(WAITING)
+
+    def is_reached(self, oid: int) -> bool:
+        page = self._pages.get(oid >> BITS)
+        return page is not None and page[oid & MASK] == REACHED
+
+    def reference_to(self, oids: set[int]) -> tuple[int, int] | None:
+        """Return a reached object and another one, among `oids`, to which it refers.  This may read
+        the whole file."""
+        self._file.flush()
+        for number in sorted(self._pages):
+            for slots, ends, _, _, targets in self._segments(number):
+                if oids.isdisjoint(targets):
+                    continue
+                for slot, begin, end in zip(slots, [0, *ends], ends):
+                    referrer = number << BITS | slot
+                    found = oids.intersection(targets[begin:end]) - {referrer}
+                    if found and self.is_reached(referrer):
+                        return referrer, min(found)
+        return None
 
     def unreached(self):
         """`(oid, tid, size)` of all objects that nothing refers to, as of when each is given."""

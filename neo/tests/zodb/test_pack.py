@@ -26,6 +26,7 @@ from neo.client.packing.deletions import Change, deletion, return_of
 from neo.client.packing.pack import Packer
 from neo.protocol.types import Encoding
 
+from ..advice import advised
 from ..alarms import before_line
 from ..daemons import Cluster
 from ..full_disk import SmallDisk
@@ -190,9 +191,8 @@ def test_a_record_that_is_no_pickle(application):
     application.storage.store(oid, None, b'no pickle', '', metadata)
     application.storage.tpc_vote(metadata)
     application.storage.tpc_finish(metadata)
-    with pytest.raises(NEOStorageError, match='the references of object %#x in ' % u64(oid)):
-        application.pack()
-    assert application.count(gone) == 10
+    application.pack()
+    assert not application.count([oid, *gone])
 
 
 def test_no_space_for_references(application, tmp_path, monkeypatch):
@@ -220,15 +220,18 @@ def test_one_pack_at_a_time(application):
 
 
 def test_without_a_root_nothing_goes():
-    with Cluster() as cluster:
+    with Cluster(admin=True) as cluster:
         storage, metadata = cluster.client(), TransactionMetaData()
         storage.pack(time.time(), referencesf)
         storage.tpc_begin(metadata)
         storage.store(p64(7), None, b'', '', metadata)
         storage.tpc_vote(metadata)
         storage.tpc_finish(metadata)
-        with pytest.raises(NEOStorageError, match='without a root object'):
+        with pytest.raises(NEOStorageError, match='without a root object') as stop:
             storage.pack(time.time(), lambda data: [])
+        cluster.wait_running()
+        assert cluster.ctl(*advised(str(stop.value), 'all objects. `neoctl pack --no-gc`'))[1] == 0
+        assert cluster.describe().table.last_pack.tid
         assert storage.load(p64(7))[0] == b''
 
 

@@ -240,7 +240,9 @@ def test_a_revision_that_all_copies_have_lost(site: Site, caplog: Any) -> None:
     site.sql('DELETE FROM obj WHERE oid = 1 AND tid = (SELECT MAX(tid) FROM obj)')
     assert site.pack().oids == [3]
     assert 'the latest revision of object 0x1 is missing on all copies' in caplog.text
-    assert site.pack().oids == []
+    assert site.pack().oids == [] and 'write the object again' in caplog.text
+    site.write({1: [2]})
+    assert site.pack().oids == [4] and 'missing' not in caplog.text
 
 
 def test_a_corrupt_record_keeps_its_indexed_references(site: Site) -> None:

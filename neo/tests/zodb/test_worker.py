@@ -18,7 +18,9 @@ from neo.client.collecting.job import Job
 from neo.protocol.packets import Collect
 from neo.protocol.types import Collected, Outcome
 
+from ..advice import advised
 from ..daemons import Cluster, wait_for
+from .test_unreadable_records import spoil
 
 
 class Scrambling(ZlibStorage):      # type: ignore[misc]
@@ -197,8 +199,35 @@ def test_an_unknown_wrapper_stops_the_run_before_it_removes_anything(
     site.expire()
     result = site.run()
     assert result.outcome == Outcome.IMPOSSIBLE
-    assert result.message.startswith('only the application can read references')
+    assert 'only the application can read references' in result.message
     assert len(site.worker) == 4
+
+
+def test_behind_an_unknown_wrapper_the_application_collects() -> None:
+    with Cluster(admin=True) as cluster, closing((site := Site(cluster).open(Scrambling)).db):
+        garbage = site.garbage()
+        site.expire()
+        command = advised(site.run().message, 'instead, and run `neoctl set collect-every never`')
+        site.db.pack()
+        cluster.wait_running()
+        assert cluster.ctl('set', 'collect-every', '1d')[1] == cluster.ctl(*command)[1] == 0
+        assert cluster.describe().table.policies.collect_every is None
+        assert site.has(z64) and not site.has(garbage)
+
+
+def test_an_unreadable_record_stops_runs_only_until_it_is_unlinked(site: Site) -> None:
+    site.open().garbage()
+    assert site.counts() == (0, 1)
+    with site.root() as root:
+        folder = root['folder'] = PersistentMapping(bad=(bad := PersistentMapping()))
+    spoil(site.db.storage, bad._p_oid)
+    site.expire()
+    assert site.run().message.startswith('object %#x cannot be read, and object %#x refers to it'
+                                         % (u64(bad._p_oid), u64(folder._p_oid)))
+    with site.root() as root:
+        del root['folder']
+    # It might refer to the ripe candidate, which therefore waits for it.
+    assert [site.counts(), site.counts()] == [(0, 3), (3, 0)]
 
 
 def test_nothing_is_collected_without_a_root(site: Site) -> None:
