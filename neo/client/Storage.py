@@ -26,6 +26,7 @@ from ..cluster.nodes.roles import READER
 from ..cluster.table.partition_table import read_only_text
 from ..cluster.table.sites import is_paused
 from ..protocol import limits
+from ..protocol.types import ClientKind
 from ..runtime.system.forks import at_first_use, begin_anew, here
 from .blobs.directory import BlobDir
 from .blobs.fshelper import BlobHelper
@@ -110,6 +111,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     fail, and can be retried."""
 
     _client_name = ''
+    _client_kind = ClientKind.APPLICATION
 
     def __init__(self, master_nodes, name, compress=False, cache_size=limits.CACHE_SIZE,
                  read_only=False, logfile=None, wait=True, wait_timeout=limits.WAIT_TIMEOUT,
@@ -153,7 +155,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             random.Random(), name, listed[0].masters, cache_size, wait_timeout,
             name=self._client_name or 'pid %d at %s' % (os.getpid(), socket.gethostname()),
             read_ahead=read_ahead, slow_after=slow_after,
-            read_only=read_only, topology=topology or '',
+            read_only=read_only, topology=topology or '', client_kind=self._client_kind,
             sites=Sites([site[:2] for site in listed], fallback) if chooses else None),
             self._log, *[site.protection for site in listed])
         self._restoring = Restoring(self._access)

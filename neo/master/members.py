@@ -5,6 +5,7 @@ from ..cluster.addresses import readable
 from ..cluster.ids import LETTERS, node_id, node_order, number_of
 from ..cluster.monitoring.activity import Histogram
 from ..cluster.nodes.node import Refused
+from ..cluster.nodes.roles import parse_client_label
 from ..protocol.limits import MAX_ANNOUNCED, MAX_TTIDS_OPEN
 from ..protocol.types import UNKNOWN_DISK, Departure, ErrorCode, Member, NodeKind, NodeProtocol
 from ..protocol.versions import PRESENT
@@ -21,14 +22,16 @@ class Joined:
                  'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled',
                  'condition', 'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful',
                  'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk',
-                 'width', 'wide_below', 'space', 'expiry')
+                 'width', 'wide_below', 'space', 'expiry', 'client_kind', 'read_only')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
         self.address = address
         self.name = packet.name
+        self.client_kind, self.read_only = parse_client_label(packet.database)
         self.topology = packet.topology         # its machine …
-        self.database = packet.database         # … and what keeps a storage's data
+        # … and what keeps a storage's data
+        self.database = '' if packet.kind == CLIENT else packet.database
         self.session = session
         self.cluster_id = packet.cluster_id     # it knows a cluster; None: it is new
         self.clock_offset = packet.clock - now  # seconds that its clock is ahead of ours

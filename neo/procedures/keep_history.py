@@ -41,11 +41,11 @@ class Loss:
                tls: dict[str, Any]) -> None:
         from ZODB.POSException import StorageError
 
-        from ..client.Storage import Storage
+        from ..client.tool_storages import WorkerStorage
         from .truncation import masters
         try:
-            with closing(Storage(masters(description), description.cluster, read_only=True,
-                                 wait_timeout=timeout, **tls)) as storage:
+            with closing(WorkerStorage(masters(description), description.cluster, read_only=True,
+                                       wait_timeout=timeout, **tls)) as storage:
                 history = storage._history
                 for metadata in islice(history.stored_metadata(
                         history.table().packed + 1, self.upto + 1), self._most):

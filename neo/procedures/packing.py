@@ -7,7 +7,7 @@ from contextlib import closing
 from ZODB.POSException import StorageError
 from ZODB.serialize import referencesf
 
-from ..client.Storage import Storage
+from ..client.tool_storages import WorkerStorage
 from ..runtime.ask import NoAnswer
 from .truncation import masters
 
@@ -25,8 +25,8 @@ def pack(description, timeout, days, gc, dry_run, tls):
     logger.setLevel(logging.INFO)
     logger.addHandler(handler)
     try:
-        with closing(Storage(addresses, description.cluster, wait_timeout=timeout,
-                             **tls)) as storage:
+        with closing(WorkerStorage(addresses, description.cluster, wait_timeout=timeout,
+                                   **tls)) as storage:
             return storage.pack(time.time() - days * DAY, referencesf, gc, dry_run)
     except StorageError as error:
         raise NoAnswer(error) from error

@@ -11,6 +11,7 @@ from ZODB.POSException import StorageError
 
 from ..client.reading.usage import ClassUsage, Usage, Watcher
 from ..client.Storage import Storage
+from ..client.tool_storages import WorkerStorage
 from ..cluster.ids import tid_at, time_of, utc
 from ..cluster.monitoring import summary
 from ..ctl import top
@@ -48,7 +49,7 @@ def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, str
             found['notes'].append('Conflicts are unavailable: %s' % error)
     if options.topic != 'conflicts':
         try:
-            with progress_line() as line, closing(Storage(
+            with progress_line() as line, closing(WorkerStorage(
                     addresses, description.cluster, read_only=True, wait_timeout=options.timeout,
                     **tls)) as storage:
                 _scan(found, storage, description, options, since, line)

@@ -7,7 +7,7 @@ from typing import Any
 from ZODB.POSException import StorageError
 from ZODB.utils import p64, u64
 
-from ..client.Storage import Storage
+from ..client.tool_storages import WorkerStorage
 from ..cluster.addresses import readable
 from ..cluster.formatting import printable
 from ..cluster.ids import moment, tid_text
@@ -46,13 +46,13 @@ class Survey:
         if 0 < tid < packed:
             raise Nothing(PACKED % (tid_text(tid), tid_text(packed)))
         try:
-            with closing(Storage(masters(description), description.cluster, read_only=True,
-                                 wait_timeout=timeout, **tls)) as storage:
+            with closing(WorkerStorage(masters(description), description.cluster, read_only=True,
+                                       wait_timeout=timeout, **tls)) as storage:
                 self._count(storage)
         except StorageError as error:
             raise NoAnswer(error) from error
 
-    def _count(self, storage: Storage) -> None:
+    def _count(self, storage: WorkerStorage) -> None:
         oldest = next(storage.iterator(), None)
         if oldest is not None and 0 < self.tid < u64(oldest.tid):
             raise Nothing('%s is before the first transaction, %s: everything would be removed.'

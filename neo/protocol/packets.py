@@ -13,18 +13,18 @@ from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDE
 from .type_system import Default, List, New, Optional
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Bucket, BucketId,
                     BucketRound, Candidates, Certificate, CheckedRow, Checksum, Claim,
-                    ClusterStateType, Collected, Columns, ConfirmedRound, Conflicts, Copies, Count,
-                    Data, Database, DiskShortage, DiskUse, Durations, EncodingType, Entry,
-                    ErrorCodeType, Filling, Found, HoldKindType, HolderInfo, Imported, IndexData,
-                    JobProblem, Label, Lag, LastRevision, Loaded, Machine, MasterId, MasterList,
-                    Member, Metadata, Name, NodeId, NodeInfo, NodeKindType, NodeProtocol, Note,
-                    ObjectSerial, Oid, Origin, Pack, Packing, Part, PinnedStandby, Policies,
-                    PolicyStatus, ProtectionType, Record, RecordPosition, Revision, RowCopy,
-                    RowDigest, RowTid, Rows, SentAlert, Session, Site, SiteReport, SiteStatus,
-                    SlowOperation, Span, Spent, StorageActivity, StorageId, StoredMetadata,
-                    StoredRecord, Subtotal, Swept, Table, TableKey, Term, Text, Tid, Time,
-                    TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached, Upstream, Uuid,
-                    Version, Vitals, VoterId)
+                    ClientKindType, ClusterStateType, Collected, Columns, ConfirmedRound, Conflicts,
+                    Copies, Count, Data, Database, DiskShortage, DiskUse, Durations, EncodingType,
+                    Entry, ErrorCodeType, Filling, Found, HoldKindType, HolderInfo, Imported,
+                    IndexData, JobProblem, Label, Lag, LastRevision, Loaded, Machine, MasterId,
+                    MasterList, Member, Metadata, Name, NodeId, NodeInfo, NodeKindType,
+                    NodeProtocol, Note, ObjectSerial, Oid, Origin, Pack, Packing, Part,
+                    PinnedStandby, Policies, PolicyStatus, ProtectionType, Record, RecordPosition,
+                    Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session, Site,
+                    SiteReport, SiteStatus, SlowOperation, Span, Spent, StorageActivity, StorageId,
+                    StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term, Text, Tid,
+                    Time, TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached, Upstream,
+                    Uuid, Version, Vitals, VoterId)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -52,7 +52,8 @@ class Identify:
     clock: Time                     # seconds since 1970, as the sender sees it
     topology: Machine               # a daemon's machine; only a storage must name it
     database: Database              # a storage's database backend.  To a storage, and between
-                                    # masters: the id or address of the intended receiver
+                                    # masters: the id or address of the intended receiver.  From
+                                    # a client to a master: its kind, such as "read-only backup"
 
     class Answer:
         id: NodeId                  # of the receiver
@@ -152,7 +153,8 @@ class ClientRedirected:
     identity: Uuid
     name: Label
     host: Optional(Name)
-    read_only: Default(Bool, False)     # by its certificate or secret
+    read_only: Default(Bool, False)     # by its option, certificate or secret
+    client_kind: New(Optional(ClientKindType), None, since=4)
 
 
 @request(code=125, route='master -> storage')

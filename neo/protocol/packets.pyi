@@ -104,6 +104,7 @@ class ClientRedirected(_Packet):
     name: str
     host: str | None
     read_only: bool = ...
+    client_kind: int | None = ...
 
 class ProbeStorage(_Packet):
     storage: str

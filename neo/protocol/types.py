@@ -117,6 +117,12 @@ class ClusterState(IntEnum):
     RECOVERING, VERIFYING, RUNNING, STOPPING, STARTING_BACKUP, BACKINGUP, STOPPING_BACKUP = range(7)
 
 
+class ClientKind(IntEnum):
+    """What a client is.  A STANDBY belongs to another site.  A WORKER is a job or a command of this
+    site: a pack, a restore, or the replication that writes to a standby."""
+    APPLICATION, STANDBY, BACKUP, WORKER = range(4)
+
+
 class HoldKind(IntEnum):
     """What needs the history: a reader, a running backup or export, a standby, or an import."""
     SNAPSHOT, BACKUP, STANDBY, IMPORT = range(4)
@@ -163,6 +169,7 @@ ReachType = Enum(Reach)
 DepartureType = Enum(Departure)
 CellStateType = Enum(CellState)
 ClusterStateType = Enum(ClusterState)
+ClientKindType = Enum(ClientKind)
 HoldKindType = Enum(HoldKind)
 EncodingType = Enum(Encoding)
 ErrorCodeType = Enum(ErrorCode)

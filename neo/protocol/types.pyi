@@ -95,6 +95,12 @@ class ClusterState(IntEnum):
     BACKINGUP = 5
     STOPPING_BACKUP = 6
 
+class ClientKind(IntEnum):
+    APPLICATION = 0
+    STANDBY = 1
+    BACKUP = 2
+    WORKER = 3
+
 class HoldKind(IntEnum):
     SNAPSHOT = 0
     BACKUP = 1
@@ -142,6 +148,7 @@ ReachType: Type
 DepartureType: Type
 CellStateType: Type
 ClusterStateType: Type
+ClientKindType: Type
 HoldKindType: Type
 EncodingType: Type
 ErrorCodeType: Type

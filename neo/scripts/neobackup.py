@@ -33,7 +33,7 @@ from ..backup.verifying import checking, report
 from ..backup.verifying.comparison import Comparison
 from ..backup.verifying.referenced import ReferencedBlobs
 from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
-from ..client.Storage import Storage
+from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.addresses import parse_list, readable
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
@@ -111,7 +111,8 @@ class Command:
         """Open a client, which also tries the masters that the previous one has learned of."""
         options = self.options
         masters = [*parse_list(options.masters), *(self._source.masters if self._source else ())]
-        self._source = Source(options.cluster, Storage(
+        open_storage = BackupStorage if read_only else WorkerStorage
+        self._source = Source(options.cluster, open_storage(
             [readable(address) for address in dict.fromkeys(masters)], options.cluster,
             read_only=read_only, cache_size=0, read_ahead=False,
             slow_after=0, wait=False, compress=options.compress or False, ca=options.ca,

@@ -140,10 +140,13 @@ def parse(arguments):
 # -- the sides ------------------------------------------------------------------------------
 def open_cluster(masters, options, unavailable, read_only):
     from ..client.Storage import Storage
+    from ..client.tool_storages import BackupStorage
     from ..migrate.cluster import NEOSide
-    storage = Storage(master_nodes=masters, name=options.cluster, read_only=read_only,
-                      compress=options.compress, ca=options.ca, cert=options.cert,
-                      key=options.key, secret_file=options.secret_file)
+    # An import writes in place of the application.
+    open_storage = BackupStorage if read_only else Storage
+    storage = open_storage(master_nodes=masters, name=options.cluster, read_only=read_only,
+                           compress=options.compress, ca=options.ca, cert=options.cert,
+                           key=options.key, secret_file=options.secret_file)
     return NEOSide('cluster %s' % options.cluster, storage, unavailable, options.future)
 
 

@@ -22,7 +22,7 @@ from ..client.exception import NEOStorageError
 from ..cluster.nodes import events
 from ..cluster.table.sites import SiteRole
 from ..protocol.packets import SetBlobStore, SetDeletion, Sweep
-from ..protocol.types import CHUNKS, NOT_SWEPT, Swept
+from ..protocol.types import CHUNKS, NOT_SWEPT, ClientKind, Swept
 from .application import Application
 from .bucket import BUCKET, SimulatedClient, Store
 from .collecting import Calls, Past
@@ -65,7 +65,8 @@ class Sweepers:
         self._job: Any = None
         self._running: Any = None
         sim.add_operator(self.name, lambda machine, rnd: Client(
-            rnd, CLUSTER, sim.masters, 0, amounts=sim.amounts, name='blob deletion'), self._died)
+            rnd, CLUSTER, sim.masters, 0, amounts=sim.amounts, name='blob deletion',
+            client_kind=ClientKind.WORKER), self._died)
         self._admin = sim.world.machines['A1' + site].process
         self._admin.node.sweeper.is_available = True
         self._admin.on_sweeper = lambda job: sim.world.scheduler.after(0, self._replace, job)

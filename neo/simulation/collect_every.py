@@ -15,7 +15,7 @@ from ..cluster.nodes import events
 from ..cluster.table.collecting import WORKER, nothing_removed
 from ..protocol.limits import CollectLimits
 from ..protocol.packets import Collect, CollectProgress
-from ..protocol.types import Collected, Outcome
+from ..protocol.types import ClientKind, Collected, Outcome
 from .application import Application
 from .collecting import AtCall, Calls, Collecting, Orders, Past, TreeCollector, Trees
 from .simulation import CLUSTER
@@ -57,7 +57,8 @@ class Workers:
         sim.collectors = self
 
     def _client(self, machine: Any, rnd: Random) -> Client:
-        return Client(rnd, CLUSTER, self.sim.masters, 0, amounts=self.sim.amounts, name=WORKER)
+        return Client(rnd, CLUSTER, self.sim.masters, 0, amounts=self.sim.amounts, name=WORKER,
+                      client_kind=ClientKind.WORKER)
 
     def admin_started(self, process: Any) -> None:
         process.node.worker.is_available = True

@@ -10,6 +10,7 @@ from ..cluster.nodes.roles import FOLLOWER
 from ..ctl.node import Ctl
 from ..protocol.limits import UPSTREAM_TIMEOUT
 from ..protocol.packets import Lock
+from ..protocol.types import ClientKind
 from ..standby.connection import Core
 from ..standby.follower import Follower
 from .inventory import Inventory, Thread, records_of, store
@@ -153,12 +154,13 @@ class SimulatedHost:
         self._thread: Generator[Any, Any, Any] | None = None
         self._awaited: Any = None
         for sim, (world, machine) in zip((here, there), self.machines):
-            world.add(Machine(machine, None, self._core_of(sim), permanent=False))
+            world.add(Machine(machine, None, self._core_of(sim, sim is here), permanent=False))
 
     @staticmethod
-    def _core_of(sim: Any) -> Callable[..., Core]:
-        return lambda machine, rnd: Core(rnd, CLUSTER, sim.masters, 0, UPSTREAM_TIMEOUT,
-                                         sim.amounts, FOLLOWER + machine.name)
+    def _core_of(sim: Any, is_here: bool) -> Callable[..., Core]:
+        return lambda machine, rnd: Core(
+            rnd, CLUSTER, sim.masters, 0, UPSTREAM_TIMEOUT, sim.amounts, FOLLOWER + machine.name,
+            read_only=not is_here, client_kind=ClientKind.WORKER if is_here else ClientKind.STANDBY)
 
     def start(self) -> None:
         if self._thread is None:

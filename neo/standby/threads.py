@@ -13,6 +13,7 @@ from ..cluster.addresses import readable
 from ..cluster.nodes.discovery import Seek
 from ..cluster.nodes.roles import FOLLOWER
 from ..protocol.limits import UPSTREAM_TIMEOUT
+from ..protocol.types import ClientKind
 from ..runtime.security.protection import protection
 from ..runtime.system import clock
 from ..runtime.threads.threaded import ThreadedNode
@@ -47,11 +48,13 @@ class ThreadHost:
                 self.sleep(AGAIN)
 
     def _session(self, cluster: Cluster) -> Session:
+        is_here = cluster is self._here
         core = Core(random.Random(), cluster.name, cluster.masters, 0, UPSTREAM_TIMEOUT,
                     name=(FOLLOWER + '%s of %s' % (self._name, self._here.name))[:255],
-                    slow_after=0)
-        core.seek.know(self._seeks.get(cluster is self._here, core.seek).masters)
-        self._seeks[cluster is self._here] = core.seek
+                    slow_after=0, read_only=not is_here,
+                    client_kind=ClientKind.WORKER if is_here else ClientKind.STANDBY)
+        core.seek.know(self._seeks.get(is_here, core.seek).masters)
+        self._seeks[is_here] = core.seek
         return Session(core, ThreadedNode(
             core, log=lambda level, text: self.log(level, 'as a client of %s: %s' % (
                 cluster.name, text)), certificates=protection(**cluster.files)))

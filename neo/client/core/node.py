@@ -24,12 +24,13 @@ from collections.abc import Iterator
 
 from ...cluster.nodes import discovery
 from ...cluster.nodes.node import Node, Peer, handler_table
+from ...cluster.nodes.roles import client_label
 from ...cluster.table.partition_table import PartitionTable
 from ...cluster.table.policies import PLACEHOLDERS
 from ...cluster.table.sites import is_paused
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
-from ...protocol.types import ClusterState, NodeKind, TableKey
+from ...protocol.types import ClientKind, ClusterState, NodeKind, TableKey
 from ..exception import ReadOnlyError
 from . import (certificate_renewal, holds, id_blocks, links,
                metrics_and_slow_log, primary, primary_requests)
@@ -73,10 +74,11 @@ class ClientNode(Node):
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
                  wait_timeout=limits.WAIT_TIMEOUT, amounts=limits.AMOUNTS, name='',
                  read_ahead=False, slow_after=limits.SLOW, read_only=False, topology='',
-                 sites=None):
+                 sites=None, client_kind=ClientKind.APPLICATION):
         super().__init__(rnd)
         self.phase = ClusterState.RECOVERING
         self.cluster, self.name, self.read_only = cluster, name, read_only
+        self.client_kind = client_kind
         self.seek = discovery.Seek(masters)
         self.sites: choice.Sites = sites
         self.may_write = sites is None  # as far as the choice of the site is concerned
@@ -196,7 +198,8 @@ class ClientNode(Node):
             self.links.connected(self, peer)
 
     def greet(self, peer, context, storage=''):
-        self.ask(peer, self.identification(storage), context)
+        label = storage or client_label(self.client_kind, self.read_only)
+        self.ask(peer, self.identification(label), context)
 
     def identification(self, storage=''):
         return Identify(

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from ...protocol.packets import DescribeCluster, DescribeHolds, DescribeRole, ReportTakeover
-from ...protocol.types import NodeKind
+from ...protocol.types import ClientKind, NodeKind
 
 NODE, MASTER, STORAGE, ADMIN = NODES = 'node', 'master', 'storage', 'admin'
 OPERATOR, CLIENT, READER, MONITOR = 'operator', 'client', 'read-only client', 'monitor'
@@ -25,6 +25,20 @@ MAY_BE = {
 WATCHER, PASSIVE_WATCHER = WATCHERS = 'site watcher', 'read-only site watcher'
 FOLLOWER = 'follower in '               # begins the name of an admin node's replicating client
 PASSIVE = READER, MONITOR, *WATCHERS    # these roles store nothing, and so send no large messages
+
+
+def client_label(kind: ClientKind, read_only: bool) -> str:
+    """Return what a client says of itself in `Identify.database`.  That packet can get no new
+    field, because it is sent before the protocol version is agreed."""
+    if kind == ClientKind.APPLICATION and not read_only:
+        return ''
+    return 'read-only ' * read_only + kind.name.lower()
+
+
+def parse_client_label(label: str) -> tuple[ClientKind | None, bool]:
+    """Return the kind, and whether it is read-only.  None: an application, or NEO 2.2."""
+    name = label.removeprefix('read-only ')
+    return ClientKind.__members__.get(name.upper()), name != label
 
 
 def role_among(units: Iterable[str]) -> str:

@@ -5,6 +5,7 @@ from .partition_table import PartitionTable
 from .policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES
 
 WORKER = 'garbage collector'    # the client name by which the primary recognizes the worker
+SWEEPER = 'blob deletion'       # that of the worker that deletes objects in buckets
 
 
 def obstacle(table: PartitionTable) -> str:

@@ -2,7 +2,7 @@
 from typing import NamedTuple
 
 from ...cluster.nodes.node import Node, Peer
-from ...cluster.nodes.roles import READER
+from ...cluster.nodes.roles import READER, parse_client_label
 from ...protocol import limits
 from ...protocol.packets import ClientRedirected, Identify, MastersKnown
 from ...protocol.types import NO_LIST, Address, ErrorCode
@@ -69,5 +69,7 @@ class RedirectedClients:
         if len(self._visits) > limits.MAX_CLIENTS:
             del self._visits[next(iter(self._visits))]
         if now - first >= limits.CONNECT_TIMEOUT and not primary.silent:
+            kind, read_only = parse_client_label(packet.database)
             self._node.send(primary, ClientRedirected(
-                packet.identity, packet.name, client.host, client.role == READER))
+                packet.identity, packet.name, client.host, read_only or client.role == READER,
+                kind))

@@ -82,7 +82,8 @@ class Serving:
 
         # Copies.
         self.reachability = Reachability(
-            node, members, tables, storages, announcements, master.verifies_addresses,
+            node, members, tables, storages, announcements, master.cluster.name,
+            master.verifies_addresses,
             may_exclude=lambda: master.phase == ClusterState.RUNNING and not master.hand_over.begun,
             on_change=self._reachability_changed)
         self.departures = Departures(tables)

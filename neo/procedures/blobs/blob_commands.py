@@ -12,7 +12,7 @@ from ...client.blobs.deletion import ownership, pins
 from ...client.blobs.upkeep.checking import BucketCheck
 from ...client.blobs.upkeep.moving import Move, Tally
 from ...client.core.primary_requests import Question
-from ...client.Storage import Storage
+from ...client.tool_storages import WorkerStorage
 from ...cluster.formatting import duration, size_text
 from ...cluster.ids import utc
 from ...cluster.monitoring import summary
@@ -42,7 +42,7 @@ def settings_of(description: DescribeCluster.Answer) -> BlobSettings:
 def connected(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any],
               read_only: bool = True) -> Iterator[tuple[Any, Line]]:
     """Yield a Storage, whose blob directory is temporary, and a line for progress."""
-    with progress_line() as line, closing(Storage(
+    with progress_line() as line, closing(WorkerStorage(
             masters(description), description.cluster, read_only=read_only,
             wait_timeout=options.wait_timeout, **tls)) as storage:
         yield storage, line

@@ -22,12 +22,11 @@ from ...client.reading.reads import Reads
 from ...client.session.access import Access
 from ...client.session.log import Log
 from ...client.writing.restoring import Restoring
-from ...cluster.table.collecting import WORKER
+from ...cluster.table.collecting import SWEEPER, WORKER
 from ...protocol.packets import Collect, CollectProgress, Sweep
-from ...protocol.types import as_reason
+from ...protocol.types import ClientKind, as_reason
 from ...runtime.security.protection import protection
 
-SWEEPER = 'blob deletion'       # the name of that client
 NICE = 10                       # not the lowest priority: it holds locks while it deletes
 
 
@@ -55,7 +54,7 @@ def main() -> None:
         _send(CollectProgress(job.key, as_reason(text), count))
     with closing(Access(lambda: Client(random.Random(), given['cluster'], masters, 0,
                                        name=SWEEPER if kind is Sweep else WORKER,
-                                       slow_after=0),
+                                       slow_after=0, client_kind=ClientKind.WORKER),
                         Log(), protection(**given['files']))) as access:
         restoring = Restoring(access)
         reads = Reads(access, restoring)

@@ -6,11 +6,13 @@ import pytest
 from neo.admin.alert_timing import Alerts
 from neo.cluster.monitoring import health
 from neo.cluster.nodes.roles import READER
-from neo.protocol.packets import AddStorages, DescribeCluster, SetPrimary
+from neo.protocol.packets import AddStorages, DescribeCluster
 from neo.protocol.versions import NEO_2_2
 from neo.simulation.disk import Disk
 from neo.simulation.simulation import Simulation
 
+from ..advice import advised
+from ..advice.following import Simulated
 from .clusters import Neoctl, letters
 
 CLIENTS = 'C1', 'C2', 'C3'
@@ -166,6 +168,17 @@ def test_the_only_client_is_not_believed_alone() -> None:
     assert sim.run_for(20, lambda: 'O' in letters(sim)) and commits(sim, 'C1')
 
 
+def test_the_operator_continues_without_a_storage_that_the_only_client_misses() -> None:
+    sim = cluster(clients=1)
+    cut(sim, ['C1'], 'S3')
+    sim.run_for(15)
+    Simulated(sim)(*advised(check(sim)[1], 'To continue without it: `neoctl kill %s`'))
+    assert commits(sim, 'C1') and check(sim)[0] == health.WARNING
+    cut(sim, ['C1'], 'S3', undo=True)
+    sim.restart('S3')
+    recovers(sim)
+
+
 def test_many_clients_of_one_machine_count_once() -> None:
     sim = cluster()
     for name, host in zip(CLIENTS, ('one', 'one', 'two')):
@@ -301,7 +314,7 @@ def test_clients_that_cannot_reach_the_primary_are_reported(
         assert found == status and '%s: unreachable at' % primary.id in text
         assert '`neoctl set primary M' in text
         sim.run_for(5)
-    sim.neoctl.ask(SetPrimary(primary.id, False))
+    Simulated(sim)(*advised(text, 'or move it: `neoctl set primary %s`'))
     recovers(sim)
     assert sim.primary() is not primary
 

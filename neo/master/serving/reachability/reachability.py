@@ -23,6 +23,7 @@ from ...members import Members
 from ...storages import Storages
 from ...tables import Tables
 from .address_checks import AddressChecks, is_quiet
+from .writers import is_writer, kind_by_name, writers_text
 
 REACH = 'reach'                 # timer
 NAMED = 3                       # nodes that a report names; the others are counted
@@ -44,6 +45,7 @@ class Stranded(NamedTuple):
     master: str                 # id of one that it reaches
     seen: float
     read_only: bool
+    kind: int | None
 
 
 @dataclass
@@ -59,10 +61,11 @@ class Reachability:
     """Of one term.  `on_change()` is called when a storage may have become able to take data."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, storages: Storages,
-                 announcements: Announcements, verifies: bool,
+                 announcements: Announcements, cluster: str, verifies: bool,
                  may_exclude: Callable[[], bool], on_change: Callable[[], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._storages, self._announcements = storages, announcements
+        self._cluster = cluster
         self._may_exclude, self._on_change = may_exclude, on_change
         self.checks = AddressChecks(node, members, storages, verifies, self.review)
         self._complaints: dict[Peer, dict[str, Complaint]] = {}     # client -> storage id -> ...
@@ -121,7 +124,7 @@ class Reachability:
         has_room = packet.identity in self._stranded or len(self._stranded) < limits.MAX_CLIENTS
         if has_room and not has_just_arrived:
             self._stranded[packet.identity] = Stranded(
-                packet.name, packet.host, master.id, now, packet.read_only)
+                packet.name, packet.host, master.id, now, packet.read_only, packet.client_kind)
             self._review_soon()
 
     # -- what follows from it -------------------------------------------------------------------
@@ -148,7 +151,7 @@ class Reachability:
                    if not peer.silent and self._writes(peer)]
         storages = list(self._members.storages.values())
         cut_off = {peer: self._cut_off_from(peer) for peer in storages}
-        # A read-only client must not be able to take a copy out of service.
+        # Readers, backups and other sites must not be able to take a copy out of service.
         writers = {peer: set(filter(self._writes, cut_off[peer])) for peer in storages}
         by_most = [peer for peer in storages if self._are_most(writers[peer], clients)]
         self._exclude([peer for peer in by_most
@@ -169,9 +172,15 @@ class Reachability:
             self._on_change()
 
     def _writes(self, client: Peer) -> bool:
-        """Return whether it may commit.  Only a complaint shows that it was opened read-only."""
-        return client.role != READER and not any(
+        """Return whether it counts.  NEO 2.2 says only in a complaint that it is read-only."""
+        is_read_only = client.role == READER or client.data.read_only or any(
             complaint.read_only for complaint in self._complaints.get(client, {}).values())
+        return not is_read_only and self._is_writer(client.data.client_kind, client.data.name)
+
+    def _is_writer(self, kind: int | None, name: str) -> bool:
+        if kind is None:
+            kind = kind_by_name(name, self._cluster)
+        return is_writer(kind, self._tables.newest)
 
     def _expire(self) -> None:
         now, joined = self._node.now, self._members.joined
@@ -281,7 +290,7 @@ class Reachability:
         is_needed = storage.id in self._tables.newest.readers()
         if is_needed and any(map(self._writes, cut_off)):
             if storage in by_most:
-                text += 'Applications cannot commit. ' + FIX_STORAGE
+                text += '%s cannot commit. %s' % (writers_text(self._tables.newest), FIX_STORAGE)
                 if self._are_dispensable([storage.id], by_most):
                     text += '. To continue without it: `neoctl kill %s`' % storage.id
                 return Reach.BLOCKING, text
@@ -302,11 +311,11 @@ class Reachability:
             return Reach.OK, ''
         stranded = self._stranded
         writers = [client.host or identity for identity, client in stranded.items()
-                   if not client.read_only]
+                   if not client.read_only and self._is_writer(client.kind, client.name)]
         by_most = _is_majority(
             writers, [_machine(peer) for peer in clients if peer.data.identity not in stranded])
         names = sorted(client.name or client.host or 'a client' for client in stranded.values())
-        who = 'Applications' if by_most else 'These clients'
+        who = writers_text(self._tables.newest) if by_most else 'These clients'
         action = 'commit' if writers else 'read'
         other_master = min(client.master for client in stranded.values())
         return Reach.BLOCKING if by_most else Reach.PARTIAL, (
