@@ -74,7 +74,7 @@ class Sparing(Unattended):
         if self.ripe and any(self._unreadable[oid].tid > self.ripe.tid for oid in spared):
             self._say('all objects are spared this time: a new unreferenced one cannot be read')
             self._marks.keep(CHUNKS)
-            self._marks.follow()
+            self._marks.follow()        # to their chunks
         excused = self._kept_unreadable()
         if not (self._unreferenced and self._marks.reference_to(self._unreferenced)):
             excused -= self._unreferenced       # a new reference to these can still be noticed
