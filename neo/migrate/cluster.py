@@ -15,7 +15,7 @@ from ..client.core.primary_requests import Question
 from ..client.exception import NEOStorageError, RequestRefused
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
-from ..cluster.table.policies import settings_text
+from ..cluster.table.policies import POLICIES
 from ..protocol.packets import ReportMigration
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Policies
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
@@ -74,11 +74,14 @@ class NEOSide(StorageSide):
     def adopt_policies(self, policies: Policies) -> list[str]:
         """Keep the cluster's own policies, and return how those of the source differ."""
         own = self.facts().policies or NO_POLICIES
-        policies, own = policies._replace(placeholders=False), own._replace(placeholders=False)
-        has_none = policies._replace(blobs=NO_BUCKETS, suspended=()) == NO_POLICIES
-        if has_none or policies._replace(blobs=own.blobs) == own:
+        if policies._replace(blobs=NO_BUCKETS, suspended=(), placeholders=False) == NO_POLICIES:
             return []
-        return ['the policies of the source (%s): use `neoctl set`' % settings_text(policies)]
+        values = {name: policy.text(policy.of(policies)) for name, policy in POLICIES.items()
+                  if policy.of(policies) != policy.of(own)}
+        if policies.prunes != own.prunes:
+            values['pack-metadata'] = str(policies.prunes).lower()
+        return ['a policy of the source: after the migration, run `neoctl set %s %s`' % setting
+                for setting in values.items()]
 
     def adopt_pack(self, facts: Facts) -> list[str]:
         last = self.last_tid()

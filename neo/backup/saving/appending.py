@@ -21,7 +21,7 @@ from ..source.source import Source, State
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import REMOVED, STORED, STORED_BLOB, Entry, Oids
-from ..store.errors import BackupError
+from ..store.errors import FIND_COPY, BackupError
 from ..store.file_format import Name, Summary, Writer
 from ..store.tasks import in_thread
 from .pinning import Pinning
@@ -332,8 +332,8 @@ class Copying:
                 break
         else:
             if last != state.last:
-                raise BackupError('the cluster is missing its last transaction, %#018x: run'
-                                  ' `neoctl check`' % state.last)
+                raise BackupError('the cluster is missing its last transaction, %#018x: %s'
+                                  % (state.last, FIND_COPY))
         try:
             downloads.finish()
         except Vanished:

@@ -32,6 +32,7 @@ from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
 from ...protocol.versions import PRESENT
 from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORED_BLOB, Entry,
                              logical)
+from ..store.errors import FIND_COPY
 from .chunks import ChunkReader
 
 # Called with a blob's record and size.  Returns its digest if its bytes need not be read.
@@ -156,8 +157,8 @@ class Source:
             if is_dangling(record):
                 packed = self.read_state().packed     # a pack may have removed a deletion there
                 if is_loss(data_tid or 0, packed):
-                    raise BrokenData('the data of object %#x of transaction %#018x is missing: run'
-                                     ' `neoctl check`' % (oid, tid))
+                    raise BrokenData('the data of object %#x of transaction %#018x is missing: %s'
+                                     % (oid, tid, FIND_COPY))
                 if tid <= packed:
                     continue
             missing.discard(oid)

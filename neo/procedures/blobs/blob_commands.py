@@ -83,9 +83,11 @@ def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
     try:
         with closing(BucketClient(bucket, timeout)) as client:
             owner = ownership.read(client)
-            if owner is None or owner.bucket != bucket.id:
-                return {**found, 'problem': 'its object `owner` is missing, or is that of another'
-                        ' prefix: run `neoctl blobs check`, and repeat `set blob-store`'}
+            if owner is None:
+                return {**found, 'problem': 'its object `owner` is missing: '
+                        + ownership.RECLAIM % url_of(bucket)}
+            if owner.bucket != bucket.id:
+                return {**found, 'problem': ownership.wrong_owner_text(client)}
             found['owner'] = {'cluster': owner.cluster, 'cluster_id': owner.cluster_id.hex(),
                               'is_this_cluster': owner.cluster_id == cluster_id}
             last = [round.id for round in pins.rounds(client)[-1:]]
@@ -105,7 +107,7 @@ def check(options: Namespace, description: DescribeCluster.Answer, tls: dict[str
     unchecked = [{'url': url_of(bucket), 'reason': why} for bucket, why in done.unchecked.items()]
     unchecked += [
         {'url': 'the bucket with the id ' + id.hex(), 'reason': 'the cluster does not know its'
-         ' location: add it with `neoctl set blob-store`'} for id in sorted(done.others)]
+         ' location: add it with `neoctl set blob-store URL`'} for id in sorted(done.others)]
     found = {'objects': done.objects, 'bytes': done.bytes, 'contents': contents,
              'damaged': done.faults,
              'unchecked': unchecked,

@@ -24,6 +24,7 @@ from neo.protocol.types import CHUNKS
 from neo.simulation.two_sites import START
 from neo.standby.rescued import rescues
 
+from ..advice import advised
 from ..daemons import Cluster, wait_for
 from .sites import Site, address, contents, fails, succeeds
 from .test_folder import copies_after_expiry, flip
@@ -216,6 +217,8 @@ def test_a_full_backup_that_lacks_a_live_object_is_not_kept(single: Site) -> Non
     assert 'has lost object 0x1,' in said and copies(site) == {'0001'}
     assert site.restored() == then
     succeeds('--check', site.folder)
+    assert site.cluster.ctl(*advised(said, 'has deleted. Run `neoctl check`'))[1] == 0
+    site.cluster.wait_log(site.cluster.master, 'partitions has finished')
     advice = said[said.index('--restore'):said.index('. The new')].replace('OID', '0x1')
     succeeds(site.folder, *address(site.cluster), *advice.split())
     site.back_up('--full')

@@ -53,7 +53,7 @@ class Buckets:
                                     % id.hex())
         raise BucketRefused(
             'a blob is in the bucket with the id %s, which the cluster does not know: add it with'
-            ' `neoctl set blob-store`' % id.hex())
+            ' `neoctl set blob-store URL`' % id.hex())
 
     def _find(self, id: bytes) -> Bucket | None:
         buckets = self._access.ready().core.table.policies.blobs.buckets

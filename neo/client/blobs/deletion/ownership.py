@@ -17,6 +17,7 @@ from . import pins
 
 OWNER = 'owner'
 FORMAT = 1
+RECLAIM = 'run `neoctl blobs check`, then `neoctl set blob-store %s --take-over`'
 
 
 class Owner(NamedTuple):
@@ -46,6 +47,13 @@ def read(client: BucketClient) -> Owner | None:
                         ' or choose another prefix' % (url_of(client.bucket), OWNER))
 
 
+def wrong_owner_text(client: BucketClient) -> str:
+    """Return what to do about an `owner` with another id than the cluster knows for its prefix."""
+    return ('%s names another prefix than the one that this cluster has used. If no other cluster'
+            ' uses this location, delete that object, %s'
+            % (client.url(OWNER), RECLAIM % url_of(client.bucket)))
+
+
 def pin(client: BucketClient, cluster: str, cluster_id: bytes) -> None:
     """Create the pin of a cluster that has references to this prefix, unless it exists."""
     pins.create(client, pin_of(cluster_id), 'cluster ' + cluster)
@@ -55,8 +63,7 @@ def establish(client: BucketClient, me: Owner, table: PartitionTable) -> Owner:
     """Return the owner.  The prefix passes to the site that is active in a later epoch."""
     owner = claim(client, me)
     if owner.bucket != me.bucket:
-        raise RequestRefused('%s names another prefix than the one that this cluster has used:'
-                             ' correct `neoctl set blob-store`' % client.url(OWNER))
+        raise RequestRefused(wrong_owner_text(client))
     pin(client, me.cluster, me.cluster_id)
     standbys = table.policies.blobs.standbys
     sites = [site.cluster_id for site in (me, table.upstream, *standbys) if site]
@@ -76,9 +83,9 @@ def claim(client: BucketClient, owner: Owner) -> Owner:
     has_lost_owner = pins.read(client, pin_of(owner.cluster_id)) is not None
     for listed in () if has_lost_owner else client.list():
         if listed.key and listed.key != OWNER and not listed.key.startswith(pins.PINS):
+            url = url_of(client.bucket)
             raise BucketRefused('%s is not empty, and has no object `owner`: choose another prefix.'
-                                ' If this cluster already uses it, run `neoctl blobs check`'
-                                % url_of(client.bucket))
+                                ' If this cluster already uses it, %s' % (url, RECLAIM % url))
     return write(client, owner)
 
 
