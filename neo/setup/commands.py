@@ -1,6 +1,7 @@
 """Runs `neoctl init`, `deploy`, `install` and `uninstall`."""
 import json
 import os
+import shlex
 from argparse import Namespace
 
 from ..configuration.conf_syntax import UsageError
@@ -43,8 +44,9 @@ def install(options: Namespace) -> None:
         bundle = read_bundle(options.bundle)
         if bundle.host is None:
             if options.restart or _is_alone():
-                raise UsageError('%s is for applications: install it with `neoctl install`, without'
-                                 ' --restart' % options.bundle)
+                raise UsageError('%s is for applications: install it with `neoctl install %s`,'
+                                 ' without --restart' % (options.bundle,
+                                                         shlex.quote(options.bundle)))
             from .install import application
             application.install(bundle, options, scratch)
             return

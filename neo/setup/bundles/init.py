@@ -23,7 +23,7 @@ from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MONITOR, O
 from .release import own_release
 from .settings import read_settings
 from .sites import BUSY, LAYOUT
-from .writing import bundle_path, deploy_command
+from .writing import bundle_path, deploy_command, directory_option
 
 ROLES = {APPLICATION: roles.CLIENT, OPERATOR: roles.OPERATOR, MONITOR: roles.MONITOR}
 
@@ -128,7 +128,7 @@ def create(options: Namespace, out: Path) -> list[str]:
         shutil.rmtree(draft, ignore_errors=True)
         raise
     fsync_path(str(final.parent))
-    return [*overview(layout, out), '', *advice(layout),
+    return [*overview(layout, out), '', *advice(layout, out),
             'Keep %s safe, and off these machines: its CA can issue certificates for the cluster.'
             % out,
             *['It is inside a checkout of NEO: move it out before you copy the checkout anywhere.']
@@ -168,12 +168,14 @@ def overview(layout: Layout, out: Path) -> list[str]:
             *['  %-*s  %s' % (width, path, text) for path, text in rows]]
 
 
-def advice(layout: Layout) -> list[str]:
-    lines = [{1: 'One machine holds the only copy of the data. To add one: neoctl init --add HOST',
+def advice(layout: Layout, out: Path) -> list[str]:
+    lines = [{1: 'One machine holds the only copy of the data. To add one: `neoctl init --add'
+                 ' HOST%s`' % directory_option(out),
               2: 'Both machines hold all data, but automatic failover needs a third one.'}.get(
         len(layout.hosts), 'All data is stored twice, and any one machine can fail.')]
     if layout.backup is None:
-        lines.append('There is no backup. To add a nightly one: neoctl init --backup DIR')
+        lines.append('There is no backup. To add a nightly one: `neoctl init --backup DIR%s`'
+                     % directory_option(out))
     if not is_loopback(layout.hosts[0]):
         lines.append('Firewalls must let the machines and the applications reach the TCP ports %d,'
                      ' %d and %d.' % tuple(map(layout.port_of, (ADMIN, MASTER, STORAGE))))
@@ -224,5 +226,5 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
         return [*written, '1. Run: %s; %s' % (deploy_command(other.out), deploy_command(out)),
                 '2. On the site that is still empty, run: neoctl standby',
                 '3. Install %s again, and restart the applications.' % bundle_path(out, None)]
-    return [*written, *advice(layout)[:-1] * bool(options.remove),
+    return [*written, *advice(layout, out)[:-1] * bool(options.remove),
             'Next, run `%s`, and install %s again.' % (deploy_command(out), bundle_path(out, None))]

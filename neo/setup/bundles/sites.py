@@ -1,6 +1,7 @@
 """The directories that `neoctl init` keeps, and how two of them become each other's second site."""
 import json
 import os
+import shlex
 from datetime import datetime
 from pathlib import Path
 
@@ -35,7 +36,7 @@ def other_site(own: Site, given: str | None) -> Site | None:
                          ' or forget it with --other-site %s' % (out, NONE))
     if other is None:
         raise UsageError('--other-site: %s has no cluster: first create it with `neoctl init HOST…'
-                         ' -c NAME --out %s`' % (out, out))
+                         ' -c NAME --out %s`' % (out, shlex.quote(str(out))))
     if other.layout.name == own.layout.name:
         raise UsageError('--other-site: both clusters are named %s: create the second one with'
                          ' another -c NAME and --out DIR' % own.layout.name)

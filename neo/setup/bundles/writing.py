@@ -27,7 +27,12 @@ Bundles = dict[str | None, Bundle]      # by host; None is for the applications
 
 
 def deploy_command(out: Path) -> str:
-    return 'neoctl deploy' + ('' if out == Path(OUT) else ' --dir ' + shlex.quote(str(out)))
+    return 'neoctl deploy' + directory_option(out)
+
+
+def directory_option(out: Path) -> str:
+    """Return what `init` and `deploy` need to find this cluster, and not the default one."""
+    return '' if out == Path(OUT) else ' --dir ' + shlex.quote(str(out))
 
 
 def bundle_path(out: Path, host: str | None) -> Path:

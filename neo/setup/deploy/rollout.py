@@ -31,15 +31,17 @@ def deploy(options: Namespace) -> None:
     out = Path(options.directory)
     if not (out / sites.LAYOUT).exists():
         raise UsageError('%s has no cluster: give the directory that `neoctl init` wrote with'
-                         ' --dir. For a new cluster, first run `neoctl init HOST…`' % out)
+                         ' --dir. For a new cluster, first run `neoctl init HOST…%s`'
+                         % (out, writing.directory_option(out)))
     with ExitStack() as stack:
         stack.enter_context(locked(str(out), sites.BUSY % out))
         site = sites.read_site(out)
         named = [host.strip('[]').lower() for host in options.hosts]
         for host in named:
             if host not in site.layout.hosts:
-                raise UsageError('%s is not one of the hosts, %s: add it with `neoctl init --add`'
-                                 % (host, ' '.join(site.layout.hosts)))
+                raise UsageError('%s is not one of the hosts, %s: add it with `neoctl init --add'
+                                 ' %s%s`' % (host, ' '.join(site.layout.hosts), host,
+                                             writing.directory_option(out)))
         Rollout(site, named or site.layout.hosts, options, stack).run()
 
 

@@ -133,5 +133,6 @@ def _check_database(zope: ZopeConf, bundle: Bundle, peers: Peers, timeout: float
                          ' migrated: %s' % (present, one_line(error)))
     if is_empty:
         raise UsageError('Zope has a database, %s, and the cluster is empty: copy it with'
-                         ' neomigrate first (docs/migration.md). To start with an empty site, use'
+                         ' `neomigrate -s SOURCE -f neo-cluster/neoctl.conf` first'
+                         ' (docs/migration.md). To start with an empty site, use'
                          ' --user instead of --zope' % present)

@@ -24,6 +24,9 @@ from .services import call
 USER = 'neo'
 NOBODY = 65534, 65534
 USE_SYSTEM_PYTHON = "install NEO into /opt/neo with the system's Python, as tools/install does"
+# The ports and the data directory of an existing layout cannot change.
+START_OVER = ('If the cluster is not installed anywhere yet, you can start over with `neoctl init'
+              ' HOST… %s --out NEW`')
 TIME_ERROR = 5                  # from adjtimex(2): the clock is not synchronized
 
 
@@ -73,8 +76,8 @@ def check_port(address: Address) -> None:
         for listener in listen(*address)[0]:
             listener.close()
     except ListenError as error:
-        raise UsageError('port %d is in use: stop the program that `ss -tlnp` shows for it, or give'
-                         ' `neoctl init` another --port' % address[1] if error.in_use else error)
+        raise UsageError('port %d is in use: stop the program that `ss -tlnp` shows for it. %s'
+                         % (address[1], START_OVER % '--port PORT') if error.in_use else error)
 
 
 # -- the clock ------------------------------------------------------------------------------------
@@ -87,10 +90,10 @@ def check_clock(bundle: Bundle, ca: str, cert: str, now: float) -> list[str]:
     end = min(validity.read(ca) + validity.read(cert), key=lambda signed: signed.end)
     if end.end <= now:
         raise UsageError('the certificate in the bundle expired on %s, and the clock says %s: run'
-                         ' `neoctl init --renew`, or correct the clock'
+                         ' `neoctl init --renew` and install the new bundle, or correct the clock'
                          % (end.date(), time.strftime('%Y-%m-%d', time.gmtime(now))))
-    return ['the certificate expires on %s: run `neoctl init --renew`' % end.date()
-            ] * end.is_due(now)
+    return ['the certificate expires on %s: run `neoctl init --renew` and install the new bundle'
+            % end.date()] * end.is_due(now)
 
 
 def ntp_notes() -> list[str]:
@@ -178,8 +181,9 @@ def check_backups(directory: str) -> None:
     others = [name for name in names
               if name not in ('lock', 'lost+found') and not name.startswith('.')]
     if others and not any(name.endswith('.neobackup') for name in others):
-        raise UsageError('%s has files that are not backups, such as %s: move them away, or give'
-                         ' `neoctl init` another --backup' % (directory, others[0]))
+        raise UsageError('%s has files that are not backups, such as %s: move them away, or choose'
+                         ' another directory with `neoctl init --backup DIR`'
+                         % (directory, others[0]))
 
 
 def check_reachable(directory: str) -> None:

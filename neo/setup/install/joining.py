@@ -21,6 +21,11 @@ from .peers import Peers
 Description = DescribeCluster.Answer
 
 
+def replacement_commands(new: str, lost: list[str]) -> str:
+    return '; '.join([*['neoctl drop %s' % id for id in lost], 'neoctl add %s' % new,
+                      'neoctl tweak'])
+
+
 class Joining:
     """Adds this machine's own nodes, and only while the record lists them as `joining`: from their
     installation until the first success.  So a node that was dropped stays out."""
@@ -153,8 +158,7 @@ class Joining:
     def _explain_replacement(self, found: Description, new: str, lost: list[str]) -> None:
         """Leave a lost storage to the cluster, which keeps it until the new copies are verified."""
         policy = summary.policies(found)[REBUILD_AFTER]
-        commands = '; '.join([*['neoctl drop ' + id for id in lost], 'neoctl add ' + new,
-                              'neoctl tweak'])
+        commands = replacement_commands(new, lost)
         if policy['seconds'] is not None and len(lost) == 1:
             print('The new storage %s takes the place of %s once that has been away for %s. To do'
                   ' it now: %s' % (new, lost[0], value_words(policy), commands))

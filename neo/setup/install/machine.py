@@ -101,8 +101,8 @@ class Machine:
         if marker := read_json(self._marker):
             check_identity(marker, self._bundle, 'the database in ' + data)
         elif self.changes.is_first and (found := sorted(Path(data).glob('[!.]*'))):
-            raise UsageError('%s exists, and may be the database of another cluster: move %s away,'
-                             ' or give `neoctl init` another --data' % (found[0], data))
+            raise UsageError('%s exists, and may be the database of another cluster: move %s away.'
+                             ' %s' % (found[0], data, checks.START_OVER % '--data DIR'))
         record = self.changes.record
         new = [node for node in self._nodes
                if not marker or node not in record.get('nodes', self._nodes)]
@@ -169,9 +169,9 @@ class Machine:
             self.changes.record['nodes'] = self._nodes
 
         if self._loses_master:
-            if self._peers.has_master(self._host):
+            if master := self._peers.master_on(self._host):
                 raise UsageError('the bundle has no master for %s, but the cluster still has it:'
-                                 ' first remove it with `neoctl drop`' % self._host)
+                                 ' first remove it with `neoctl drop %s`' % (self._host, master))
             self.changes.add('stop the master, now and at boot', retire)
 
     def _plan_directories(self) -> None:

@@ -95,12 +95,13 @@ class Peers:
         """Ask this admin node, or else all of them."""
         return describe([admin] if admin else self.admins(), self.certificates)
 
-    def has_master(self, host: str) -> bool:
-        """Return whether this host's master belongs to the cluster; raise UsageError if unknown."""
+    def master_on(self, host: str) -> str | None:
+        """Return the id of this host's master in the cluster, or None.  Raises UsageError."""
         address = self._layout.address(host, MASTER)
         found = self.describe()
         if found is not None and found.state == ClusterState.RUNNING:
-            return address in [node.address for node in found.nodes if node.kind == NodeKind.MASTER]
+            return next((node.id for node in found.nodes
+                         if node.kind == NodeKind.MASTER and node.address == address), None)
         raise UsageError('the bundle has no master for %s, and the cluster cannot confirm that it'
                          ' was dropped: repeat this command when the cluster is running' % host)
 

@@ -1,6 +1,8 @@
 """`neoctl deploy` with wrong input, failures and interruptions, on clusters without Plone."""
 import re
+import shlex
 
+from ..advice import advised
 from .cache import Failure
 from .lab import Lab, wait_until
 from .machine import Machine
@@ -41,8 +43,8 @@ class Operator:
                 for node, pid in re.findall(r'neo:(\w+) +RUNNING +pid (\d+)',
                                             self[host].run(STATUS))}
 
-    def refuses(self, command: str, expected: str) -> None:
-        """Check that a command prints one line, and changes no machine."""
+    def refuses(self, command: str, expected: str) -> str:
+        """Check that a command prints one line, and changes no machine.  Return the line."""
         before = self.state()
         status, output = self.admin.attempt(command)
         self.lab.say('admin# %s\n%12s%s' % (command, '', output.strip()))
@@ -50,6 +52,7 @@ class Operator:
         for name, after in self.state().items():
             changes = set(after.splitlines()) ^ set(before[name].splitlines())
             expect(not changes, '%s was changed: %s' % (name, sorted(changes)))
+        return output
 
     def restarts(self, command: str, nodes: set[str]) -> str:
         before = self.pids()
@@ -65,6 +68,10 @@ class Operator:
             output = self.admin.attempt(command)[1]
             expect(re.search(pattern, output, re.S), output)
         wait_until(matches, 90)
+
+
+def neoctl(words: list[str]) -> str:
+    return shlex.join(['neoctl', *words])
 
 
 def expect(condition: object, failure: str) -> None:
@@ -90,7 +97,9 @@ def _refuse_unfit_machines(operator: Operator) -> None:
     db1, db2 = lab.machine('db1'), lab.machine('db2', [lab.with_packages('sudo')])
     lab.address('db3')
     operator.type('neoctl init db1 db2 db3 --backup /srv/backup')
-    operator.refuses('neoctl deploy', 'db3: cannot connect')
+    said = operator.refuses('neoctl deploy', 'db3: cannot connect')
+    others = neoctl(advised(said, 'name the others: `neoctl deploy HOST…`', HOST='db1 db2'))
+    expect('db2: would create the user neo' in operator.type(others + ' -n'), 'no plan')
     db3 = lab.machine('db3')
     db2.run('useradd -m -p "*" ops; cp -r .ssh ~ops; chown -R ops ~ops/.ssh')
     operator.admin.write('.ssh/config', 'Host db2\nUser ops\n')
@@ -114,10 +123,11 @@ def _refuse_unfit_machines(operator: Operator) -> None:
 
 def _change_settings(operator: Operator) -> None:
     operator.type('cp -a neo-cluster old-copy')
+    deploy = neoctl(advised(operator.admin.run('cat ' + SETTINGS), 'the site; `neoctl deploy`'))
     operator.admin.write(SETTINGS, '[admin]\nalert-emial = x@example.com\n')
     operator.refuses('neoctl deploy', 'did you mean alert-email')
     operator.admin.write(SETTINGS, '[storage on db2]\nfill-rate = 50\n')
-    operator.restarts('neoctl deploy', {'db2 storage_1'})
+    operator.restarts(deploy, {'db2 storage_1'})
     operator.refuses('neoctl deploy --dir old-copy', 'db1 already has a later bundle')
     operator.type('neoctl init db1 db2 db3 --out other')
     operator.refuses('neoctl deploy --dir other', 'belongs to another cluster named main')
@@ -152,6 +162,13 @@ def _fail_and_interrupt(operator: Operator) -> None:
     expect(status == 1 and 'back in its previous state' in output, output)
     expect([operator[host].run('readlink /opt/neo') for host in HOSTS] == programs, 'not restored')
     operator.admin.run('cp intact.py ' + source)
+
+    # Another build, which runs: `install` alone does not switch to it.
+    operator.admin.run('echo "# another build" >>' + source)
+    by_hand = 'scp neo-cluster/db1.tar db1:', 'ssh db1 neoctl install -n db1.tar'
+    output = operator.type('neoctl init --renew', *by_hand)
+    operator.type(neoctl(advised(output, 'than the nodes (%s): `neoctl deploy`')))
+    expect('another release' not in operator.type(*by_hand), 'db1 has kept its build')
 
     # A run is killed during a restart. A second one is refused meanwhile, and completes it later.
     operator.admin.write(SETTINGS, '[DEFAULT]\nverbose = yes\n')
@@ -190,7 +207,12 @@ def growth(lab: Lab) -> None:
     """From the operator's own machine to two machines, and back."""
     operator = Operator(lab)
     admin = operator.admin
-    operator.type('neoctl init %s --port 20000' % lab.address('admin'), 'neoctl deploy')
+    output = operator.type('neoctl init %s --port 20000' % lab.address('admin'))
+    operator.type(neoctl(advised(output, 'neoctl deploy', 'bundles/writing.py')))
+    operator.sees(neoctl(advised(output, 'for you: neoctl -f %s print summary')), 'RUNNING')
+    check = advised(admin.run('cat /etc/neo/monitor.conf'),
+                    'neo: neoctl -f /etc/neo/monitor.conf print summary --check')
+    operator.sees('runuser -u nobody -g neo -- ' + neoctl(check), 'OK|WARNING')
     admin.write(SETTINGS, '[storage]\nreaders = 0\n')
     status, output = admin.attempt('neoctl deploy')
     expect(status == 1 and 'on no other machine' in output and 'add -y' in output, output)
@@ -216,7 +238,9 @@ def growth(lab: Lab) -> None:
     operator.type(CTL + 'set replicas 0', CTL + 'drop S2')
     db2.run('supervisorctl stop neo:storage_1')     # or it would exit during the next check
     operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl drop M2`')
-    operator.type(CTL + 'drop M2')
+    admin.run('cp -a neo-cluster early; neoctl init --remove db2 --master --out early')
+    said = operator.refuses('neoctl deploy -y --dir early', 'the cluster still has it')
+    operator.type(neoctl(advised(said, 'still has it: first remove it with `neoctl drop %s`')))
     db2.run('supervisorctl stop neo:*')
     operator.refuses('neoctl uninstall', 'no other machine has the data')
     expect('added' not in operator.type('neoctl deploy'), 'a dropped node has joined')
@@ -229,10 +253,28 @@ def growth(lab: Lab) -> None:
     for copied, command in [('neo-cluster/install.pyz', 'python3 install.pyz'),
                             ('neo', 'neo/tools/install')]:
         output = operator.type('scp -r %s neo-cluster/db2.tar db2:' % copied,
-                               'ssh db2 %s db2.tar' % command, 'ssh db2 neoctl uninstall --force')
+                               'ssh db2 %s db2.tar' % command)
         expect('The cluster main is RUNNING' in output, output)
+        summary = neoctl(advised(output, 'To see its state: neoctl print summary'))
+        operator.sees('ssh db2 ' + summary, 'RUNNING')
+        operator.type('ssh db2 neoctl uninstall --force')
 
     # An application's environment has no pip.
     admin.run('python3 -m venv --without-pip /opt/app')
-    operator.type('neoctl install neo-cluster/application.tar --user root --python'
-                  ' /opt/app/bin/python', '/opt/app/bin/python -c "import neo.client.Storage"')
+    options = ' --user root --python /opt/app/bin/python'
+    said = operator.refuses('python3 neo-cluster/install.pyz neo-cluster/application.tar' + options,
+                            'is for applications')
+    operator.type(neoctl(advised(said, 'install it with `neoctl install %s`')) + options,
+                  '/opt/app/bin/python -c "import neo.client.Storage"')
+    _switch_a_zope_with_data(operator)
+
+
+def _switch_a_zope_with_data(operator: Operator) -> None:
+    operator.admin.write('zope.conf', '<zodb_db main>\n<filestorage>\npath /root/Data.fs\n'
+                         '</filestorage>\nmount-point /\n</zodb_db>\n')
+    operator.type("""/opt/app/bin/python -c 'import ZODB; ZODB.DB("Data.fs").close()'""")
+    switch = 'neoctl install neo-cluster/application.tar --zope zope.conf'
+    words = advised(operator.refuses(switch, 'the cluster is empty'),
+                    '`neomigrate -s SOURCE -f neo-cluster/neoctl.conf`', SOURCE='Data.fs')
+    output = operator.type(shlex.join(['neomigrate', *words]), switch)
+    expect('has all' in output and 'Next, restart Zope' in output, output)

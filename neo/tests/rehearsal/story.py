@@ -1,6 +1,8 @@
 """The life of a cluster. Each public function is a part of the rehearsal."""
+from ..advice import advised
 from .cache import Failure
 from .lab import Lab
+from .mishaps import neoctl
 from .steps import BACKUP, HOSTS, Site, open_site
 
 PREVIOUS_COMMIT, PREVIOUS_RELEASE = 'c4e74a39', '2.2'
@@ -159,18 +161,18 @@ def _install_previous_release(site: Site) -> None:
 
 
 def _upgrade_for_good(site: Site) -> None:
-    if '`neoctl finalize`' not in site.on('zope', 'neoctl deploy').splitlines()[-1]:
-        raise Failure('deploy does not say how the upgrade ends')
+    last_line = site.on('zope', 'neoctl deploy').splitlines()[-1]
+    finalize = neoctl(advised(last_line, 'run NEO %s, `neoctl finalize`', 'rollout.py'))
     site.back_up()
     site.expect('db1', 'neoctl finalize -n', 'cannot be downgraded')
     site.lab.follow(site.lab.machines['db1'], 'upgrades', 'Finalize',
-                    replace={'neoctl finalize': 'neoctl finalize -y'})
+                    replace={finalize: finalize + ' -y'})
     checksums = 'sha256sum neo-cluster/*.tar'
     before = site.zope.run(checksums)
-    if 'the cluster is finalized' not in site.on('zope', '! neoctl deploy --downgrade 2>&1'):
-        raise Failure('the downgrade has failed for another reason')
+    refusal = site.on('zope', '! neoctl deploy --downgrade 2>&1')
     if site.zope.run(checksums) != before:
         raise Failure('a refused downgrade has changed the bundles')
+    site.on('zope', neoctl(advised(refusal, 'downgraded to NEO 2.2: run `neoctl deploy`')))
 
 
 def _expect_release(site: Site, release: str) -> None:

@@ -3,6 +3,7 @@ import io
 import subprocess
 import sys
 import zipfile
+from argparse import ArgumentParser, Namespace
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from ...setup.bundles.release import check_step, own_release
 from ...setup.bundles.sites import read_site
 from ...setup.changes import Changes
 from ...setup.deploy import ssh, target
+from ...setup.grammar import add_setup_commands
 from ...setup.install import restarts
 from ...setup.install.environments import Environment
 from ...setup.install.release_switch import PREVIOUS
@@ -174,6 +176,12 @@ class Host:
 
     def ask(self, request: str, directory: str) -> list[str]:
         return ['2.2', directory, '', '']
+
+
+def parse_setup(words: list[str]) -> Namespace:
+    parser = ArgumentParser()
+    add_setup_commands(parser.add_subparsers(dest='command'))
+    return parser.parse_args(words)
 
 
 def choose(downgrade: bool = False, old_copy: bool = False, **differences: Any) -> tuple[Any, bool]:

@@ -16,8 +16,9 @@ from ...setup.bundles.config_files import CURRENT
 from ...setup.bundles.release import order
 from ...setup.deploy import agent, ssh
 from ...setup.install.upgrade_and_downgrade import check_downgrade
+from ..advice import advised
 from ..cluster.test_health import described
-from .test_deploy import HOSTS, choose
+from .test_deploy import HOSTS, choose, parse_setup
 
 DAY = 86400
 
@@ -28,9 +29,10 @@ def test_an_older_release_is_refused_whichever_machines_are_named(tmp_path: Path
     later = {CURRENT: ['%d.%d' % (major, minor + 1), 'digest']}
     with chdir(tmp_path):
         assert neoctl.main(['init', *HOSTS]) == 0
-        with pytest.raises(UsageError, match='db1: .* older .*--downgrade'):
+        with pytest.raises(UsageError, match='db1: .* older ') as refusal:
             choose(releases=later)
-        assert choose(True, releases=later)[0].release.version == __version__
+        options = parse_setup(advised(str(refusal.value), 'or run `neoctl deploy --downgrade`'))
+        assert choose(options.downgrade, releases=later)[0].release.version == __version__
 
 
 def test_a_finalized_cluster_is_not_downgraded() -> None:
