@@ -18,6 +18,7 @@ from ..backup.test_restores import restore
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
 from ..process.copies import wait_complete
+from ..process.test_check import equal
 from . import advised
 
 
@@ -108,10 +109,11 @@ def check_and_repair(cluster: Cluster, check: list[str], intact: str) -> None:
     cluster.wait_log(cluster.master, 'has finished')
     command = re.search(r'neoctl (check \S*):STORAGE', cluster.master.log())
     assert command, cluster.master.log()
-    before = cluster.describe().table
+    damaged, replicated = cluster.storages[0], 'all partitions are up to date'
+    before = damaged.log().count(replicated)
     ctl(cluster, *('%s:%s' % (command[1], intact)).split())
-    wait_for(lambda: cluster.describe().table != before, 'the wrong copy is discarded')
-    wait_complete(cluster)
+    cluster.wait_log(damaged, replicated, before + 1)
+    wait_for(lambda: equal(cluster), 'it is replicated again')
 
 
 @pytest.mark.long

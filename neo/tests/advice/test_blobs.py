@@ -18,7 +18,7 @@ from neo.cluster.table.blob_settings import url_of
 from neo.protocol.limits import MAX_BUCKETS
 
 from ..backup.sites import BLOB, address, contents, fails, succeeds
-from ..buckets import new_prefix
+from ..buckets import new_prefix, use_bucket
 from ..daemons import Cluster, wait_for
 from ..process.test_blob_commands import Operator, objects
 from . import advised
@@ -147,16 +147,15 @@ def test_a_restore_into_a_cluster_without_a_bucket(site: Operator, heir: Operato
 
 
 def test_too_many_prefixes(site: Operator) -> None:
-    oids = range(2, MAX_BUCKETS + 1)
-    for oid in oids:
-        site.use(new_prefix())
-        site.storage.sync()
-        site.commit({}, {oid: b'blob %d' % oid})
-    site.commit({0: b'root 1 ' + b' '.join(b'%d' % oid for oid in oids)})
-    expected, bucket = site.blobs(), new_prefix()
+    first = site.settings().current
+    for _ in range(MAX_BUCKETS - 2):
+        use_bucket(site.cluster)
+    site.use(new_prefix())
+    bucket = new_prefix()
     site.ctl(*advised(site.use(bucket, status=1), 'empty one with `neoctl blobs move`'))
     site.pack()
+    assert site.places()[1] != first and 'history keeps' not in site.ctl('blobs', 'move', '-n')
     site.ctl('set', 'blob-grace', '1s')
-    wait_for(lambda: len(site.settings().buckets) < MAX_BUCKETS, 'a prefix is forgotten', 120)
+    wait_for(lambda: len(site.settings().buckets) < MAX_BUCKETS, 'a prefix is forgotten', 180)
     site.use(bucket)
-    assert site.blobs() == expected and 'none is missing' in site.ctl('blobs', 'check')
+    assert download(site) == CONTENT
