@@ -48,7 +48,7 @@ FIGURES: dict[str, str] = {
     'bucket_blocked_seconds': 'Time for which a silent pin has blocked a deletion',
     'bucket_missing_objects': 'Referenced objects that the last round did not find',
     'bucket_owned_prefixes': 'Prefixes that this cluster owns',
-    'bucket_deletion_suspended': '1 until `neoctl blobs resume`',
+    'bucket_deletion_suspended': '1 while deletion in buckets is suspended',
     'bucket_round_failures': 'Rounds of deletion that have failed in a row',
     'bucket_last_round_timestamp_seconds': 'When the last round of deletion finished',
 }

@@ -5,6 +5,7 @@ from ...cluster.formatting import duration
 from ...cluster.ids import tid_text, utc
 from ...cluster.table.facts import Facts
 from ...migrate.progress import MB
+from ...cluster.table.policies import POLICIES
 from ...protocol.types import NO_POLICIES
 from ..store.branches import Branch
 from ..store.directory import Directory
@@ -55,8 +56,9 @@ def suspensions(facts: Facts) -> Iterator[str]:
     """Yield a line for each policy that is suspended in a restored cluster."""
     policies = facts.policies or NO_POLICIES
     for name in policies.suspended:
-        yield ('%s is suspended, so that nothing restored is removed. To resume it: neoctl resume'
-               % name)
+        policy = POLICIES[name]
+        yield ('%s is suspended, so that nothing restored is removed. It is set to %s. To resume'
+               ' it: neoctl resume' % (name, policy.words(policy.of(policies))))
 
 
 def problems(directory: Directory) -> list[str]:

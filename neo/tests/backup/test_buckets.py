@@ -218,7 +218,8 @@ def test_referenced_blobs_are_pinned_found_and_verified(single: Site, store: Sto
 
     # It confirms a round only once it has copied all that precedes it.
     name, = [name for name in pins.names(client) if name.startswith('backup')]
-    for round in pins.Round(1, 1 << 62, bytes(16)), pins.Round(2, last, bytes(16)):
+    owner = site.cluster.describe().cluster_id
+    for round in pins.Round(1, 1 << 62, owner), pins.Round(2, last, owner):
         client.put(round.key, b'')
         site.back_up()
         client.delete([round.key])

@@ -218,7 +218,7 @@ def test_a_restore_adopts_the_policies_and_suspends_two(site: Site) -> None:
         other.close_clients()
         other.ask(Truncate(0))
         as_of_2_1(site)
-        assert 'set keep-history 1h' in succeeds('--restore', site.folder, *address(other))
+        assert 'It is set to 1 hour' in succeeds('--restore', site.folder, *address(other))
         assert len(list(other.client().iterator())) == 2 and not facts_of(other).packed
 
 
