@@ -40,7 +40,7 @@ TRANSIENT = 3                     # consecutive transient failures that are not 
 SHOWN = 5                       # commits of a drill that its end describes
 RESYNC = ('To replicate from scratch, back up this cluster, then run `neoctl drill` if it is a'
           ' standby, `neoctl truncate 0x0` and `neoctl standby`')
-ELSEWHERE = '`neoctl standby` is for the site that will become the standby'
+ELSEWHERE = 'Only the future standby runs `neoctl standby`'
 KEEP = 'To keep what it has lost, run `neoctl takeover` here'
 
 
@@ -271,7 +271,9 @@ class Follower:
             if self._report()[1].last != here.last:
                 raise RequestRefused('applications are committing to this cluster: stop them first')
             text += '. ' + self._keep(fork, here.last)
-            self._check_timeline(there)     # the upstream may have been lost meanwhile
+            now = self._upstream_state()    # raises if it was lost meanwhile
+            if (now.history, role_of(now.table)) != (there.history, role_of(there.table)):
+                raise RequestRefused('cluster %s has changed meanwhile: nothing was removed' % name)
         if here.table.version > there.table.version:
             text += ('. This cluster is finalized, and refuses applications of NEO %s: upgrade and'
                      ' finalize cluster %s before you rely on a failover' % (PREVIOUS, name))

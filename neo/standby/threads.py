@@ -1,6 +1,8 @@
 """A follower with real connections."""
 import logging
+import os
 import random
+import shlex
 import socket
 import time
 import traceback
@@ -74,4 +76,5 @@ class ThreadHost:
         addresses = [readable(address) for address in masters]
         with closing(Rescuer(addresses, name, read_only=True, cache_size=0, **files)) as storage:
             path = rescue(storage, after, last, self._directory)
-        return '%s on %s, where `neoctl print rescued` lists them' % (path, socket.gethostname())
+        return '%s on %s, where `neoctl print rescued %s` lists them' % (
+            path, socket.gethostname(), shlex.quote(os.path.dirname(os.path.abspath(path))))

@@ -12,6 +12,8 @@ from neo.protocol.packets import (Error, Follow, Invalidate, OrderPack, PackProg
                                   TableTaken, Truncate, WriteTable)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, Pack, Upstream
 
+from ..advice import advised
+from ..advice.following import Stepped
 from .checked import Checked
 from .conversation import begin, finish, lock, refusal, write_all
 from .test_truncation import recovered
@@ -144,6 +146,9 @@ def test_a_pack_limits_what_the_follower_may_remove() -> None:
     for change in desk.change(keep=0), desk.change(pack=pack):      # while the pack runs
         assert desk.refuses(desk.client, change) == ErrorCode.NOT_READY
     desk.accepts(desk.client, desk.change())
+    desk.client.say(desk.change(keep=0))
+    words = advised(desk.client.take(Error)[0].message, 'running here: neoctl print pack')
+    assert '%#018x' % pack.tid in Stepped(desk.talk)(*words)
 
 
 def test_only_the_follower_commits_to_a_standby() -> None:

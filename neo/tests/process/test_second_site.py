@@ -189,8 +189,8 @@ def test_there_and_back(tmp_path: Path) -> None:
             connection.root()['drill'] = Blob(b'of the drill')
         status, asked = on_a_terminal(lyon.cluster, b'no\n', *certificate, 'drill', '--end')
         assert status == 1 and 'a real order' in asked and 'nothing was changed' in asked
-        words = advised(next_command(), 'where `neoctl print rescued`')
-        assert 'a real order' in lyon.ctl('-f', str(lyon.folder / 'neo.conf'), *words)[0]
+        words = advised(next_command(), 'where `neoctl print rescued %s`')
+        assert 'a real order' in lyon.ctl(*words)[0]
         assert b'of the drill' in [it.read_bytes() for it in lyon.folder.rglob('*.blob')]
         assert not commands
         lyon.wait_for(paris)

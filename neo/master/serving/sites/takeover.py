@@ -115,8 +115,11 @@ class Sites:
         if is_paused(table):
             return 'writes are paused for a switchover'
         other = self.other
-        if other is not None and self._is_related(other) and role_of(other) in (
-                SiteRole.TRIAL, SiteRole.FENCED):
+        idle = [SiteRole.TRIAL, SiteRole.FENCED]
+        follows_us = other and other.upstream and other.upstream.cluster_id == self.cluster_id
+        if follows_us and site.offer is None and other and not outranks(site, other.site):
+            idle.append(SiteRole.STANDBY)
+        if other is not None and self._is_related(other) and role_of(other) in idle:
             return ('this cluster is fenced, and cluster %s is not active either: run `neoctl'
                     ' takeover` on the site that should accept writes' % other.cluster)
         if site.offer is not None:
