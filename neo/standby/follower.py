@@ -272,7 +272,7 @@ class Follower:
                 raise RequestRefused('applications are committing to this cluster: stop them first')
             text += '. ' + self._keep(fork, here.last)
             now = self._upstream_state()    # raises if it was lost meanwhile
-            if (now.history, role_of(now.table)) != (there.history, role_of(there.table)):
+            if (now.history, now.table.read_only) != (there.history, there.table.read_only):
                 raise RequestRefused('cluster %s has changed meanwhile: nothing was removed' % name)
         if here.table.version > there.table.version:
             text += ('. This cluster is finalized, and refuses applications of NEO %s: upgrade and'

@@ -185,7 +185,8 @@ def test_a_site_that_is_not_finalized(pair: Pair) -> None:
     pair.run_for(5)
     pair.lyon('finalize')
     pair.run_for(3)
-    pair.paris(*advised(pair.paris.refused('switchover'), 'is finalized: run `neoctl finalize`'))
+    pair.paris(*advised(pair.paris.refused('switchover'), 'is finalized: run `neoctl finalize`',
+                        'switchover.py'))
     pair.run_for(2)
     pair.paris('switchover')
     pair.check(pair.b)

@@ -179,7 +179,7 @@ def test_nothing_is_saved_while_applications_commit(long: Case) -> None:
 def test_a_cluster_that_took_over_or_has_packed_does_not_go_back(long: Case) -> None:
     here, there, fork = long.here, long.there, long.tids[4]
     new_one = took_over(here, there, fork)
-    assert 'truncate %#018x' % fork in refusal(long, new_one, there)
+    assert 'neoctl drill --end' in refusal(long, new_one, there)
     assert 'trial: this cluster was packed' in refusal(long, packed(new_one, long.tids[5]), there)
     for state in packed(here, long.tids[5]), packed(here, fork, long.tids[5]):
         assert 'was packed after' in refusal(long, state, took_over(there, here, fork))

@@ -333,6 +333,7 @@ def test_manual_failover_in_a_later_epoch(sites: TwoSites) -> None:
     sites.swap()
     sites.run_for(3)
     sites.switch()
+    sites.run_for(2)                    # until the next report, it looks like a drill
     assert state(sites) == [TRIAL, 1, STANDBY, 1] and not problem(sites.a)
     sites.a.order(TAKEOVER)
     assert not sites.judge() and state(sites) == [ACTIVE, 2, STANDBY, 2]

@@ -28,6 +28,7 @@ from .standby import Standby
 from .takeover import Sites
 
 SWITCH = 'switchover'           # timer
+STARTING = 'the change to a standby is in progress'
 UNHEARD = ('no admin node of cluster %s reaches the other site: a switchover needs both sites'
            ' running, each with the `upstream-*` options for the other')
 
@@ -91,7 +92,7 @@ class Switching:
             return 'the disk of %s is full' % ', '.join(full) if full else ''
         if self._tables.newest.restoring or self._holds.has_importers():
             return IMPORTING
-        return 'the change to a standby is in progress' if self._standby.is_starting else ''
+        return STARTING if self._standby.is_starting else ''
 
     def _pair(self) -> tuple[SiteReport, SiteReport]:
         """Return the reports of the writing site and of its standby.  Raises Refused unless they
@@ -117,6 +118,8 @@ class Switching:
             raise refused('cluster %s has lost its site epoch: run `neoctl takeover` there first',
                           old.cluster)
         for site in old, new:
+            if site.obstacle == STARTING:
+                raise _not_yet('in cluster %s, %s', site.cluster, STARTING)
             if site.obstacle:
                 raise refused('in cluster %s, %s', site.cluster, as_reason(site.obstacle))
         if new.lag is not None and new.lag.trouble:
