@@ -136,7 +136,7 @@ def test_the_first_copy_takes_over_only_by_force(apart: Pair, drills: bool) -> N
         write(b)
     last, refusal = described(b).last_tid, lyon.refused('takeover', '-y')
     assert 'only the transactions up to' in refusal
-    lyon(*advised(refusal, 'run `neoctl takeover --force`'))
+    lyon(*advised(refusal, 'anyway, run `neoctl takeover --force`'))
     apart.heal()
     apart.run_for(8)
     apart.paris(*advised(apart.paris.problems(), 'follow cluster %s: neoctl standby'))

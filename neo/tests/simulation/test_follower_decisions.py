@@ -10,7 +10,7 @@ import pytest
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
 from neo.protocol.packets import SetPackGc, SetUpstream
 from neo.protocol.types import MAX_TID, REMOVED_BY_PACK, Cut, Pack, Upstream
-from neo.simulation.two_sites import START
+from neo.simulation.two_sites import START, STOP
 from neo.standby import lineage
 from neo.standby.batch import Reading
 from neo.standby.connection import Site, State
@@ -69,8 +69,7 @@ def packed(state: State, tid: int, collected: int = 0) -> State:
     return changed(state, packed=tid, last_pack=Pack(tid, state.last, collected))
 
 
-@pytest.fixture(scope='module')
-def hosts() -> tuple[ByHand, ByHand, list[int]]:
+def make_hosts(drills: bool = False) -> tuple[ByHand, ByHand, list[int]]:
     sites = small_sites()
     commit(sites.a, 5)
     host = ByHand(sites.b, sites.a)
@@ -79,7 +78,14 @@ def hosts() -> tuple[ByHand, ByHand, list[int]]:
     host.rounds(2)
     commit(sites.a, 2)
     assert [state.last for state in host.states()] == [sites.a.tids[4], sites.a.tids[6]]
+    if drills:
+        sites.b.order(STOP)
     return host, ByHand(sites.a, sites.b), sites.a.tids
+
+
+@pytest.fixture(scope='module')
+def hosts() -> tuple[ByHand, ByHand, list[int]]:
+    return make_hosts()
 
 
 @pytest.fixture
@@ -162,9 +168,10 @@ def test_a_cluster_that_is_behind_removes_nothing(short: Case, dry_run: bool) ->
 
 
 @pytest.mark.parametrize('dry_run', [False, True])
-def test_its_own_transactions_are_saved_and_removed(long: Case, dry_run: bool) -> None:
+def test_its_own_transactions_are_saved_and_removed(dry_run: bool) -> None:
+    long = Case(*make_hosts(drills=True)[1:])
     fork, last = long.tids[4], long.tids[6]
-    long.follower._start(long.here, took_over(long.there, long.here, fork), dry_run)
+    long.follower._start(long.here, long.there, dry_run)
     order = long.order()
     assert order.keep == fork and '2 transactions,' in order.message
     assert long.host.kept == ([] if dry_run else [(fork, last)])
@@ -180,7 +187,7 @@ def test_a_cluster_that_took_over_or_has_packed_does_not_go_back(long: Case) -> 
     here, there, fork = long.here, long.there, long.tids[4]
     new_one = took_over(here, there, fork)
     assert 'neoctl drill --end' in refusal(long, new_one, there)
-    assert 'trial: this cluster was packed' in refusal(long, packed(new_one, long.tids[5]), there)
+    assert 'drill: this cluster was packed' in refusal(long, packed(new_one, long.tids[5]), there)
     for state in packed(here, long.tids[5]), packed(here, fork, long.tids[5]):
         assert 'was packed after' in refusal(long, state, took_over(there, here, fork))
 
