@@ -144,8 +144,8 @@ def test_resume_ends_only_what_was_confirmed():
 
 # -- backups of a standby -------------------------------------------------------------------------
 @pytest.fixture
-def sites() -> Iterator[TwoSites]:
-    amounts = SHORT._replace(holds=HOLDS._replace(standby=16, backup=40, reconnect=1))
+def sites(standby_limit: int) -> Iterator[TwoSites]:
+    amounts = SHORT._replace(holds=HOLDS._replace(standby=standby_limit, backup=40, reconnect=1))
     with closing(TwoSites(1, storages=1, replicas=0, masters=1, stateful=(),
                           amounts=amounts)) as sites:
         sites.a.order(SetPolicy('keep-history', 0))
@@ -169,6 +169,7 @@ def are_packed_to(sites: TwoSites, tid: int, seconds: float = 6) -> bool:
     return table_of(sites.a).packed == table_of(sites.b).packed == tid
 
 
+@pytest.mark.parametrize('standby_limit', [16])
 def test_a_backup_of_a_standby_holds_the_upstream_for_its_own_limit(sites):
     held = back_up_site(sites.b, sites.a.tids[-1])
     write(sites.a)
@@ -179,6 +180,7 @@ def test_a_backup_of_a_standby_holds_the_upstream_for_its_own_limit(sites):
     assert are_packed_to(sites, sites.a.tids[-1], 14)
 
 
+@pytest.mark.parametrize('standby_limit', [DAY])
 def test_backups_hold_across_switchovers_and_the_sites_do_not_hold_each_other(sites):
     held = back_up_site(sites.a, sites.a.tids[-1])
     write(sites.a)
