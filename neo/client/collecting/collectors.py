@@ -53,12 +53,15 @@ class Sparing(Unattended):
         super().find(tid, dry_run)
         # Sparing an object reaches it, so this is the last chance to list it.
         found, _ = candidates.encode((oid for oid, _ in self._unreached()), MAX_ID)
+        if self._unreadable and self.ripe:
+            self._wait_for_unreadable(self.ripe.tid)
         listed = candidates.Cursor(candidates.decode(self.ripe.oids) if self.ripe else ())
         for oid, revision in self._unreached():
             if not (self.ripe and revision <= self.ripe.tid and oid in listed):
                 self._marks.reach(oid)
         self._marks.follow()
-        self._spare_unreadable()
+        for oid in self._kept_unreadable():     # being spared does not make it an obstacle
+            del self._unreadable[oid]
         doomed = candidates.Cursor(oid for oid, _ in self._unreached())
         self._spared, self.spared = candidates.encode(
             (oid for oid in candidates.decode(found) if oid not in doomed), MAX_ID)
@@ -67,19 +70,17 @@ class Sparing(Unattended):
             self.objects += oid < CHUNKS
             self.bytes += size
 
-    def _spare_unreadable(self) -> None:
-        """Being spared does not make an unreadable object an obstacle.  But if it is newer than the
-        candidates, it may refer to them, and they wait for it."""
-        spared = self._kept_unreadable() - self._unreferenced
-        if self.ripe and any(self._unreadable[oid].tid > self.ripe.tid for oid in spared):
-            self._say('all objects are spared this time: a new unreferenced one cannot be read')
+    def _wait_for_unreadable(self, listed_at: int) -> None:
+        """Spare everything if an unreadable object was written or referred to after the candidates
+        were listed: it may refer to them.  One that merely did not fit into the list must not have
+        this effect, or the list would never shrink."""
+        for oid, revision in self._unreached():
+            if revision > listed_at:
+                self._marks.reach(oid)
+        self._marks.follow()
+        if self._kept_unreadable():
+            self._say('all objects are spared this time: a recently used one cannot be read')
             self._marks.keep(CHUNKS)
-            self._marks.follow()        # to their chunks
-        excused = self._kept_unreadable()
-        if not (self._unreferenced and self._marks.reference_to(self._unreferenced)):
-            excused -= self._unreferenced       # a new reference to these can still be noticed
-        for oid in excused:
-            del self._unreadable[oid]
 
     def remaining(self) -> Iterator[int]:
         """Yield the objects that were found unreferenced, and were spared."""

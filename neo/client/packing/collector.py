@@ -68,7 +68,8 @@ class Collector:
         self._directory = directory
         self._marks = Marks(directory)
         self._unreadable = {}           # oid -> Unreadable
-        self._unreferenced = set()      # those that are kept, though nothing referred to them
+        self._keeps_all = False         # one of them stays, and may refer to anything
+        self._obstacle = None           # the error for one to which something refers
         self._not_restored = None       # the BrokenData of an object that could not come back
         self.known = 0                  # the tid up to which all is taken into account
         self._completed = self._table().last_pack.collected     # up to there nothing comes back
@@ -83,18 +84,33 @@ class Collector:
     def find(self, tid, dry_run=False):
         """Find what can't be reached from what was current at `tid`, or was written later.  A dry
         run leaves the reference index as it is."""
-        start, count = self._scan_index(tid, dry_run)
-        count = self._mark(self._objects(tid + 1), self._groups(), start, count)
+        count = self._scan(tid, dry_run)
         self.known = tid
         while self._catch_up() > LITTLE:
             pass
         self._begin_with_root(count)
         self._marks.follow()
-        if error := self._obstacle():
-            raise error
+        self._review_unreadable()
+        if self._obstacle:
+            raise self._obstacle
         if self._unreadable:
-            self._say('%d unreferenced objects cannot be read, such as %#x'
-                      % (len(self._unreadable), min(self._unreadable)))
+            self._say('%d objects cannot be read, such as %#x%s' % (
+                len(self._unreadable), min(self._unreadable),
+                '; all blob chunks are kept' if self.only_blobs else ''))
+
+    def _scan(self, tid: int, dry_run: bool) -> int:
+        """Mark the objects as of `tid`, and return their number."""
+        objects = self._objects(tid + 1)
+        try:
+            start, count = self._scan_index(tid, dry_run)
+            return self._mark(objects, self._groups(), start, count)
+        except BrokenData as error:
+            if self._fingerprint is not None:
+                raise
+            self._say('every record is read, to get past a corrupt one: %s' % error)
+        # A storage's listing ends at such a record, whereas an Index asks for objects by oid.
+        count = self._scan_again(self._index(b'', updates=False), tid)
+        return self._mark(objects, self._groups(), CHUNKS, count)
 
     def _mark(self, fetch, groups, start, count):
         """Mark the objects of a scan from oid `start` on, and return `count` plus their number."""
@@ -114,19 +130,26 @@ class Collector:
                 self._say('every record is read: the function that finds references depends on too'
                           ' much data to be recognized by the next pack')
             return 0, 0
-        index = Index(self._access, self._history, self.past, self._fingerprint, self._described,
-                      self._unreadable, self._note_unreadable,
-                      updates=not dry_run, background=self.background)
+        index = self._index(self._fingerprint, updates=not dry_run)
         try:
             count = self._mark_blocks(index.scan(tid))
         except Misleading as error:
             self._say('every record is read: the reference index has other references for %s than'
                       ' this pack finds' % error)
-            self._marks.close()
-            self._marks, self.interrupted = Marks(self._directory), False
-            count = self._mark_blocks(index.scan(tid, trusted=False))
+            count = self._scan_again(index, tid)
         self._say('%d objects were scanned, and %d records read' % (count, index.loaded))
         return CHUNKS, count
+
+    def _index(self, fingerprint: bytes, updates: bool) -> Index:
+        return Index(self._access, self._history, self.past, fingerprint, self._described,
+                     self._unreadable, self._note_unreadable,
+                     updates=updates, background=self.background)
+
+    def _scan_again(self, index: Index, tid: int) -> int:
+        """Forget all marks, and read every record."""
+        self._marks.close()
+        self._marks, self.interrupted = Marks(self._directory), False
+        return self._mark_blocks(index.scan(tid, trusted=False))
 
     def _mark_blocks(self, blocks):
         count = 0
@@ -234,8 +257,6 @@ class Collector:
 
     def _note_unreadable(self, oid: int, tid: int, error: Exception,
                          may_be_blob: bool = True) -> None:
-        if self.only_blobs:             # all objects are kept
-            raise error
         record = Unreadable.of(oid, tid, error, may_be_blob)
         is_first_scan = not self.known
         if oid == ROOT and is_first_scan or len(self._unreadable) >= MOST:
@@ -250,24 +271,22 @@ class Collector:
             self._marks.keep(MAX_ID + 1, CHUNKS)
         return kept
 
-    def _obstacle(self) -> NEOStorageError | None:
-        """Return the error for an unreadable object to which something refers, if there is one."""
+    def _review_unreadable(self) -> None:
+        """An unreadable object that stays may refer to anything, so everything stays or comes back.
+        That is an error only if something refers to it: otherwise a later pack removes it."""
         kept = self._kept_unreadable()
-        if ROOT in kept:
-            return self._unreadable[ROOT].error()
-        if kept and self.collects and (found := self._marks.reference_to(kept)):
-            referrer, oid = found
-            return self._unreadable[oid].error(referrer)
-        self._unreferenced = kept
-        return None
-
-    def _stop_at_obstacle(self) -> None:
-        """An unreadable object may refer to anything, so all that was deleted comes back first."""
-        if error := self._obstacle():
+        if kept and self.collects and not self._keeps_all:
+            self._keeps_all = True
+            if ROOT in kept:
+                self._obstacle = self._unreadable[ROOT].error()
+            elif found := self._marks.reference_to(kept):
+                referrer, oid = found
+                self._obstacle = self._unreadable[oid].error(referrer)
+            else:
+                self._say('all objects are kept this time: object %#x cannot be read, and is too'
+                          ' new to be removed' % min(kept))
+        if self._keeps_all:
             self._marks.keep(MAX_ID + 1)
-            self._bring_back()
-        if error := error or self._not_restored:
-            raise error
 
     def _progress(self, message, *args):
         now = time.monotonic()
@@ -299,7 +318,8 @@ class Collector:
         self._catch_up()
         while self._bring_back():
             self._catch_up()
-        self._stop_at_obstacle()
+        if error := self._obstacle or self._not_restored:
+            raise error
 
     def delete(self):
         """Delete what can't be reached, unless that is to be kept; how many objects that were."""
@@ -313,10 +333,7 @@ class Collector:
                 former, change = change, self._change(records)
                 if former is not None:
                     self._end(former)
-                    if self._kept_unreadable() != self._unreferenced and self._obstacle():
-                        change.abort()
-                        self._stop_at_obstacle()
-            if change is not None and self._may_delete():
+            if change is not None and self._may_delete() and not self._keeps_all:
                 self._end(change)
         finally:
             if change is not None:
@@ -341,7 +358,7 @@ class Collector:
         """What is missed by now; whether that was anything."""
         self._may_delete()              # if not, more is missed
         self._marks.follow()
-        self._kept_unreadable()         # likewise
+        self._review_unreadable()       # likewise
         missed = False
         while oids := list(islice(self._marks.missed(), RETURNED_AT_ONCE)):
             missed = True
@@ -349,6 +366,7 @@ class Collector:
             if records:
                 self._deleted -= len(self._change(records).end()[1])
             self._marks.follow()
+            self._review_unreadable()
         return missed
 
     def _return(self, oid):

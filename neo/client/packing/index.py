@@ -7,6 +7,7 @@ docs/design/history.md explains why this is exact.
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 from itertools import compress, islice, repeat
 from operator import ne
 from random import Random
@@ -146,7 +147,13 @@ class Index:
         chosen = Random(self._before + base).sample(range(len(indexed)), min(SAMPLES, len(indexed)))
         entries: dict[int, Entry | None] = {
             indexed.slots[i]: None for i in chosen if indexed.slots[i] not in stale}
-        self._load(base, entries, [base + slot for slot in sorted(entries)], None)
+        oids = [base + slot for slot in sorted(entries)]
+        try:
+            self._load(base, entries, oids, None)
+        except BrokenData:              # a corrupt record keeps its indexed references
+            for oid in oids:
+                with suppress(BrokenData):
+                    self._load(base, entries, [oid], None)
         for slot, entry in entries.items():
             known = None if base + slot in self._unreadable else indexed.entry(slot)
             if entry and known and entry.tid == known.tid and entry.references != known.references:

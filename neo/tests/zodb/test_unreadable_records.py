@@ -4,12 +4,16 @@ from contextlib import closing
 from typing import Any
 
 import pytest
+import ZODB
+from ZODB.blob import Blob
 from ZODB.Connection import TransactionMetaData
 from ZODB.serialize import referencesf
 from ZODB.utils import load_current, p64, u64
 
 from neo.client.exception import NEOStorageError
 from neo.client.packing.collector import Collector
+from neo.client.packing.fingerprint import fingerprint
+from neo.protocol.types import Encoding
 
 from ..advice import advised
 from ..daemons import Cluster
@@ -58,14 +62,17 @@ def found(site: Site, tid: bytes) -> Any:
     return closing(collector)
 
 
-def test_one_that_is_newer_than_the_pack_time_stays_and_stops_nothing(site: Site) -> None:
+@pytest.mark.parametrize('is_late', [False, True])
+def test_one_that_is_newer_than_the_pack_time_keeps_what_it_may_refer_to(
+        site: Site, is_late: bool) -> None:
     tid = site.write({0: [], 1: [], 2: []})
-    spoil(site.storage, p64(1))
+    if not is_late:
+        spoil(site.storage, p64(1))
     with found(site, tid) as collector:
-        assert collector.delete() == 1 and site.storage.load(p64(1))
-        site.write({0: [1]})
-        with pytest.raises(NEOStorageError, match='Object 0x0 refers to it'):
-            collector.bring_back()
+        if is_late:
+            spoil(site.storage, p64(1))
+        assert collector.delete() == 0
+    assert site.pack().oids == [1, 2]
 
 
 def test_everything_comes_back_if_it_is_linked_during_the_collection(site: Site) -> None:
@@ -76,3 +83,42 @@ def test_everything_comes_back_if_it_is_linked_during_the_collection(site: Site)
         with pytest.raises(NEOStorageError, match='Object 0x0 refers to it'):
             collector.bring_back()
     assert site.storage.load(p64(1)) and site.storage.load(p64(2))
+
+
+@pytest.mark.parametrize('has_index', [False, True])
+def test_a_corrupt_one_goes_with_any_function(site: Site, has_index: bool) -> None:
+    state = [] if has_index else [[i] for i in range(100_000)]
+
+    def references(data: bytes) -> Any:
+        return referencesf(data, state[:0])
+    assert (fingerprint(references) is not None) == has_index
+    site.write({0: [1, 2], 1: [], 2: [3], 3: []})
+    site.pack(references)
+    site.write({0: [2]})
+    site.sql("UPDATE obj SET data = x'00' WHERE oid = 1")
+    assert site.pack(references).oids == [1]
+    assert site.graph() == {0: [2], 2: [3], 3: []}
+
+
+def test_a_corrupt_blob_keeps_its_chunks_and_stops_no_pack_of_revisions(site: Site) -> None:
+    with closing(ZODB.DB(site.storage)) as db, db.transaction() as connection:
+        blob = connection.root()['file'] = Blob(bytes(600_000))
+    oid = u64(blob._p_oid)
+    (intact,), *_ = site.sql('SELECT data FROM obj WHERE oid = ?', oid)
+    site.sql("UPDATE obj SET data = x'00' WHERE oid = ?", oid)
+    site.pack(gc=False)
+    assert len(site.storage.history(p64(0), 9)) == 1
+    site.sql('UPDATE obj SET data = ? WHERE oid = ?', intact, oid)
+    with closing(ZODB.DB(site.storage)) as db, db.transaction() as connection:
+        with connection.root()['file'].open() as file:
+            assert file.read() == bytes(600_000)
+
+
+def test_a_corrupt_one_does_not_keep_an_interrupted_collection_from_being_undone(
+        site: Site) -> None:
+    with found(site, site.write({0: [1], 1: [], 2: []})) as collector:
+        assert collector.delete() == 1
+    site.write({0: [2]})
+    site.sql("UPDATE obj SET data = x'00', encoding = ? WHERE oid = 1", int(Encoding.BLOB))
+    site.pack(gc=False)
+    assert site.cluster.client().load(p64(2))

@@ -1,5 +1,6 @@
 """A snapshot that nothing can use holds no pack back for long."""
 import gc
+import weakref
 from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
@@ -67,6 +68,13 @@ def test_a_quiet_process_frees_a_lost_connection(db: Any, monkeypatch: pytest.Mo
     edit(db)
     gc.collect()                        # from now on, only a full collection frees it
     assert is_held(db)
+    finalized = []                      # by the client's own thread, which must be able to commit
+
+    def commit() -> None:
+        edit(db)
+        finalized.append(True)
+    weakref.finalize(connection, commit)
     del connection
     monkeypatch.setattr(holds, 'SUSPECT_AFTER', 0)
     wait_for(lambda: not is_held(db), 'the end of the hold')
+    wait_for(lambda: finalized, 'the commit of a finalizer')

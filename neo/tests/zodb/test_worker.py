@@ -230,6 +230,18 @@ def test_an_unreadable_record_stops_runs_only_until_it_is_unlinked(site: Site) -
     assert [site.counts(), site.counts()] == [(0, 3), (3, 0)]
 
 
+def test_an_unreadable_candidate_that_is_spared_again_keeps_its_children(site: Site) -> None:
+    bad = site.open().garbage(child=(child := PersistentMapping()))
+    with site.db.transaction() as connection:
+        held = connection.get(bad)
+        spoil(site.db.storage, bad)
+        connection.transaction_manager.begin()
+        assert site.counts() == (0, 2)
+        connection.add(PersistentMapping(held=held))
+    assert site.counts() == (0, 3) and site.has(child._p_oid)
+    assert site.counts() == (3, 0)
+
+
 def test_nothing_is_collected_without_a_root(site: Site) -> None:
     site.open().garbage()
     assert site.counts() == (0, 1)
