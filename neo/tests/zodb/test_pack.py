@@ -325,7 +325,8 @@ def test_a_pack_that_fails_locks_nothing(application, error):
     with pytest.raises((NEOStorageError, KeyboardInterrupt)):
         steps.delete()
     assert not transactions
-    assert application.pack().objects == 2500
+    # An unreadable record may refer to what was deleted, which therefore has come back.
+    assert application.pack().objects == (4500 if error is KeyError else 2500)
 
 
 def test_interrupts(application):
