@@ -13,6 +13,7 @@ LETTERS = {NodeKind.MASTER: 'M', NodeKind.STORAGE: 'S', NodeKind.ADMIN: 'A', Nod
 
 # Of a node: what may be claimed leaves room for those that are given after it.
 MAX_NUMBER = 10 ** 9
+LAST_BACKUP = 'last-backup'     # the id of a backup without a directory, such as an export
 
 
 def node_id(kind, number):

@@ -1,13 +1,15 @@
 """`neoctl print holds`, `neoctl retire` and `neoctl resume`."""
 import time
 from argparse import Namespace
+from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
-from ..cluster.ids import time_of, utc
+from ..cluster.ids import LAST_BACKUP, time_of, utc
 from ..cluster.monitoring.summary import Data, Nothing
 from ..cluster.table.blob_settings import url_of
 from ..protocol.limits import RECENT_CONTACT, HoldLimits
-from ..protocol.packets import DescribeCluster, DescribeHolds, ResumePolicies, RetireHolder
+from ..protocol.packets import (DescribeCluster, DescribeHolds, ResumePolicies, RetireHolder,
+                                SetDeletion)
 from ..protocol.types import HolderInfo, HoldKind, Policies
 from .admin_connection import Admins
 from .confirmation import asks, confirm_plan
@@ -29,6 +31,13 @@ class Holder(NamedTuple):
     def contact(self) -> float:
         return self.info.contact or max([found.pin.modified for found in self.pins], default=0)
 
+    @property
+    def identity(self) -> tuple[object, ...]:
+        """What the operator confirms.  Each export takes over the id of the last backup."""
+        info = self.info
+        made = (info.tid, info.contact) if info.id == LAST_BACKUP else None
+        return info.id, info.name, made, [(found.bucket, found.pin.name) for found in self.pins]
+
 
 def run(options: Namespace, answers: Admins) -> Result:
     if options.command == 'print':
@@ -49,7 +58,9 @@ def _survey(options: Namespace, answers: Admins) -> tuple[list[Holder], list[str
         return [Holder(info, []) for info in registered], []
     from .blobs.unpinning import find_pins
     pins, problems = find_pins(description, options.timeout)
-    holders = [Holder(info, pins.pop(info.pin, [])) for info in registered]
+    claims = Counter(info.pin for info in registered)       # a disputed pin is listed by itself
+    undisputed = [info if claims[info.pin] == 1 else info._replace(pin='') for info in registered]
+    holders = [Holder(info, pins.pop(info.pin, [])) for info in undisputed]
     for name, found in pins.items():
         if not any(pin.is_owned for pin in found):
             continue
@@ -90,7 +101,7 @@ def _retire(options: Namespace, answers: Admins) -> str:
     if asks(options):
         confirm_plan(_retirement(holder, options, answers, dry_run=True), 'Retire it?')
         confirmed, holder = holder, _choose(options, answers)
-        if (holder.info.id, len(holder.pins)) != (confirmed.info.id, len(confirmed.pins)):
+        if holder.identity != confirmed.identity:
             raise Nothing('the holds have changed meanwhile: repeat the command')
     # First the primary, or a worker would write a standby's pin again.
     text = _retirement(holder, options, answers, options.dry_run)
@@ -128,6 +139,8 @@ def _retirement(holder: Holder, options: Namespace, answers: Admins, dry_run: bo
     text = '%s %s retired' % (info.name, 'would be' if dry_run else 'is')
     if holder.is_registered:
         text = answer_when_ready(answers, RetireHolder(info.id, options.force, dry_run)).message
+    else:                       # it changes nothing, but needs an operator and a writable cluster
+        answers(SetDeletion(None, None, None))
     if holder.pins:
         losers = 'all its restore points' if info.kind == HoldKind.BACKUP else 'that cluster'
         text += '. Its pin in %s ends: %s may lose the blobs that this cluster no longer needs' % (
@@ -142,5 +155,5 @@ def _resume(options: Namespace, answers: Admins) -> str:
         plan = answer_when_ready(answers, ResumePolicies(True, None))
         if plan.changes:
             confirm_plan(plan.message, 'Resume?')
-        confirmed = plan.message
+        confirmed = plan.plan
     return str(answer_when_ready(answers, ResumePolicies(options.dry_run, confirmed)).message)

@@ -1529,6 +1529,7 @@ class HoldHistory:
     name: New(Label, '', since=4)           # a standby's cluster name, or a backup's HOST:PATH
     pin: New(Label, '', since=4)            # the name of its pins in buckets
     copied: New(Tid, 0, since=4)            # above `tid` if a standby holds for its own backups
+    new_key: New(Count, 0, since=4)         # instead of `key` in a directory's first run
 
     class Answer:
         pass
@@ -1605,6 +1606,7 @@ class ResumePolicies:
     class Answer:
         message: Text
         changes: Bool
+        plan: Text
 
 
 @request(code=381, since=4, route='ctl -> admin, admin -> master')

@@ -64,6 +64,8 @@ class Copying:
         self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
         self._beside: Tip | None = None         # of the file that another thread is writing
         self._file_beside: Generator[None, None, Summary | None] | None = None
+        # A directory that is used only once must not hold packs back for days.
+        self._is_first_run = not directory.branches
         # The full backup that this process has begun: its number, and the oids that it has.
         self._announced: set[str] = set()
         self._stored: tuple[int, Oids] = 0, Oids()
@@ -239,8 +241,11 @@ class Copying:
             return self._add(writer, self._writing(writer, tip, state, seconds, self._pace)())
 
     def _hold(self, tid: int) -> None:
-        directory = self._directory
-        self.source.hold(tid, directory.key_of_hold, directory.location, self.pinning.name_in_use)
+        key, name = self._directory.key_of_hold, self._directory.location
+        if self._is_first_run:
+            self.source.hold(tid, 0, name, self.pinning.name_in_use, new_key=key)
+        else:
+            self.source.hold(tid, key, name, self.pinning.name_in_use)
 
     def _may_start(self, tip: Tip, state: State) -> bool:
         """Hold the history that the next file needs, and return whether it can be read now."""

@@ -94,12 +94,13 @@ class Source:
             if state.past == past:
                 return state
 
-    def hold(self, tid: int, key: int = 0, name: str = '', pin: str = '') -> None:
+    def hold(self, tid: int, key: int = 0, name: str = '', pin: str = '', new_key: int = 0) -> None:
         """Keep automatic packs from passing `tid` while this client is connected.  With the `key`
-        of a directory, the backups that it reports keep holding after others have been made."""
+        of a directory, the backups that it reports keep holding after others have been made.
+        With a `new_key` instead, the directory is only listed."""
         if (tid, key) != self._held:
             self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key, PRESENT,
-                             printable(name)[-MAX_NAME:], pin)
+                             printable(name)[-MAX_NAME:], pin, 0, new_key)
             self._held = tid, key
 
     def report_check(self, directory: str, passed: bool) -> None:

@@ -197,10 +197,10 @@ class Client(ClientNode):
     def has_automatic_packs(self):
         return self.table is not None and removes_history(self.table.policies)
 
-    def hold_history(self, kind, tid, key=0, version=OLDEST, name='', pin='', copied=0):
+    def hold_history(self, kind, tid, key=0, version=OLDEST, name='', pin='', copied=0, new_key=0):
         """Hold the history at `tid` for a BACKUP, a STANDBY or an IMPORT, in place of this client's
         previous hold of that HoldKind, also under later primaries.  None ends the hold."""
-        packet = HoldHistory(kind, tid, key, version, name, pin, copied)
+        packet = HoldHistory(kind, tid, key, version, name, pin, copied, new_key)
         return self.attempt(HoldRequest(self.holds, packet))
 
     def hold_snapshot(self, snapshot):

@@ -130,10 +130,24 @@ def pin_of(cluster_id: bytes) -> str:
 def suspend_deletion(policies: Policies, reason: str) -> Policies:
     """Return the policies with deletion suspended, if there is a bucket."""
     blobs = policies.blobs
-    return policies._replace(blobs=blobs._replace(suspended=reason)) if blobs.buckets else policies
+    return policies._replace(blobs=with_suspension(blobs, reason)) if blobs.buckets else policies
+
+
+def with_suspension(settings: BlobSettings, reason: str) -> BlobSettings:
+    """Record an operator's suspension beside the last other one: `neoctl resume` must leave it."""
+    other = settings.suspended if reason == BY_OPERATOR else reason
+    if other.endswith(BY_OPERATOR):
+        return settings
+    if other and (reason == BY_OPERATOR or is_by_operator(settings)):
+        reason = ('%s and %s' % (other, BY_OPERATOR))[-MAX_NAME:]
+    return settings._replace(suspended=reason)
+
+
+def is_by_operator(settings: BlobSettings) -> bool:
+    return settings.suspended.endswith(BY_OPERATOR)
 
 
 def suspension_text(settings: BlobSettings) -> str:
-    if settings.suspended == BY_OPERATOR:
-        return 'deletion is suspended since %s, until `neoctl blobs resume`' % BY_OPERATOR
+    if is_by_operator(settings):
+        return 'deletion is suspended since %s, until `neoctl blobs resume`' % settings.suspended
     return 'deletion is suspended since %s, until `neoctl resume`' % settings.suspended

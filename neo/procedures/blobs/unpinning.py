@@ -9,8 +9,9 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.deletion import ownership, pins
 from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import pin_of, url_of
+from ...cluster.table.partition_table import PartitionTable
 from ...protocol.packets import DescribeCluster, SetDeletion
-from ...protocol.types import Bucket, Table
+from ...protocol.types import Bucket
 from ..admin_connection import Admins
 from .blob_commands import settings_of, translated
 
@@ -18,7 +19,7 @@ from .blob_commands import settings_of, translated
 class FoundPin(NamedTuple):
     bucket: Bucket
     pin: pins.Pin
-    is_owned: bool              # the prefix is this cluster's, and not its upstream's
+    is_owned: bool              # the prefix is this cluster's, which accepts writes
 
     @property
     def is_of_backup(self) -> bool:
@@ -37,26 +38,28 @@ class FoundPin(NamedTuple):
 def find_pins(description: DescribeCluster.Answer,
               timeout: float) -> tuple[dict[str, list[FoundPin]], list[str]]:
     """Return the pins that this cluster may remove, by name, and why some buckets cannot be read.
-    In a prefix of its upstream, those are the pins of backups, which may be its own."""
+    Unless it is the writable owner, those are the pins of backups, which may be its own."""
     by_name: dict[str, list[FoundPin]] = {}
     problems = []
-    buckets, upstream = settings_of(description).buckets, Table.of(description.table).upstream
-    for bucket in buckets:
+    settings, table = settings_of(description), PartitionTable.unpack(description.table)
+    sites = [description.cluster_id, table.upstream and table.upstream.cluster_id]
+    # A worker may write these at any moment.
+    due = [pins.Pin(pin_of(id), 'cluster ' + name) for name, id in settings.standbys]
+    for bucket in settings.buckets:
         try:
             with closing(BucketClient(bucket, timeout)) as client:
                 owner = ownership.read(client)
-                listed = list(pins.listed(client))
+                listed = {pin.name: pin for pin in (*due, *pins.listed(client))}
         except StorageError as error:
             problems.append('the pins in %s cannot be read: %s' % (url_of(bucket), error))
             continue
         if owner is None:
             problems.append('the owner of %s is unknown' % url_of(bucket))
             continue
-        is_ours = owner.cluster_id == description.cluster_id
-        is_upstreams = upstream is not None and owner.cluster_id == upstream.cluster_id
-        for pin in listed:
+        is_ours = owner.cluster_id == description.cluster_id and not table.read_only
+        for pin in listed.values():
             found = FoundPin(bucket, pin, is_ours)
-            may_remove = is_ours or is_upstreams and found.is_of_backup
+            may_remove = is_ours or owner.cluster_id in sites and found.is_of_backup
             if may_remove and found.pin.name != pin_of(owner.cluster_id):
                 by_name.setdefault(found.pin.name, []).append(found)
     return by_name, problems

@@ -48,9 +48,9 @@ class Neoctl:
         assert status != 0, 'neoctl %s: %s' % (' '.join(words), output)
         return output
 
-    def run(self, *words: str) -> Result:
+    def run(self, *words: str, terminal: io.StringIO | None = None) -> Result:
         assert not OPENS_CLIENT.match(' '.join(words)), 'this command needs real daemons'
-        output = io.StringIO()
+        output = terminal or io.StringIO()
         with redirect_stdout(output), redirect_stderr(output):
             try:
                 status = execute(list(words), lambda _, timeout, tls: _Admins(self, timeout))

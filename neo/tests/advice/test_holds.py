@@ -1,6 +1,8 @@
 """`neoctl print holds`, `retire` and `resume`, and the advice that leads to them."""
+import io
 import json
-from collections.abc import Iterator
+import sys
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from typing import Any
 
@@ -8,8 +10,8 @@ import pytest
 
 from neo.cluster.nodes.roles import FOLLOWER
 from neo.protocol.limits import MAX_STANDBYS
-from neo.protocol.packets import (AdoptPolicies, HoldHistory, KeepBackup, ReportBackup,
-                                  ReportBackupCheck, ResumePolicies, SetPolicy)
+from neo.protocol.packets import (AdoptPolicies, DescribeHolds, HoldHistory, KeepBackup,
+                                  ReportBackup, ReportBackupCheck, SetPolicy, Truncate)
 from neo.protocol.types import HoldKind
 from neo.protocol.versions import NEO_2_2, PRESENT
 from neo.simulation.switchovers import SWITCHOVER, table_of
@@ -17,6 +19,7 @@ from neo.simulation.two_sites import START, TwoSites
 
 from ..master.conversation import Desk, write_all
 from ..master.test_finalize import DAY, FINALIZE, settled
+from ..simulation.test_blob_deletion import scene as scene
 from ..simulation.test_following import write
 from ..simulation.test_keep_history import HOLDS, SHORT, Site
 from . import advised
@@ -29,10 +32,34 @@ def holds(neoctl: Neoctl) -> dict[str, Any]:
     return {hold['name']: hold for hold in json.loads(neoctl('print', 'holds', '--json'))['holds']}
 
 
-def back_up(desk: Desk, key: int, name: str, age: int = 0, **peer: Any) -> None:
+class Terminal(io.StringIO):
+    """Its operator confirms, but only after something else has happened."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[], object]) -> None:
+        super().__init__()
+        self._meanwhile = meanwhile
+        monkeypatch.setattr(sys, 'stdin', self)
+
+    def isatty(self) -> bool:
+        return True
+
+    def readline(self, size: int | None = -1) -> Any:
+        self._meanwhile()
+        return 'yes\n'
+
+
+def back_up(desk: Desk, key: int, name: str, pin: str = '', **peer: Any) -> None:
+    report(desk, HoldHistory(HoldKind.BACKUP, 0, key, name=name, pin=pin), **peer)
+
+
+def back_up_once(desk: Desk, key: int) -> None:
+    report(desk, HoldHistory(HoldKind.BACKUP, 0, 0, name='db1:/%d' % key, new_key=key))
+
+
+def report(desk: Desk, hold: HoldHistory, **peer: Any) -> None:
     client = desk.talk.client(**peer)
-    client.say(HoldHistory(HoldKind.BACKUP, 0, key, name=name))
-    client.say(ReportBackup(0, age))
+    client.say(hold)
+    client.say(ReportBackup(0, 0))
     desk.storages[0].reply(KeepBackup)
     client.leave()
 
@@ -92,23 +119,66 @@ def test_namesakes_are_retired_by_id_and_the_last_ends_the_failed_check():
     assert not holds(neoctl) and not desk.talk.node.backups.failed_check()
 
 
+def holding(neoctl: Neoctl) -> list[str]:
+    return [name for name, hold in holds(neoctl).items() if hold['history']]
+
+
 def test_directories_that_are_used_once_do_not_displace_the_others():
     desk = settled()
-    for key in 1, *range(1, 2 * MAX_STANDBYS):
-        back_up(desk, key, 'db1:/%d' % key)
-    assert {'db1:/1', 'db1:/%d' % key} < holds(Stepped(desk.talk)).keys()
+    back_up(desk, 1, NIGHTLY)
+    for key in range(2, MAX_STANDBYS + 4):
+        desk.talk.now += DAY
+        back_up_once(desk, key)
+    neoctl = Stepped(desk.talk)
+    assert len(holds(neoctl)) == MAX_STANDBYS + 1
+    assert holding(neoctl) == [NIGHTLY, 'db1:/%d' % key]
+    assert desk.talk.node.notes.get('directories')[::3] == (1,)     # all that NEO 2.2 reads
+    desk.talk.client().say(HoldHistory(HoldKind.BACKUP, 0, 9))
+    assert 'db1:/9' in holding(neoctl)
 
 
-def test_a_directory_that_is_used_once_expires_without_an_alert():
-    site = Site().begin()
-    site.call('hold_history', HoldKind.BACKUP, site.first, 1)
-    site.call('report_backup', site.first, 0)
-    last = site.write()
-    site.run_for(HOLDS.backup * .8)
-    site.call('hold_history', HoldKind.BACKUP, last, 2)
-    site.call('report_backup', last, 0)
-    assert site.packed(5) == site.first and not site.report()['problem']
-    assert site.packed(HOLDS.backup * .2) == last
+def test_a_directory_beyond_the_limit_is_listed_too():
+    desk = settled()
+    for key in range(1, MAX_STANDBYS + 3):
+        desk.talk.now += 1
+        back_up(desk, key, ('\x1b\n\u05d0' * 80) + str(key))
+    neoctl = Stepped(desk.talk)
+    assert len(holding(neoctl)) == MAX_STANDBYS + 1
+    assert len(neoctl('print', 'holds').splitlines()) == key
+
+
+@pytest.mark.parametrize('key, name', [(0, 'last-backup'), (2, 'db1:/2')], ids=['export', 'new'])
+def test_retire_leaves_a_later_backup_of_the_same_transaction(key, name):
+    desk = settled()
+    back_up(desk, 1, NIGHTLY)
+    desk.talk.now += 3 * DAY
+    if key:
+        back_up_once(desk, key)
+    else:
+        back_up(desk, 0, '')
+    neoctl = Stepped(desk.talk, desk.storages)
+    neoctl('retire', NIGHTLY)
+    assert holding(neoctl) == [name]
+
+
+def test_retire_leaves_an_export_that_was_made_during_the_question(monkeypatch):
+    desk = settled()
+    back_up(desk, 0, '')
+    desk.talk.now += 60
+    neoctl = Stepped(desk.talk, desk.storages)
+    terminal = Terminal(monkeypatch, lambda: back_up(desk, 0, ''))
+    said = neoctl.run('retire', 'last-backup', '--force', terminal=terminal).output
+    assert 'changed meanwhile' in said and holding(neoctl)
+
+
+def test_a_holder_is_not_listed_with_the_pin_of_another():
+    desk, of_lyon = settled(), 'cluster-0000000700000000'
+    back_up(desk, 1, NIGHTLY, 'backup-00000001')
+    back_up(desk, 1, 'mirror:/srv/backup')      # a copy at the same path has the same key
+    back_up(desk, 2, 'db2:/srv/backup', of_lyon)
+    for key in 7, 8:
+        desk.talk.client().say(HoldHistory(HoldKind.STANDBY, 0, key, pin=of_lyon))
+    assert [info.pin for info in desk.order(DescribeHolds()).holders] == ['', '', of_lyon, '']
 
 
 def test_finalize_names_the_holders_of_the_previous_release():
@@ -126,20 +196,48 @@ def test_finalize_names_the_holders_of_the_previous_release():
     assert 'not finalized' not in neoctl('print', 'summary')
 
 
-def test_resume_ends_only_what_was_confirmed():
+def test_resume_ends_only_what_was_confirmed(monkeypatch):
     desk = settled()
 
     def restore(kept: int) -> None:
         desk.talk.client().say(AdoptPolicies(desk.table.policies._replace(keep_history=kept)))
         write_all(*desk.storages)
     restore(7 * DAY)
-    plan = desk.order(ResumePolicies(True, None)).message
-    assert 'more than 7 days ago' in plan
-    restore(0)
-    assert 'changed meanwhile' in desk.refusal(ResumePolicies(False, plan))
     neoctl = Stepped(desk.talk, desk.storages)
+    said = neoctl.run('resume', terminal=Terminal(monkeypatch, lambda: restore(0))).output
+    assert 'more than 7 days ago' in said and 'changed meanwhile' in said
     assert 'all old revisions' in neoctl('resume') and not desk.table.policies.suspended
     assert neoctl('resume') == 'there is nothing to resume'
+
+
+def commit_and_truncate(scene: Any) -> None:
+    for content in b'kept', b'cut':
+        last = scene.a.sim.primary().serving.transactions.last_told
+        scene.a.sim.wait(scene.transaction(content))
+    scene.a.order(Truncate(last))
+    scene.run_for(3)
+
+
+def test_resume_notices_another_truncation_but_not_a_failover(scene, monkeypatch):
+    def fail_over() -> None:
+        scene.a.sim.kill('M1a')
+        scene.a.sim.restart()
+        scene.run_for(5)
+    neoctl = Simulated(scene.a.sim)
+    commit_and_truncate(scene)
+    terminal = Terminal(monkeypatch, lambda: commit_and_truncate(scene))
+    assert 'changed meanwhile' in neoctl.run('resume', terminal=terminal).output
+    assert 'resumed: ' in neoctl.run('resume', terminal=Terminal(monkeypatch, fail_over)).output
+
+
+@pytest.mark.parametrize('order', [1, -1], ids=['before', 'after'])
+def test_resume_leaves_what_an_operator_suspended_around_a_truncation(scene, order):
+    neoctl = Simulated(scene.a.sim)
+    for step in [lambda: neoctl('blobs', 'suspend'), lambda: commit_and_truncate(scene)][::order]:
+        step()
+    command = advised(neoctl('resume'), 'since %s, until `neoctl blobs resume`')
+    assert 'since a truncation' in neoctl(*command)
+    assert not table_of(scene.a).policies.blobs.suspended
 
 
 # -- backups of a standby -------------------------------------------------------------------------
@@ -195,3 +293,14 @@ def test_backups_hold_across_switchovers_and_the_sites_do_not_hold_each_other(si
         assert are_packed_to(sites, held, 8)
         held = back_up_site(sites.a, new.tids[-2])
         assert are_packed_to(sites, held)
+
+
+@pytest.mark.parametrize('standby_limit', [DAY])
+def test_retiring_the_upstream_in_a_drill_names_the_cost(sites):
+    neoctl = Simulated(sites.b.sim)
+    sites.run_for(3)
+    assert not holds(neoctl)
+    neoctl('drill')
+    sites.run_for(3)
+    assert 'a full copy' in neoctl('retire', *holds(neoctl), '--force', '-n')
+    neoctl('drill', '--end')

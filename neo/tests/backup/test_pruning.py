@@ -46,11 +46,10 @@ def backed_up(site: Site) -> list[int]:
 
 
 def delete_without_a_trace(site: Site) -> int:
-    """Delete object 1, and pack.  The site's own backup is retired, for one elsewhere."""
+    """Delete object 1, and pack.  A backup elsewhere has ended the hold of the site's own."""
     deletion = site.commit({0: b'root 2', 1: None})
     site.commit({0: b'root 2'})
     succeeds(site.directory / 'elsewhere', *address(site.cluster))
-    site.cluster.ctl('retire', Directory(str(site.folder)).location, '--force')
     site.pack()
     assert deletion not in tids(site)
     return deletion
@@ -86,10 +85,11 @@ def test_a_backup_continues_from_a_pruned_transaction(site: Site) -> None:
     assert copies(site) == {'0001'} and site.restored() == site.contents()
 
 
-def test_each_directory_holds_for_itself_from_its_first_run(site: Site) -> None:
+def test_each_directory_that_is_used_again_holds_for_itself(site: Site) -> None:
     site.commit({0: b'root 1', 1: b'deleted'})
     site.back_up()
     assert ':%s | backup | ' % site.folder in site.cluster.ctl('print', 'holds')[0]
+    site.back_up()
     held = site.commit({0: b'root', 1: None})
     site.commit({0: b'root'})
     succeeds(site.directory / 'elsewhere', *address(site.cluster))

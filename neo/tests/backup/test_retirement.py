@@ -1,22 +1,28 @@
 """`neoctl print holds`, `retire` and `resume` with real daemons and a bucket."""
 import json
 from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 import pytest
+import ZODB
 
 from neo.backup.store.directory import Directory
-from neo.client.blobs.deletion import pins
+from neo.client.blobs.deletion import ownership, pins
 from neo.client.core.primary_requests import Question
 from neo.client.exception import RequestRefused
+from neo.cluster.table.blob_settings import pin_of
 from neo.protocol.limits import MAX_STANDBYS
 from neo.protocol.packets import PinStandby
 from neo.protocol.types import PinnedStandby
+from neo.protocol.versions import NEO_2_2
 
 from ..advice import advised
 from ..bucket_faults import denied
 from ..daemons import Cluster, wait_for
+from ..former import Releases
 from ..process.test_truncate import on_a_terminal
+from ..process.test_upgrade import COMMANDS
 from .sites import Site, address, succeeds
 from .test_buckets import Store, store as store
 
@@ -75,6 +81,15 @@ def test_a_standby_and_its_backup_are_retired(single: Site, store: Store) -> Non
         wait_for(lambda: (tid('history'), tid('copied')) == (first, last), 'the backup holds')
         assert 'Its pin in s3://' in ctl(lyon, 'retire', *holds(lyon), '--force')
         wait_for(lambda: tid('history') == last, 'only the standby holds')
+
+        # As just after a switchover, the standby still owns the prefix.
+        owner = ownership.read(store.client)
+        assert owner is not None
+        pins.create(store.client, pin_of(owner.cluster_id), 'cluster test')
+        ownership.write(store.client, owner._replace(cluster_id=lyon.describe().cluster_id))
+        ctl(lyon, 'retire', pin_of(owner.cluster_id), '--force', status=1)
+        assert not holds(lyon)
+        ownership.write(store.client, owner)
     ctl(paris, 'set', 'blob-grace', '7s')
     wait_for(lambda: holds(paris)['lyon']['pins'], 'a round has written the pin', 60)
     pin = holds(paris)['lyon']['pins'][0]['name']
@@ -92,7 +107,8 @@ def test_retiring_makes_room_for_another_pinned_standby(single: Site, store: Sto
         with pytest.raises(RequestRefused) as refusal:
             pin(MAX_STANDBYS)
         command = advised(str(refusal.value), 'retire one that `neoctl print holds`')
-        ctl(single.cluster, 'retire', ctl(single.cluster, *command).split()[0], '--force')
+        name = ctl(single.cluster, *command).split()[0]
+        assert 'may lose the blobs' in ctl(single.cluster, 'retire', name, '--force')
         pin(MAX_STANDBYS)
 
 
@@ -104,3 +120,36 @@ def test_resume_asks_on_a_terminal(single: Site, store: Store) -> None:
         status, said = on_a_terminal(single.cluster, answer, 'resume')
         assert status == expected and 'those kept since a truncation' in said
     assert ctl(single.cluster, 'resume') == 'there is nothing to resume'
+
+
+def test_the_registry_survives_a_downgrade(tmp_path: Path) -> None:
+    with Releases(NEO_2_2) as releases, Cluster(admin=True, spawn=releases) as cluster:
+        cluster.wait_running()          # so NEO 2.2 has created it
+        releases.upgraded.update(COMMANDS)
+
+        def restart(is_upgraded: bool) -> None:
+            for daemon in cluster.daemons:
+                daemon.stop()
+                (releases.upgraded.add if is_upgraded else releases.upgraded.remove)(daemon.name)
+            cluster.start()
+            cluster.wait_running()
+
+        def back_up(*names: str) -> None:
+            for name in names:
+                with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:
+                    connection.root()['last'] = name
+                succeeds(tmp_path / name, *address(cluster))
+
+        def holding() -> dict[str, bool]:
+            return {Path(name).name: bool(hold['history']) for name, hold in holds(cluster).items()}
+        restart(True)
+        back_up('once', 'later', 'twice', 'twice')
+        assert holding() == {'once': False, 'later': False, 'twice': True}
+        twice = holds(cluster)[Directory(str(tmp_path / 'twice')).location]
+        restart(False)
+        back_up('unknown')
+        assert ctl(cluster, 'release', 'x', status=1).strip().endswith('of backup, ' + twice['id'])
+        back_up('later')
+        restart(True)
+        assert holding() == {'once': False, 'later': True, 'twice': True}
+        assert twice in holds(cluster).values()

@@ -133,7 +133,7 @@ def test_a_prefix_has_one_owner(site: Operator, capsys: Any) -> None:
         assert 'has no bucket' in succeeds('--restore', site.folder, *address(cluster))
         assert not heir.settings().buckets and heir.blobs() == {1: LARGE}
         heir.truncate(0)
-        assert 'Deletion is suspended' in heir.use(bucket, '--take-over')
+        assert 'deletion is suspended' in heir.use(bucket, '--take-over')
         assert 'has no bucket' not in succeeds('--restore', site.folder, *address(cluster))
         assert heir.places() == site.places() and objects(bucket, BLOBS) == stored
         shown, = json.loads(heir.ctl('print', 'blobs', '--json'))['buckets']
@@ -283,5 +283,5 @@ def test_a_copy_of_a_prefix_takes_its_place(site: Operator) -> None:
     with closing(BucketClient(new)) as client:
         client.delete([ownership.OWNER])
     assert 'has lost its object `owner`' in site.refusal(new)
-    assert 'Deletion is suspended' in site.use(new, '--take-over')
+    assert 'deletion is suspended' in site.use(new, '--take-over')
     assert '  owner    this cluster' in site.ctl('print', 'blobs')

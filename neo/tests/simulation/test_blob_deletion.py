@@ -263,7 +263,7 @@ def test_deletion_resumes_after_existing_objects_were_adopted(scene: Scene):
     neoctl, left = Simulated(scene.a.sim), scene.leftover()
     said = scene.a.order(SetBlobStore(BUCKET, None, False, adopts=True))
     assert 'unreferenced for 7 seconds' in neoctl('resume', '-n') and scene.status().problem
-    neoctl(*advised(said, 'Deletion is suspended until `neoctl resume`'))
+    neoctl(*advised(said, 'since %s, until `neoctl resume`'))
     assert scene.goes(left)
 
 

@@ -1,6 +1,7 @@
 """The command that sets where new blobs go (docs/blobs-in-s3.md)."""
 from ....cluster.nodes.node import Peer, handles, refused
-from ....cluster.table.blob_settings import bucket_of, location_of, store_text, why_invalid
+from ....cluster.table.blob_settings import (bucket_of, location_of, store_text, suspension_text,
+                                             why_invalid, with_suspension)
 from ....protocol.limits import MAX_BUCKETS
 from ....protocol.packets import SetBlobStore
 from ....protocol.types import MAX_ID, BlobSettings, NodeKind
@@ -22,8 +23,8 @@ def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, 
     above = before.above if bucket is None or packet.above is None else packet.above
     settings = before._replace(current=bucket and bucket.id, buckets=buckets, above=above)
     if bucket is not None and packet.adopts:
-        settings = settings._replace(suspended='a change of blob-store to existing objects')
-        moved += '. Deletion is suspended until `neoctl resume`'
+        settings = with_suspension(settings, 'a change of blob-store to existing objects')
+        moved += '; ' + suspension_text(settings)
     if len(buckets) > MAX_BUCKETS:
         raise refused('the blobs are already in %d prefixes, which is the limit: empty one with'
                       ' `neoctl blobs move` and a pack, and wait for its deletion', MAX_BUCKETS)

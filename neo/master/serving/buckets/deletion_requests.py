@@ -3,7 +3,7 @@ from ....cluster.durations import period_text, period_words
 from ....cluster.formatting import printable
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
-from ....cluster.table.blob_settings import BY_OPERATOR, pin_of
+from ....cluster.table.blob_settings import BY_OPERATOR, pin_of, with_suspension
 from ....cluster.table.policies import LONGEST
 from ....protocol.limits import MAX_NAME, MAX_STANDBYS
 from ....protocol.packets import CommitRound, PinStandby, SetDeletion
@@ -27,8 +27,8 @@ def _changed(settings: BlobSettings, packet: SetDeletion) -> tuple[BlobSettings,
         texts.append('nothing is deleted from buckets until `neoctl blobs resume`'
                      if packet.suspends else 'deletion is not suspended' if not settings.suspended
                      else 'deletion resumes; it was suspended since ' + settings.suspended)
-        settings = settings._replace(
-            suspended=(settings.suspended or BY_OPERATOR) if packet.suspends else '')
+        settings = (with_suspension(settings, BY_OPERATOR) if packet.suspends
+                    else settings._replace(suspended=''))
     for standby in settings.standbys:
         if pin_of(standby.cluster_id) == packet.unpin:
             texts.append('standby %s is no longer pinned' % standby.cluster)

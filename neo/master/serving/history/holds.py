@@ -3,6 +3,7 @@
 A hold at a tid keeps everything that is needed to read the database at that tid or later.  Backups
 and standbys report theirs.  Clients are asked for their snapshots just before a pack.
 """
+import re
 from collections.abc import Callable, Iterable
 from math import inf
 from typing import Any, NamedTuple
@@ -66,11 +67,9 @@ class Holds:
         registry, holds = self._registry, []
         for entry in registry.dependents():
             limit = registry.limit(entry)
-            hold = Hold(entry.title, entry.tid, entry.time + kept + limit, limit, entry.id)
-            if entry.time and not entry.is_one_off:
-                holds.append(hold)
-            elif entry.time and hold.until > self.now():        # it expires without a warning
-                holds.append(hold._replace(limit=0.0))
+            until = entry.time + kept + limit
+            if entry.time:
+                holds.append(Hold(entry.title, entry.tid, until, limit, entry.id))
         self.running = {peer: self._dated(entry, entry) for peer, entry in self.running.items()}
         limit = self._limits.backup
         return holds + [Hold('the backup or export by ' + self._members.describe(peer.id),
@@ -220,18 +219,18 @@ class Holds:
         entry, now = self.running.get(peer), self.now()
         if entry is None or not entry.key:
             return
-        # NEO 2.2 sends a key only from the second run on.
-        is_first = peer.version == PRESENT and not self._registry.get(BACKUP, entry.key)
-        # If the registry is full, this only counts as the last backup.
-        self._registry.put(entry._replace(tid=backup.tid, copied=backup.tid, contact=now,
-                                          time=min(backup.time, now), is_one_off=is_first))
+        entry = entry._replace(tid=backup.tid, copied=backup.tid, time=backup.time, contact=now)
+        if not self._registry.put(entry):
+            self._registry.put(entry._replace(is_one_off=True))
 
     def _reported(self, peer: Peer, packet: HoldHistory, tid: int, version: int) -> Dependent:
-        entry = self._registry.get(packet.kind, packet.key) or Dependent(packet.kind, packet.key)
+        is_one_off = packet.kind == BACKUP and not packet.key
+        key = packet.new_key if is_one_off else packet.key
+        entry = self._registry.get(packet.kind, key) or Dependent(packet.kind, key)
         return entry._replace(
             tid=tid, copied=max(tid, packet.copied), release=RELEASES[version],
             name=packet.name or entry.name or _name_of_older(peer, packet)[-MAX_NAME:],
-            pin=packet.pin or entry.pin)
+            pin=_own_pin(packet) if peer.version == PRESENT else entry.pin, is_one_off=is_one_off)
 
     def _dated(self, entry: Dependent, before: Dependent | None) -> Dependent:
         now = self.now()
@@ -249,6 +248,12 @@ class Holds:
         if not registry.put(self._dated(entry, registry.get(STANDBY, packet.key))):
             raise refused('the history is already held for %d standbys, which is the limit',
                           MAX_STANDBYS)
+
+
+def _own_pin(packet: HoldHistory) -> str:
+    """Return the reported pin, or '' if it cannot be the sender's: `neoctl retire` removes it."""
+    prefix = 'cluster-%08x' % packet.key if packet.kind == STANDBY else 'backup-'
+    return packet.pin if re.fullmatch(prefix + '[0-9a-f]{8}', packet.pin) else ''
 
 
 def _name_of_older(peer: Peer, packet: HoldHistory) -> str:

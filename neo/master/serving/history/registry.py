@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from ....cluster.formatting import printable
-from ....cluster.ids import standby_key
+from ....cluster.ids import LAST_BACKUP, standby_key
 from ....cluster.nodes.node import refused
 from ....cluster.table.blob_settings import pin_of
 from ....cluster.table.cluster_version import CURRENT, PREVIOUS
@@ -19,12 +19,13 @@ from ...notes import Notes
 from ...tables import Tables
 
 STANDBY, BACKUP = HoldKind.STANDBY, HoldKind.BACKUP
-# Notes that NEO 2.2 reads too: key, tid and time.  It drops their texts, which name the releases.
-PROGRESS = {STANDBY: 'standbys', BACKUP: 'directories'}
+# Notes of key, tid and time, with the `kind` and `is_one_off` of their entries.  NEO 2.2 keeps the
+# last two, which therefore override the first.  It drops their texts, which name the releases.
+LISTS = [('one-off directories', BACKUP, True), ('directories', BACKUP, False),
+         ('standbys', STANDBY, False)]
 DETAILS = 'registry'            # note: the other fields
 RELEASED = 'released backup'    # note: the tid and time of a last backup that holds nothing
 NOTE_EVERY = 60.0               # seconds; an older note holds more
-LAST_BACKUP = 'last-backup'     # the id of a backup without a directory, such as an export
 ONE_WORD = re.compile(r'\w[\w.:/@=+-]{0,79}', re.ASCII)
 
 
@@ -33,13 +34,13 @@ class Dependent(NamedTuple):
     kind: int
     key: int
     tid: int = 0                # it needs the history from here on, also for its own backups
-    time: float = 0.0           # when it last advanced, or lacked nothing; 0 if it only has a pin
+    time: float = 0.0           # when it last advanced, or lacked nothing; 0 if it has no hold
     copied: int = 0             # it has everything up to this tid
     contact: float = 0.0
     name: str = ''
     pin: str = ''               # the name of its pin, in those buckets in which it has one
     release: str = PREVIOUS     # whose formats it needs
-    is_one_off: bool = False    # a directory that has reported only one backup
+    is_one_off: bool = False    # a directory that holds only while it has the last backup
 
     @property
     def id(self) -> str:
@@ -75,13 +76,15 @@ class Registry:
         return self._all_backups() + self._all_standbys()
 
     def _all_backups(self) -> list[Dependent]:
-        """The last backup counts for the directories that end with it, or else for itself."""
-        last, entries = self._last_backup(), []
+        """The last backup counts for its directory, or else for itself."""
+        last, keys, entries = self._last_backup(), self._keys_of_last_backup(), []
         for entry in self.of_kind(BACKUP):
-            if last and entry.tid == last.tid:
-                entry = entry._replace(time=last.time, is_one_off=False)
+            if entry.is_one_off and entry.key not in keys:
+                entry = entry._replace(time=0.0)
+            elif last and entry.tid == last.tid:        # it lacked nothing then
+                entry = entry._replace(time=last.time)
             entries.append(entry)
-        if last and all(entry.tid != last.tid for entry in entries):
+        if last and not keys:
             entries.insert(0, Dependent(BACKUP, 0, last.tid, last.time, last.tid, last.time))
         return entries
 
@@ -103,6 +106,12 @@ class Registry:
         last = self._backups.last
         return last if last and (last.tid, int(last.time)) != self._notes.get(RELEASED) else None
 
+    def _keys_of_last_backup(self) -> list[int]:
+        """In an idle cluster, all backups have the same tid.  Notes have whole seconds."""
+        last = self._last_backup()
+        return [entry.key for entry in self.of_kind(BACKUP)
+                if last and (entry.tid, int(entry.time)) == (last.tid, int(last.time))]
+
     # -- what follows from it -------------------------------------------------------------------
     def limit(self, entry: Dependent) -> float:
         return self._limits.standby if entry.kind == STANDBY else self._limits.backup
@@ -114,7 +123,8 @@ class Registry:
     def not_upgraded(self, kind: int) -> list[Dependent]:
         """Return those that still hold packs back, and need the previous release's formats."""
         return sorted([entry for entry in self.of_kind(kind)
-                       if entry.release != CURRENT and self.is_holding(entry)])
+                       if entry.release != CURRENT and not entry.is_one_off
+                       and self.is_holding(entry)])
 
     def argument(self, entry: Dependent) -> str:
         """Return the word by which advice names this entry in a command."""
@@ -126,7 +136,7 @@ class Registry:
     def put(self, entry: Dependent) -> bool:
         """Record a report.  Return False if too many others still hold."""
         index = entry.kind, entry.key
-        if index not in self._entries and not self._make_room(entry):
+        if not self._make_room(entry):
             return False
         entry = self._entries[index] = entry._replace(name=printable(entry.name)[-MAX_NAME:])
         if self._is_worth_a_note(entry, self._noted.get(index)):
@@ -134,7 +144,9 @@ class Registry:
         return True
 
     def _make_room(self, new: Dependent) -> bool:
-        others = self.of_kind(new.kind)
+        """One-offs have their own places, so that they never displace a hold."""
+        others = [entry for entry in self.of_kind(new.kind)
+                  if entry.is_one_off == new.is_one_off and entry.key != new.key]
         if len(others) < MAX_STANDBYS:
             return True
         spare = [entry for entry in others
@@ -160,12 +172,13 @@ class Registry:
 
     def retire(self, entry: Dependent) -> None:
         """Forget everything about this entry, except its pin."""
+        is_last_backup = entry.id == LAST_BACKUP or self._keys_of_last_backup() == [entry.key]
         self.remove(entry.kind, entry.key)
         if entry.kind == STANDBY:
             self.unheard.discard(entry.key)
             return
         last = self._last_backup()
-        if last and last.tid == entry.tid:
+        if last and is_last_backup:
             self._notes.put(RELEASED, last.tid, int(last.time))
         # Checks are reported by path, which another host may use too.
         paths = [other.name.partition(':')[2] for other in self.of_kind(BACKUP)]
@@ -191,30 +204,30 @@ class Registry:
 
     def _note(self) -> None:
         self._noted = dict(self._entries)
-        for kind, note in PROGRESS.items():
+        for note, kind, is_one_off in LISTS:
             self._notes.put_records(note, [
                 ((entry.release,), (entry.key, entry.tid, int(entry.time)))
-                for entry in self.of_kind(kind)])
+                for entry in self.of_kind(kind) if entry.is_one_off == is_one_off])
         self._notes.put_records(DETAILS, [
             ((entry.name, entry.pin),
-             (int(entry.kind), entry.key, entry.copied, int(entry.contact), int(entry.is_one_off)))
+             (int(entry.kind), entry.key, entry.copied, int(entry.contact)))
             for entry in self._entries.values()])
 
 
 def _read(notes: Notes, now: float) -> dict[tuple[int, int], Dependent]:
     """Return the entries by kind and key.  After a downgrade, their details may be outdated."""
     entries: dict[tuple[int, int], Dependent] = {}
-    for kind, note in PROGRESS.items():
+    for note, kind, is_one_off in LISTS:
         numbers = notes.get(note)[:3 * MAX_STANDBYS]
         releases = {key: release for (release,), (key, _, _) in notes.records(note, 1, 3)}
         for key, tid, noted in zip(numbers[::3], numbers[1::3], numbers[2::3]):
             time = min(noted, now)
             entries[kind, key] = Dependent(kind, key, tid, time, tid, time,
-                                           release=releases.get(key, PREVIOUS))
-    for (name, pin), (code, key, copied, contact, is_one_off) in notes.records(DETAILS, 2, 5):
+                                           release=releases.get(key, PREVIOUS),
+                                           is_one_off=is_one_off)
+    for (name, pin), (code, key, copied, contact) in notes.records(DETAILS, 2, 4):
         if entry := entries.get((code, key)):
             if entry.time <= contact:
-                entry = entry._replace(copied=max(entry.tid, copied), contact=min(contact, now),
-                                       is_one_off=bool(is_one_off))
+                entry = entry._replace(copied=max(entry.tid, copied), contact=min(contact, now))
             entries[code, key] = entry._replace(name=name, pin=pin)
     return entries

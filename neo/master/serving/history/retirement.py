@@ -17,12 +17,16 @@ def describe_holds(master: MasterWithServing, peer: Peer, packet: DescribeHolds,
     master.status.check_runs()
     serving = master.serving
     deadlines = serving.limited_holds.deadlines()
-    entries = [(entry.id, entry) for entry in _dependents(serving)]
-    entries += [(client.id, entry) for client, entry in serving.holds.running.items()
-                if not serving.registry.get(BACKUP, entry.key)]
+    entries = {(entry.kind, entry.id): entry for entry in _dependents(serving)}
+    for client, entry in serving.holds.running.items():
+        if not serving.registry.get(BACKUP, entry.key):
+            entries[BACKUP, client.id] = entry
+        elif entry.id not in deadlines:         # only this run holds
+            entries[BACKUP, entry.id] = entry
+            deadlines[entry.id] = deadlines.get(client.id, 0)
     master.answer(peer, request_id, DescribeHolds.Answer(tuple([
         HolderInfo(entry.kind, id, entry.name or id, entry.copied, int(entry.contact), entry.tid,
-                   int(deadlines.get(id, 0)), entry.pin) for id, entry in entries])))
+                   int(deadlines.get(id, 0)), entry.pin) for (_, id), entry in entries.items()])))
 
 
 def _dependents(serving: Serving) -> list[Dependent]:
@@ -45,11 +49,14 @@ def retire_holder(master: MasterWithServing, peer: Peer, packet: RetireHolder,
     if entry is None:
         raise refused('%s is not registered. A first backup or an export holds only while it runs:'
                       ' stop it', packet.id)
+    effects = _effects(entry)
+    if serving.standby_waits.is_drill() and entry.key == standby_key(table.upstream.cluster_id):
+        effects += '. It is the upstream of this drill, whose end may then need a full copy'
     silence = max(0.0, serving.holds.now() - entry.contact)
     if silence < RECENT_CONTACT * serving.registry.limit(entry) and not packet.force:
         raise refused('%s was heard from %s ago, and may still be in use. %s. If it is stopped for'
                       ' good, run `neoctl retire %s --force`', entry.title, duration(silence),
-                      'Once it is retired, ' + _effects(entry), serving.registry.argument(entry))
+                      'Once it is retired, ' + effects, serving.registry.argument(entry))
     blobs = table.policies.blobs
     pinned = blobs.standbys
     if entry.kind == STANDBY and not table.follows:
@@ -57,7 +64,7 @@ def retire_holder(master: MasterWithServing, peer: Peer, packet: RetireHolder,
     if pinned != blobs.standbys:
         master.check_writable()
     answer = RetireHolder.Answer('%s %s retired: %s' % (
-        entry.title, 'would be' if packet.dry_run else 'is', _effects(entry)))
+        entry.title, 'would be' if packet.dry_run else 'is', effects))
     if packet.dry_run:
         master.answer(peer, request_id, answer)
         return

@@ -1,7 +1,7 @@
 """`neoctl resume` ends the suspensions that the cluster has begun by itself."""
 from ....cluster.durations import period_words
 from ....cluster.nodes.node import Peer, handles, refused
-from ....cluster.table.blob_settings import BY_OPERATOR, suspension_text
+from ....cluster.table.blob_settings import is_by_operator, suspension_text
 from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY
 from ....protocol.packets import ResumePolicies
 from ....protocol.types import NodeKind, Policies
@@ -21,14 +21,16 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     changes = policies != table.policies
     if changes:
         master.check_writable()
-    plan = 'after resuming, ' + effects if changes else 'there is nothing to resume'
+    text = 'after resuming, ' + effects if changes else 'there is nothing to resume'
     rest = '; ' + suspension_text(policies.blobs) if policies.blobs.suspended else ''
+    # Another truncation or takeover has the same words, but not the same timeline.
+    plan = '%s %s' % (master.tables.history_of(table).hex(), effects)
     if packet.dry_run or not changes:
-        master.answer(peer, request_id, ResumePolicies.Answer(plan + rest, changes))
+        master.answer(peer, request_id, ResumePolicies.Answer(text + rest, changes, plan))
         return
-    if packet.plan not in (None, plan + rest):
+    if packet.plan not in (None, plan):
         raise refused('the suspensions have changed meanwhile: repeat the command')
-    answer = ResumePolicies.Answer('resumed: ' + effects + rest, True)
+    answer = ResumePolicies.Answer('resumed: ' + effects + rest, True, plan)
     ordered(master, peer, '%s', answer.message)
     master.serving.commands.write(peer, request_id, table.with_policies(policies), answer)
 
@@ -42,7 +44,7 @@ def _resumed(policies: Policies) -> tuple[Policies, str]:
             else 'all old revisions'))
     if policies.suspended and policies.collect_every is not None:       # it needs both
         effects.append(COLLECT_EVERY + ' removes the objects that no kept revision refers to')
-    if blobs.suspended not in ('', BY_OPERATOR):
+    if blobs.suspended and not is_by_operator(blobs):
         effects.append('objects in buckets are deleted once they have been unreferenced for %s,'
                        ' including those kept since %s'
                        % (period_words(blobs.grace), blobs.suspended))
