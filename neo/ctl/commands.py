@@ -509,7 +509,7 @@ def _add_sites(commands, add):
               ' Asks for confirmation on a terminal')
     sub.add_argument('--force', action='store_true',
                      help='take over even if the first copy is empty or incomplete, or if'
-                     ' transactions that must be removed cannot be saved')
+                     ' transactions that must be removed cannot be saved quickly')
     _add_care(sub, 'only show what this cluster has and lacks')
 
 

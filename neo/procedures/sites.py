@@ -6,7 +6,8 @@ from collections.abc import Callable
 from math import inf
 from typing import Any
 
-from ..cluster.table.sites import SAVING
+from ..cluster.formatting import printable
+from ..cluster.table.sites import REPEAT_IT, SAVING
 from ..ctl.switchover import Switched
 from ..protocol.packets import Drill, Switchover, Takeover
 from ..runtime.ask import NotReady
@@ -24,9 +25,9 @@ def after_rescue(promote: Callable[[], Any], until: float | None) -> Any:
         except NotReady as refusal:
             if SAVING not in str(refusal) or time.monotonic() + REPEAT >= (until or inf):
                 raise
-        if not is_reported:
-            print('neoctl: ' + SAVING, file=sys.stderr)
-            is_reported = True
+            if not is_reported:
+                print('neoctl: ' + printable(str(refusal).replace(REPEAT_IT, '')), file=sys.stderr)
+                is_reported = True
         time.sleep(REPEAT)
 
 

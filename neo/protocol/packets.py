@@ -1346,6 +1346,7 @@ class PackAdvanced:
     """Periodic progress of the pack that the receiver requested."""
     done: Part
     removed: Count                  # revisions, each copy counted
+    awaits_standby: New(Bool, False, since=4)   # the storages have not begun
 
 
 @packet(code=87, route='storage -> master')

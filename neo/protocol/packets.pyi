@@ -780,6 +780,7 @@ class OrderPack(_Packet):
 class PackAdvanced(_Packet):
     done: int
     removed: int
+    awaits_standby: bool = ...
 
 class PackProgress(_Packet):
     pack: Pack

@@ -82,7 +82,6 @@ class Follower:
         self._compared: Any = None              # the connections with which both agreed
         self._kept: tuple[Any, str] = None, ''  # the last rescue, and its location
         self._skipped: tuple[Any, float] = None, 0.0    # oids: by which connections, and when
-        self._saved: tuple[Any, str] = None, ''     # the same of hidden transactions
         self._held: Held | None = None
         self._held_here: int | None = None      # by this cluster's own backups and standbys
         self._reconciled: Any = None            # see _close_gap
@@ -268,9 +267,12 @@ class Follower:
             text += ('. Only this cluster has %s: they would be saved in `rescue-dir`, and removed'
                      % self._own(fork, here.last))
         elif fork < here.last:
-            if self._report()[1].last != here.last:
+            answer, latest = self._report()
+            if (answer.ends_drill, latest.table.site) != (ends_drill, ours):
+                raise TransactionFailed('the role of this cluster has changed meanwhile')
+            if latest.last != here.last:
                 raise RequestRefused('applications are committing to this cluster: stop them first')
-            text += '. ' + self._keep(fork, here.last)
+            text += '. ' + self._removal(fork, here.last, self._host.keep(fork, here.last))
             now = self._upstream_state()    # raises if it was lost meanwhile
             if (now.history, now.table.read_only) != (there.history, there.table.read_only):
                 raise RequestRefused('cluster %s has changed meanwhile: nothing was removed' % name)
@@ -311,9 +313,16 @@ class Follower:
             tid_text(metadata.tid), metadata.user.decode(errors='replace'),
             metadata.description.decode(errors='replace')) for metadata in reversed(newest))
 
-    def _keep(self, fork: int, last: int) -> str:
+    def _removal(self, fork: int, last: int, location: str) -> str:
         return 'Only this cluster had %s: removed, and saved in %s' % (
-            self._own(fork, last), self._host.keep(fork, last))
+            self._own(fork, last), location)
+
+    def _keep_once(self, here: State, after: int, last: int) -> str:
+        """Save these transactions, unless an earlier round has.  Return their location."""
+        key = here.history, after, last
+        if self._kept[0] != key:
+            self._kept = key, self._host.keep(after, last)
+        return self._kept[1]
 
     def _compare(self, tid: int) -> None:
         """Check that the upstream has this transaction.  A database restored from an old copy has
@@ -364,9 +373,7 @@ class Follower:
         if last < here.last:
             text = 'cluster %s was rolled back to %s' % (self._there.name, tid_text(last))
         if last < shown and (last < most or any(cut.kept for cut in cuts)):
-            if self._kept[0] != (here.history, last, shown):    # else a refused attempt saved it
-                self._kept = (here.history, last, shown), self._keep(last, shown)
-            text += '. ' + self._kept[1]
+            text += '. ' + self._removal(last, shown, self._keep_once(here, last, shown))
         self._as_of = self._missing = None
         self._set(here, upstream._replace(history=there.history,
                                           whole=None if last <= shown else upstream.whole),
@@ -409,9 +416,7 @@ class Follower:
         """Save what a promotion is about to remove.  The upstream is not needed for that."""
         hidden = here.table.whole, here.last
         try:
-            if self._saved[0] != (here.history, hidden):
-                self._saved = (here.history, hidden), self._host.keep(*hidden)
-            report = ReportRescue(*hidden, True, as_reason(self._saved[1]))
+            report = ReportRescue(*hidden, True, as_reason(self._keep_once(here, *hidden)))
         except StorageError as error:
             report = ReportRescue(*hidden, False, as_reason(str(error)))
         self._here.ask(report)

@@ -87,8 +87,19 @@ def _blob_digest(storage: Any, record: Any) -> bytes | None:
     try:
         with storage.openCommittedBlobFile(record.oid, record.tid) as file:
             return file_digest(file, 'sha256').digest()
-    except (POSKeyError, MissingObject):
+    except POSKeyError:
         return None
+    except (MissingObject, BrokenData) as error:
+        if not _is_gone(storage, record, error):
+            raise
+        return None
+
+
+def _is_gone(storage: Storage, record: Any, error: Exception) -> bool:
+    """Waiting brings back neither a bucket's object, nor chunks that an upstream pack removed."""
+    whole = storage._history.table().whole
+    is_hidden = whole is not None and u64(record.tid) > whole
+    return is_hidden or isinstance(error, MissingObject)
 
 
 def _save_long_metadata(past: Past, directory: str) -> None:
@@ -108,10 +119,7 @@ def _blob_of(storage: Storage, record: Any, directory: str) -> ForeignBlob | Non
     except POSKeyError:
         return None
     except (MissingObject, BrokenData) as error:
-        # Waiting brings back neither that object, nor chunks that an upstream pack has removed.
-        whole = storage._history.table().whole
-        is_hidden = whole is not None and u64(record.tid) > whole
-        if not (is_hidden or isinstance(error, MissingObject)):
+        if not _is_gone(storage, record, error):
             raise
         with open(os.path.join(directory, MISSING_BLOBS), 'a') as file:
             print('%#x %#018x %s' % (u64(record.oid), u64(record.tid), error), file=file)

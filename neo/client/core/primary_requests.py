@@ -16,6 +16,7 @@ from .invalidations import Invalidations
 from .operation import LOOK, Operation
 from .wait_timeout import Waiter
 
+AWAITS_STANDBY = 'a standby is still copying the history that is to be packed'
 KEEP = 'keep garbage'           # timer
 AGAIN = 60.0                    # seconds until a refused KeepGarbage is repeated
 PROMOTION = 5.0                 # seconds in which clients reconnect to a promoted standby
@@ -69,7 +70,7 @@ class PackRequest(PrimaryRequest):
     prepared.  With `garbage` it is valid only while the cluster collects garbage; otherwise the
     result is None."""
 
-    __slots__ = 'packet', 'past', 'garbage', 'part', 'removed'
+    __slots__ = 'packet', 'past', 'garbage', 'part', 'removed', 'awaits_standby'
 
     def __init__(self, tid: int, collected: int, past: object = None,
                  garbage: bool = False) -> None:
@@ -79,6 +80,7 @@ class PackRequest(PrimaryRequest):
         self.garbage = garbage
         self.part = 0.0                 # progress, from 0 to 1
         self.removed = 0                # revisions so far
+        self.awaits_standby = False
 
     def send(self, client: Requester) -> None:
         self.past = self.past or client.past
@@ -90,6 +92,8 @@ class PackRequest(PrimaryRequest):
             self.fail(client, RequestRefused(REVERTED))
 
     def waits_for(self, client: Requester) -> str:
+        if self.awaits_standby:
+            return client.missing() or AWAITS_STANDBY
         return client.missing() or 'storages are packing up to %s (%d %%, %d revisions removed)' % (
             tid_text(self.packet.tid), 100 * self.part, self.removed)
 
@@ -146,6 +150,7 @@ def advanced(client: Requester, peer: Peer, packet: PackAdvanced, request_id: in
     for operation in client.operations.unfinished:
         if isinstance(operation, PackRequest):
             operation.part, operation.removed = packet.done / 1000, packet.removed
+            operation.awaits_standby = packet.awaits_standby
 
 
 class WhenReady(PrimaryRequest):

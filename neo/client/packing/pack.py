@@ -10,7 +10,7 @@ from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...runtime.system.locks import reentrant_lock
 from ..core.client import Client
-from ..core.primary_requests import KeepGarbage
+from ..core.primary_requests import AWAITS_STANDBY, KeepGarbage
 from ..exception import BrokenData, NEOStorageError, RequestRefused
 from ..reading.iteration import chunks
 from .collector import SAID, ChunkCollector, Collector
@@ -188,6 +188,9 @@ class Packer:
 
     def _report(self, operation, ended):
         while not ended.wait(SAID):
+            if operation.awaits_standby:
+                self._say('waiting: ' + AWAITS_STANDBY)
+                continue
             self._say('storages are %d %% done, and have removed %d revisions'
                       % (100 * operation.part, operation.removed))
 

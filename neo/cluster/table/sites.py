@@ -11,6 +11,7 @@ from .partition_table import PartitionTable
 
 RESCUER = 'rescue of transactions'      # the name of the client to which a standby hides nothing
 SAVING = 'incomplete transactions are being saved in `rescue-dir`'      # a promotion waits
+REPEAT_IT = ': repeat the command'      # follows SAVING
 IMPORTING = 'an import or a restore has not finished'       # the `obstacle` of a SiteReport
 
 

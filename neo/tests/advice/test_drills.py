@@ -60,6 +60,20 @@ def test_the_upstream_is_lost_while_the_commits_are_saved(drill: Pair) -> None:
     assert drill.rescued(drill.b) and described(drill.b).last_tid == drill.b.tids[-1]
 
 
+def test_a_takeover_cancels_the_end_of_a_drill(drill: Pair) -> None:
+    for host in drill.b.hosts:
+        host.keeping = 20.0
+    drill.b.send_command(Drill(True, False))
+    drill.run_for(2)
+    drill.lose(drill.a)
+    drill.run_for(6)
+    assert 'would become' in drill.lyon('takeover', '-n')
+    assert 'keeps the commits' in drill.lyon('takeover')
+    drill.heal()                        # the upstream is back before the rescue ends
+    drill.run_for(20)
+    drill.check(drill.b)
+
+
 @pytest.mark.parametrize('discards', [False, True])
 def test_a_takeover_during_a_drill(drill: Pair, discards: bool) -> None:
     lyon = drill.lyon

@@ -105,7 +105,10 @@ def test_a_pack_of_copied_history_discards_no_batch(pair: Pair) -> None:
 
 def test_a_manual_pack_waits_while_the_standby_advances(pair: Pair) -> None:
     tids = [pair.write(1) for _ in range(4)]
-    pack = pair.begin_pack(tids[-1])
+    pack, client = pair.begin_pack(tids[-1]), pair.a.client
+    pair.run_for(1)
+    request, = client.operations.unfinished
+    assert 'standby' in request.waits_for(client)
     for tid in tids:
         pair.run_for(STALLED / 2)
         assert not pack.done and pair.copy(tid) == tid
@@ -158,6 +161,27 @@ def test_a_takeover_that_cannot_save_must_be_forced(pair: Pair) -> None:
     words = advised(neoctl.refused('takeover', '-y'), 'saving them, run `neoctl takeover --force`')
     assert 'NOT saved' in neoctl(*words, '-y')
     assert max(pair.b.sim.past().transactions) == complete
+
+
+def test_a_forced_takeover_does_not_wait_long_for_the_rescue(pair: Pair) -> None:
+    complete, _ = overtake(pair)
+    pair.b.ask(TAKEOVER)
+    pair.run_for(30)                    # the follower is connected, and does not finish
+    refusal = str(pair.b.ask(TAKEOVER)[1])
+    words = advised(refusal, 'and lose them, run `neoctl takeover --force`')
+    assert 'NOT saved: that took' in Simulated(pair.b.sim)(*words, '-y')
+    assert max(pair.b.sim.past().transactions) == complete
+
+
+def test_a_late_failure_does_not_refuse_the_next_takeover(pair: Pair) -> None:
+    overtake(pair)
+    pair.host.__class__ = DiskFull
+    pair.b.ask(TAKEOVER)
+    pair.host.rounds(1)
+    here = pair.host.follower._report()[1]
+    assert 'the disk is full' in str(pair.b.ask(TAKEOVER)[1])
+    pair.host.follower._save_hidden(here)
+    assert 'are being saved' in str(pair.b.ask(TAKEOVER)[1])
 
 
 def test_policies_that_are_set_in_a_drill_remove_nothing_of_it(pair: Pair) -> None:

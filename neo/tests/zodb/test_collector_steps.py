@@ -222,6 +222,9 @@ def test_a_long_pack_logs_the_progress_of_the_storages() -> None:
     request.part, request.removed = .25, 7
     Packer(None, None, lambda level, text: said.append(text))._report(request, SetAfterOneTimeout())
     assert said == ['pack: storages are 25 % done, and have removed 7 revisions']
+    request.awaits_standby = True
+    Packer(None, None, lambda level, text: said.append(text))._report(request, SetAfterOneTimeout())
+    assert 'a standby is still copying' in said[-1]
 
 
 class FindingCorruptMetadata(Packer):

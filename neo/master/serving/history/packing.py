@@ -154,6 +154,7 @@ class Packing:
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
         elif self._node.now < self._waits_until and self._standbys.is_copying(self._packed):
             self._node.set_timer(PACK, self._node.now + STANDBY_POLL)
+            self._tell(PackAdvanced(0, 0, awaits_standby=True))
         else:
             self._due, self._upto, self._waits_until = False, None, 0.0
             self._prunes = False
@@ -240,11 +241,13 @@ class Packing:
             self._progress[peer] = packet       # partitions replicated later arrive packed
         progress = self.progress()
         if progress:
-            told = PackAdvanced(sum(report.done for report in progress) // len(progress),
-                                _removed(progress))
-            for client in {client: None for client, _ in self._orders}:
-                self._node.send(client, told)
+            self._tell(PackAdvanced(sum(report.done for report in progress) // len(progress),
+                                    _removed(progress)))
         self.advance()
+
+    def _tell(self, packet: PackAdvanced) -> None:
+        for client in {client: None for client, _ in self._orders}:
+            self._node.send(client, packet)
 
 
 def _removed(progress: tuple[Progress, ...]) -> int:

@@ -143,6 +143,9 @@ class Standby:
         elif self._starting is not None:
             node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
 
+    def cancel_start(self) -> None:
+        self._refuse_start(ErrorCode.REFUSED, 'it was cancelled by another command')
+
     def _refuse_start(self, error: ErrorCode, message: str) -> None:
         if self._starting is not None:
             (peer, request_id), self._starting = self._starting, None
@@ -156,10 +159,10 @@ class Standby:
         if (now.upstream, now.cuts) != (newest.upstream, newest.cuts):
             raise Refused(ErrorCode.NOT_READY, 'another change is in progress: repeat the command')
 
-    def check_no_change(self) -> None:
+    def check_no_change(self, cancels_start: bool = False) -> None:
         """Raise Refused while the role of this cluster is changing."""
         self._check_settled()
-        if self._starting is not None:
+        if self._starting is not None and not cancels_start:
             raise Refused(ErrorCode.NOT_READY, 'the change to a standby is in progress: see the log'
                           ' of the admin node')
         table = self._tables.in_force
@@ -175,7 +178,7 @@ class Standby:
             raise refused('the cluster is not a standby, but fenced: only `neoctl takeover` makes'
                           ' it accept writes')
         if not table.follows:
-            self._refuse_start(ErrorCode.REFUSED, 'it was cancelled by another command')
+            self.cancel_start()
             node.answer(peer, request_id, SetClusterState.Answer('the cluster is not a standby'))
             return
         text = 'the cluster now accepts writes: ' + self.prepare_promotion()
@@ -185,15 +188,15 @@ class Standby:
     def prepare_promotion(self, dry_run: bool = False, insists: bool = False) -> str:
         """Return what a promotion keeps and removes.  Raises Refused: see `Hidden.save`."""
         last, copied, lag = self.last_shown, self._transactions.last_told, self.lag()
-        if not dry_run:
-            follower = self._follower()
-            can_save = follower is not None and follower.knows(ReportRescue(0, 0, False, ''))
-            self._hidden.save(last, copied, can_save, insists)
         text = 'it has %s of cluster %s' % (
             'all transactions up to ' + tid_text(last) if last else 'nothing',
             self._tables.newest.upstream.cluster)
-        if last < copied:
-            text += '; ' + self._hidden.text(last, copied, dry_run)
+        if last < copied and dry_run:
+            text += '; ' + self._hidden.plan(last, copied, insists)
+        elif last < copied:
+            follower = self._follower()
+            can_save = follower is not None and follower.knows(ReportRescue)
+            text += '; ' + self._hidden.save(last, copied, can_save, insists)
         if lag is not None and lag.transactions != 0:
             text += '. That cluster %s later transactions, which are not here' % (
                 'has' if lag.transactions else 'may have')

@@ -171,6 +171,7 @@ class Sites:
         if dry_run:
             node.answer(peer, request_id, answer)
             return
+        self._standby.cancel_start()
         ordered(node, peer, '%s', text)
         if role is SiteRole.STANDBY:
             self._standby.promote(epoch, (peer, request_id, answer))
@@ -215,7 +216,9 @@ class Sites:
             'nothing was changed: this cluster accepts writes, and knows of no other site')
 
     def _check_takeover(self, table: PartitionTable) -> None:
-        self._standby.check_no_change()
+        # The rescue for a failback may take hours, and the other site can be lost meanwhile.
+        is_urgent = self.other is None and role_of(table) is not SiteRole.ACTIVE
+        self._standby.check_no_change(cancels_start=is_urgent)
         if table.restoring:
             raise refused('a restore has not finished')
         if role_of(table) is SiteRole.TRIAL and any(
