@@ -158,8 +158,9 @@ def summary_lines(description):
     rows = found.pop('lacking')
     settings = found.pop('policies')
     extra = policies.summary_lines(settings, found.pop('pack_metadata'))
+    first = '' if enough else 'start a new storage, run `neoctl add all`, then '
     extra += [('lacking', 'copies of %s: %srun `neoctl tweak`' % (
-        rows_text(rows), '' if enough else 'add a storage, then '))] * bool(rows)
+        rows_text(rows), first))] * bool(rows)
     extra += [(name, text(one)) for name, text in (
         ('leaving', leaving_text), ('drained', drained_text), ('kept', kept_text),
         ('filling', filling_text), ('maintenance', maintenance_text)) for one in found.pop(name)]

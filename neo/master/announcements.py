@@ -13,6 +13,10 @@ from .status import SERVING, Status
 from .storages import Storages
 from .tables import Tables
 
+# The price of choosing a reference copy.
+DISCARDS = ('That discards the records and transactions that only the other copies have. With three'
+            ' copies or more, first let a pass of check-every repair what it can')
+
 
 class Announcements:
 
@@ -214,5 +218,5 @@ def condition_of(peer: Peer) -> str:
     if peer.data.doubtful:
         rows = sorted(peer.data.doubtful)
         words.append('%s: copies differ or are corrupt, and the correct one is unknown. To choose'
-                     ' it: neoctl check %d:STORAGE' % (rows_text(rows), rows[0]))
+                     ' it: neoctl check %d:STORAGE. %s' % (rows_text(rows), rows[0], DISCARDS))
     return '; '.join(filter(None, [*words, peer.data.condition, peer.data.expiry]))

@@ -30,7 +30,8 @@ def _advice(space: DiskSpace, wanted: int) -> str:
     """Describe the disk, and how the operator can get `wanted` bytes free."""
     missing = wanted - space.free + max(0, space.kept - space.reserved)
     return ('%s has %s free, besides %s kept in reserve and %s promised to open transactions. Free'
-            ' %s there, enlarge the disk, add a storage, or run neoctl pack --days 7' % (
+            ' %s there, enlarge the disk, add a storage, or remove any history older than N days:'
+            ' neoctl pack --days N' % (
                 space.path, *map(size_text, (*space[1:4], missing))))
 
 

@@ -11,9 +11,10 @@ from functools import cache
 from typing import NamedTuple
 
 from ZODB.Connection import TransactionMetaData
-from ZODB.POSException import POSKeyError
+from ZODB.POSException import POSKeyError, ReadConflictError
 from ZODB.utils import p64, u64, z64
 
+from ...client.exception import BrokenData
 from ...client.packing.references import of_record
 from ...cluster.ids import tid_text
 from ...cluster.records.references import class_name
@@ -34,7 +35,7 @@ class Wanted(NamedTuple):
     """The revision `tid` of an object is to follow `serial`, which the cluster has."""
     tid: int
     class_name: str
-    serial: bytes
+    serial: bytes | None        # None: that revision is corrupt
     exists: bool
 
 
@@ -157,16 +158,34 @@ class ObjectRestore:
         except POSKeyError:
             return None
 
-    def _present(self, oid: int) -> tuple[bytes, bool]:
+    def _present(self, oid: int) -> tuple[bytes | None, bool]:
         """Return the tid of the object's last revision in the cluster, and whether it exists."""
         try:
             return self._storage.getTid(p64(oid)), True
+        except BrokenData:
+            return None, True
         except POSKeyError:
             pass
         try:
             return self._storage.history(p64(oid))[0]['tid'], False
         except POSKeyError:
             return z64, False
+
+    def _corrupt_serial(self, oid: int) -> bytes:
+        """Return the tid of a current revision that no read returns: a conflict reveals it."""
+        storage, probe, serial = self._storage, TransactionMetaData(USER), p64(1)
+        storage.tpc_begin(probe)
+        try:
+            storage.checkCurrentSerialInTransaction(p64(oid), serial, probe)
+            storage.tpc_vote(probe)
+        except ReadConflictError as conflict:
+            serial = conflict.serials[0]
+        finally:
+            storage.tpc_abort(probe)
+        storage.sync()
+        if self._present(oid)[0] is not None:
+            raise BackupError('object %#x is no longer corrupt: nothing was restored' % oid)
+        return bytes(serial)
 
     def commit(self) -> int:
         """Commit the wanted objects in one transaction, and return its tid.  Raises
@@ -175,10 +194,12 @@ class ObjectRestore:
         transaction = TransactionMetaData(USER, 'restore object %#x as of %s' % (
             next(iter(self.wanted)), tid_text(self._point)))
         records = list(self._records())         # before anything is locked
+        serials = {oid: wanted.serial or self._corrupt_serial(oid)
+                   for oid, wanted in self.wanted.items()}
         storage.tpc_begin(transaction)
         try:
             for oid, data, path in records:
-                serial = self.wanted[oid].serial
+                serial = serials[oid]
                 if path is None:
                     storage.store(p64(oid), serial, data, '', transaction)
                 else:

@@ -19,7 +19,7 @@ from ..source.source import Source
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import CHUNK, METADATA, STORED, Entry, logical, transactions
-from ..store.errors import FIND_RECORD
+from ..store.errors import lost_record_advice
 from .restore import facts_at
 
 COMPRESSIONS = {Encoding.ZLIB: 'zlib', Encoding.ZSTD: 'zstd'}
@@ -174,7 +174,7 @@ class ClusterHistory(History):
                 if removed and tid > packed and tid > (packed := self._state().packed):
                     raise MigrationError(
                         '%s is missing object %#x of transaction %#018x, which no pack has removed:'
-                        ' %s' % (self.name, removed[0], tid, FIND_RECORD))
+                        ' %s' % (self.name, removed[0], tid, lost_record_advice(tid)))
                 yield past._replace(blobs={oid: blob for oid, blob in past.blobs.items()
                                            if (tid, oid) not in self._side.lost})
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from ...client.packing.deletions import is_of_pack
 from ...client.reading.all_copies import is_loss
 from ...protocol.types import StoredMetadata
-from ..store.errors import FIND_RECORD, BackupError
+from ..store.errors import BackupError, lost_record_advice
 from ..store.file_format import Hole
 from .source import State
 
@@ -54,7 +54,7 @@ class Holes:
         tid, oid = self._last_removed
         if is_loss(tid, state.packed):
             raise BackupError('the cluster is missing object %#x of transaction %#018x, which no'
-                              ' pack has removed: %s' % (oid, tid, FIND_RECORD))
+                              ' pack has removed: %s' % (oid, tid, lost_record_advice(tid)))
         if self._packed_elsewhere and not at_end:
             self._add(self._last, self._last + 1, True)
         if tid:

@@ -32,7 +32,7 @@ from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
 from ...protocol.versions import PRESENT
 from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORED_BLOB, Entry,
                              logical)
-from ..store.errors import FIND_COPY
+from ..store.errors import REPLACE_RECORD
 from .chunks import ChunkReader
 
 # Called with a blob's record and size.  Returns its digest if its bytes need not be read.
@@ -136,11 +136,18 @@ class Source:
         history, is_likely_known = self._history, is_likely_known or (lambda _: known is not None)
         described = history.stored_metadata(start, stop)
         with closing(ChunkReader(self.storage, is_likely_known)) as chunks:
-            reader = HistoryReader(self.name, history.table(), history.stored_records, start, stop,
+            reader = HistoryReader(self.name, history.table(), self._scan, start, stop,
                                    chunks.preview)
             for metadata in reader.transactions(described):
                 yield metadata, self._entries(metadata, reader.records_of(metadata), known, chunks)
             reader.check_end()
+
+    def _scan(self, storage: str | None, partitions: tuple[int, ...] | None, start: int,
+              stop: int) -> Iterator[StoredRecord]:
+        try:
+            yield from self._history.stored_records(storage, partitions, start, stop)
+        except BrokenData as error:
+            raise BrokenData('%s: %s' % (error, REPLACE_RECORD)) from error
 
     def _entries(self, metadata: StoredMetadata, records: Iterator[StoredRecord],
                  known: Known | None, chunks: ChunkReader) -> Iterator[Entry]:
@@ -159,7 +166,7 @@ class Source:
                 packed = self.read_state().packed     # a pack may have removed a deletion there
                 if is_loss(data_tid or 0, packed):
                     raise BrokenData('the data of object %#x of transaction %#018x is missing: %s'
-                                     % (oid, tid, FIND_COPY))
+                                     % (oid, tid, REPLACE_RECORD))
                 if tid <= packed:
                     continue
             missing.discard(oid)

@@ -1,10 +1,27 @@
 """Errors of backups and restores."""
+import time
+from math import floor
+
+from ...cluster.ids import time_of
 from ...migrate.sides import MigrationError
 
 # The running storages have been asked already, and a check finds no fault if all copies lack it.
 FIND_COPY = 'start any storage that is down, and run `neoctl check`'
-FIND_RECORD = FIND_COPY + ('. If no copy has the record, `neoctl pack --no-gc` accepts the loss,'
-                           ' and removes all old revisions')
+# A pack keeps a corrupt revision unless it passes a later one.
+REPLACE_RECORD = FIND_COPY + (
+    '. If that repairs nothing, and only if applications cannot read the object, return it to a'
+    ' backed-up state with `neobackup --restore DIR --object OID --at TIME`. Once they can read'
+    ' it, `neoctl pack --no-gc` removes the corrupt revision, and permanently all history of all'
+    ' objects')
+
+
+def lost_record_advice(tid: int) -> str:
+    """Advise the pack that just passes the lost record's transaction, and keeps later history."""
+    age = max(0, time.time() - time_of(tid)) / 86400
+    return FIND_COPY + (
+        '. If no copy has the record, `neoctl pack --no-gc --days %.2f` accepts the loss. It'
+        ' permanently removes the history of all objects, except for that many days'
+        % (floor(age * 100) / 100))
 
 
 class BackupError(MigrationError):

@@ -3,11 +3,10 @@
     neoctl = Simulated(sim)                     # or Stepped(talk, storages)
     neoctl(*advised(neoctl.advice(), 'Run `neoctl tweak`'))
 
-Commands that open a client (pack, top, blobs, truncate -n) need real daemons: the client would look
-for the virtual addresses on the real network.  So `set keep-history` runs without its preview.
+A command that opens a client or a bucket fails before it has a socket (offline.py).  So
+`set keep-history` runs without its preview.
 """
 import io
-import re
 import time
 from collections.abc import Iterable
 from contextlib import redirect_stderr, redirect_stdout
@@ -24,10 +23,10 @@ from neo.scripts.neoctl import execute
 
 from ..master.conversation import CLUSTER, write_all
 from ..script.driven import Driven, Party
+from .offline import offline
 
 # Virtual seconds before each repetition of a request: neoctl itself polls in real time.
 PAUSES = 0, .5, 2, 5, 10, 20, 40, 80, 160
-OPENS_CLIENT = re.compile(r'(pack|top|blobs (check|move)|print blobs|truncate.* (-n|--dry-run))\b')
 
 
 class Result(NamedTuple):
@@ -49,9 +48,8 @@ class Neoctl:
         return output
 
     def run(self, *words: str, terminal: io.StringIO | None = None) -> Result:
-        assert not OPENS_CLIENT.match(' '.join(words)), 'this command needs real daemons'
         output = terminal or io.StringIO()
-        with redirect_stdout(output), redirect_stderr(output):
+        with offline(), redirect_stdout(output), redirect_stderr(output):
             try:
                 status = execute(list(words), lambda _, timeout, tls: _Admins(self, timeout))
             except SystemExit as leaving:
@@ -88,8 +86,9 @@ class _Admins:
         self._repeats = self._repeats + 1 if type(request) is self._last else 0
         self._last = type(request)
         assert self._repeats < len(PAUSES), 'the command does not end'
-        self._neoctl.wait(PAUSES[self._repeats])
-        return self._neoctl.ask(request)
+        with offline(False):    # simulated workers are threads
+            self._neoctl.wait(PAUSES[self._repeats])
+            return self._neoctl.ask(request)
 
 
 class Simulated(Neoctl):

@@ -10,10 +10,11 @@ import pytest
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import p64
 
+from neo.cluster.ids import tid_at
 from neo.migrate.cluster import NEOSide
 
 from ..backup.sites import Site, address, contents, fails, references, succeeds
-from ..backup.test_losses import lose
+from ..backup.test_losses import PICKLE, lose
 from ..backup.test_restores import restore
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
@@ -153,10 +154,47 @@ def test_a_record_that_no_copy_has(site: Site) -> None:
     copying = '-s', site.cluster.masters, '-c', 'test', '-d', path, '--no-history'
     assert 'neoctl pack --no-gc' in migrate(site.cluster, *copying, status=1)
     said = fails(site.folder, *address(site.cluster))
-    ctl(site.cluster, *advised(said, 'has the record, `neoctl pack --no-gc`', 'store/errors.py'))
+    ctl(site.cluster, *advised(said, 'has the record, `neoctl pack --no-gc --days %.2f`'))
     site.back_up()
     migrate(site.cluster, *copying)
     assert site.restored() == data_in_file(path) == expected
+
+
+def test_accepting_a_loss_keeps_the_later_history(tmp_path: Path) -> None:
+    with Cluster(admin=True, mysql=()) as cluster:
+        site = Site(cluster.wait_running(), tmp_path)
+        tids = [tid_at(time.time() - hours * 3600) for hours in (50, 49, 48, 47)]
+        list(site.storage.import_transactions([
+            [(tid, ' ', b'', b'', b'', [(0, b'%d' % tid, None), (1, b'one', None)], {})]
+            for tid in tids]))
+        lose(site, 'oid = 1 AND tid = %d' % tids[1])
+        said = fails(site.folder, *address(cluster))
+        ctl(cluster, *advised(said, 'has the record, `neoctl pack --no-gc --days %.2f`'))
+        assert len(site.storage.history(p64(0), 9)) == 3
+        site.back_up()
+        assert site.restored() == site.contents()
+
+
+@pytest.mark.parametrize('damage', ['DELETE FROM obj', pytest.param(
+    "UPDATE obj SET data = x'00'", marks=pytest.mark.long)], ids=['lost', 'corrupt'])
+def test_an_undo_whose_target_no_copy_has(site: Site, damage: str) -> None:
+    target = site.commit({1: PICKLE + b'first'})
+    changed = site.commit({1: PICKLE})
+    site.back_up()
+    site.commit({2: b'not backed up yet'}, undo=changed)
+    expected, cluster = site.contents(), address(site.cluster)
+    lose(site, 'oid = 1 AND tid = %d' % target, by=damage)
+    said = fails(site.folder, *cluster)
+    ctl(site.cluster, *advised(said, 'is down, and run `neoctl check`', 'store/errors.py'))
+    replace = advised(said, '`neobackup --restore DIR --object OID --at TIME`', OID='0x1',
+                      TIME=hex(changed), DIR=site.folder)
+    assert '1 object would be restored' in succeeds(*replace, *cluster, '-n')
+    succeeds(*replace, *cluster)
+    expected[1] = site.cluster.describe().last_tid, PICKLE, None
+    ctl(site.cluster, *advised(said, 'can read it, `neoctl pack --no-gc`'))
+    site.back_up()
+    assert site.restored() == data_in(site.cluster) == expected
+    wait_for(lambda: 'corrupt data' not in ctl(site.cluster, 'print', 'node'), 'the warning ends')
 
 
 # -- migrations -----------------------------------------------------------------------------------

@@ -14,7 +14,7 @@ from neo.client.blobs.deletion import ownership, pins
 from neo.client.blobs.record import wrap_reference
 from neo.client.copying.facts import ClusterFacts
 from neo.client.exception import BucketRefused
-from neo.cluster.table.blob_settings import url_of
+from neo.cluster.table.blob_settings import bucket_of, url_of
 from neo.protocol.limits import MAX_BUCKETS
 
 from ..backup.sites import BLOB, address, contents, fails, succeeds
@@ -98,6 +98,18 @@ def test_the_owner_object(site: Operator, store: BucketClient, mishap: str) -> N
     assert ownership.read(store) == owner and download(site) == CONTENT
 
 
+def test_a_prefix_that_another_cluster_owns(site: Operator, store: BucketClient) -> None:
+    owner = ownership.read(store)
+    assert owner
+    ownership.write(store, owner._replace(cluster='lost', cluster_id=bytes(len(owner.cluster_id))))
+    site.ctl('set', 'blob-grace', '1s')
+    wait_for(lambda: 'deletes nothing' in site.ctl('print', 'summary'), 'a round finds the owner')
+    site.ctl(*advised(site.ctl('print', 'summary'),
+                      'for good, run `neoctl set blob-store %s --take-over`'))
+    wait_for(lambda: 'owned by this cluster' in site.ctl('print', 'summary'), 'rounds continue')
+    assert download(site) == CONTENT
+
+
 def test_an_upload_that_a_copy_of_the_prefix_has_missed(site: Operator,
                                                         store: BucketClient) -> None:
     with closing(BucketClient(new_prefix())) as copy:
@@ -156,6 +168,13 @@ def test_too_many_prefixes(site: Operator) -> None:
     site.pack()
     assert site.places()[1] != first and 'history keeps' not in site.ctl('blobs', 'move', '-n')
     site.ctl('set', 'blob-grace', '1s')
-    wait_for(lambda: len(site.settings().buckets) < MAX_BUCKETS, 'a prefix is forgotten', 180)
+    # Prefixes take turns, each round starts a process, and the emptied prefix needs three rounds
+    # or more: to condemn, to delete and to forget.  So the time limit is for each round.
+    for _ in range(5 * MAX_BUCKETS):
+        settings = site.settings()
+        if not bucket_of(settings, first):
+            break
+        wait_for(lambda: site.settings() != settings, 'a round begins or ends', 60, .2)
+    assert not bucket_of(site.settings(), first)
     site.use(bucket)
     assert download(site) == CONTENT

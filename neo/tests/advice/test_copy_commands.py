@@ -4,7 +4,7 @@ import pytest
 from neo.protocol.packets import SetMaintenance
 from neo.runtime.ask import NoAnswer
 
-from ..simulation.clusters import broken, cut_off, disk, plant
+from ..simulation.clusters import broken, content, cut_off, disk, plant
 from . import advised
 from .written import Written
 
@@ -90,13 +90,19 @@ def test_fewer_replicas_make_room_for_a_drop():
     site.check_intact('S1')
 
 
+def test_a_new_storage_makes_room_for_a_drop():
+    site = Written(3, autostart=2)
+    site.neoctl(*advised(site.neoctl.refused('drop', 'S2'), '(start it, then neoctl add all'))
+    site.neoctl('drop', 'S2')
+    site.check_intact('S1', 'S3')
+
+
 def test_a_drop_without_a_copy_is_made_good():
     site = Written(3, autostart=2)
     site.sim.world.dropped.add('S2')    # the oracle must know that a copy is given up
     neoctl = site.neoctl
     dropped = neoctl(*advised(neoctl.refused('drop', 'S2'), 'without a copy (neoctl drop --now %s'))
-    assert 'add a storage, then' in dropped
-    neoctl('add', 'S3')
+    neoctl(*advised(dropped, 'start a new storage, run neoctl add all'))
     neoctl(*advised(dropped, 'copies: %srun neoctl tweak'))
     site.check_intact('S1', 'S3')
 
@@ -159,6 +165,28 @@ def test_the_correct_copy_is_chosen(choose):
     site.neoctl(*choose(site))
     site.check_intact('S1', 'S2')
     assert not site.neoctl.problems()
+
+
+@pytest.mark.parametrize('chooses', [False, True])
+def test_each_copy_lacks_something_else(chooses):
+    site = Written(3, 2, partitions=1)
+    for name, tid in zip(site.sim.storage_names, site.tids):
+        plant(site.sim, name, 1, tid, partitions=1)
+    chosen = content(site.sim, 'S2')
+    site.neoctl('check')
+    site.sim.run_for(10)
+    nodes = site.neoctl('print', 'node')
+    for said in site.log(), nodes:
+        assert 'discards the records and transactions that only the other copies have' in said
+    if chooses:
+        site.neoctl(*advised(nodes, 'neoctl check %d:STORAGE', 'announcements.py', STORAGE='S2'))
+        site.sim.run_for(30)
+        assert content(site.sim, 'S1') == content(site.sim, 'S3') == chosen
+    else:
+        site.neoctl('set', 'check-every', '60s')
+        site.sim.run_for(90)
+        site.check_intact('S1', 'S2', 'S3')
+    assert 'differ' not in site.neoctl.problems()
 
 
 def test_a_check_ends_the_warning_about_a_record_that_is_readable_again():

@@ -13,6 +13,7 @@ from ..backup.sites import Site, address, run
 from ..backup.test_losses import lose
 from ..daemons import Cluster, wait_for
 from ..process import test_neosimple
+from ..process.copies import wait_complete
 from ..simulation.test_collect_every import Scene
 from . import advised
 from .following import Simulated
@@ -41,6 +42,23 @@ def test_a_truncation_before_the_first_transaction(tmp_path):
         assert cluster.ctl(*empty)[1] == 0
         cluster.wait_running()
         assert not list(cluster.client().iterator())
+
+
+@pytest.mark.long
+def test_each_copy_has_lost_the_metadata_of_another_transaction(tmp_path):
+    with Cluster(storages=3, replicas=2, partitions=1, admin=True, mysql=()) as cluster:
+        cluster.wait_running()
+        assert cluster.ctl('set', 'check-every', 'never')[1] == 0
+        site = Site(cluster, tmp_path)
+        tids = [site.commit({oid: b'data'}) for oid in range(4)]
+        lose(site, *['tid = %d' % tid for tid in tids[:3]], by='DELETE FROM trans')
+        wait_complete(cluster)
+        assert cluster.ctl('check')[1] == 0
+        cluster.wait_log(cluster.master, 'first let a pass of check-every repair')
+        assert cluster.ctl('set', 'check-every', '2s')[1] == 0
+        cluster.wait_log(cluster.master, 'on S1, S2, S3 were repaired')
+        site.back_up()
+        assert site.restored() == site.contents()
 
 
 @pytest.mark.long

@@ -81,10 +81,10 @@ def test_a_pack_relieves_a_full_disk(tmp_path):
             databases=[disk.folder + '/small.sqlite'], admin=True) as cluster:
         client = cluster.client()
         with pytest.raises(NEOStorageError) as full:
-            for age in range(100, 8, -1):
-                last = import_root(client, time.time() - age * DAY, data)
-        said, status = cluster.ctl(*advised(str(full.value), 'or run neoctl pack --days 7',
-                                            'storage/full_disk.py'))
+            for age in range(100, 24, -1):
+                last = import_root(client, time.time() - age * DAY / 24, data)
+        said, status = cluster.ctl(*advised(str(full.value), 'than N days: neoctl pack --days N',
+                                            'storage/full_disk.py', N=1))
         assert status == 0, said
         assert load_current(cluster.client(), z64) == (data, last)
         commit(client, z64, last, data)

@@ -113,15 +113,20 @@ def test_missing_copies(adviser):
     assert_healthy(neoctl)
 
 
-def test_missing_copies_need_another_storage():
+@pytest.mark.parametrize('adviser', ['summary', 'status'])
+def test_missing_copies_need_another_storage(adviser):
     sim, neoctl = cluster(**VOTERS)
     lose(sim, 'S2')
     neoctl('drop', '--now', 'S2')
-    advice = neoctl.advice()
+    advice, summary = neoctl.advice(), neoctl('print', 'summary')
     start_storage(sim)
-    neoctl(*advised(advice, 'Start a new storage, and run `neoctl add all`'))
-    neoctl(*advised(advice, 'a new storage, and run `neoctl add all`, then `neoctl tweak`',
-                    'health.py'))
+    if adviser == 'summary':
+        neoctl(*advised(summary, 'start a new storage, run `neoctl add all`'))
+        neoctl(*advised(summary, 'copies of %s: %srun `neoctl tweak`'))
+    else:
+        neoctl(*advised(advice, 'Start a new storage, and run `neoctl add all`'))
+        neoctl(*advised(advice, 'a new storage, and run `neoctl add all`, then `neoctl tweak`',
+                        'health.py'))
     assert_healthy(neoctl)
 
 

@@ -194,8 +194,8 @@ STORAGES = tuple(NodeInfo('S%d' % n, NodeKind.STORAGE, ('host', n), NodeState.RU
 
 def test_rows_of_which_nobody_makes_the_copies_that_are_missing():
     found = description()
-    assert ('lacking    copies of partitions 1-2: add a storage, then run `neoctl tweak`'
-            in show.summary_lines(found))
+    assert ('lacking    copies of partitions 1-2: start a new storage, run `neoctl add all`, then'
+            ' run `neoctl tweak`' in show.summary_lines(found))
     assert show.summary(found)['lacking'] == [1, 2]
     rows = (('S1', U), ('S2', F), ('S3', B)), (('S1', U), ('S2', U))
     enough = description(table=table_of((2, 14, 1, rows, (), (), 0, (0, 0))))

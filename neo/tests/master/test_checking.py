@@ -152,7 +152,9 @@ def test_where_nobody_knows_the_operator_is_told():
     for number in range(2):
         assert desk.condition(number) == (
             'partition 1: copies differ or are corrupt, and the correct one is unknown. To choose'
-            ' it: neoctl check 1:STORAGE')
+            ' it: neoctl check 1:STORAGE. That discards the records and transactions that only the'
+            ' other copies have. With three copies or more, first let a pass of check-every repair'
+            ' what it can')
     assert 'neoctl check 1:STORAGE' in '\n'.join(desk.talk.logged)
     assert desk.is_in_doubt()
     # Until they are found to be equal, all of them.

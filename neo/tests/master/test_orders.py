@@ -153,8 +153,8 @@ def test_a_transaction_that_was_routed_to_a_cell_that_went():
 def test_drop():
     desk = Desk(2, replicas=1)
     assert desk.order(DropStorage('S2')).message == (
-        'S2 does not belong to the cluster any more. Partitions 0-3 lack copies: add a storage,'
-        ' then run neoctl tweak')
+        'S2 does not belong to the cluster any more. Partitions 0-3 lack copies: start a new'
+        ' storage, run neoctl add all, then run neoctl tweak')
     assert desk.letters() == ['S1 UUUU']
     assert desk.storages[1].take(Leave)[0].reason == 'it was dropped from the cluster'
     assert not desk.storages[1].open

@@ -116,8 +116,8 @@ def test_who_is_lost_goes_at_once() -> None:
     desk.storages[0].leave()
     write_all(desk.storages[1])
     answer = desk.order(DROP)
-    assert answer.message.endswith('Partitions 0-3 lack copies: add a storage, then run neoctl'
-                                   ' tweak')
+    assert answer.message.endswith('Partitions 0-3 lack copies: start a new storage, run neoctl'
+                                   ' add all, then run neoctl tweak')
     assert answer.leaving == ()
     assert desk.letters() == ['S2 UUUU']
 
@@ -161,7 +161,8 @@ def test_what_a_refusal_proposes_is_not_refused(make: Callable[[], Desk], order:
 
 
 def test_no_other_storage() -> None:
-    assert Desk(1).refusal(DROP).endswith('0 are available. Add a storage')
+    assert Desk(1).refusal(DROP).endswith(
+        '0 are available. Add a storage (start it, then neoctl add all)')
     assert Desk(1).refusal(DropStorage('S1')).endswith('first start or add another storage')
     assert one_is_back().refusal(DropStorage('S1')).endswith(
         'Other storages are replicating them: neoctl print summary')

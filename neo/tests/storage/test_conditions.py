@@ -51,7 +51,7 @@ def test_stores_are_refused_that_do_not_fit(small):
     # It says where, what is free, and what is kept.
     for words in ('no space for 2.5 MiB more', 'memory has 2.0 MiB', '64.0 MiB kept in reserve',
                   '1.0 MiB promised', 'Free 64.5 MiB there, enlarge the disk, add a storage, or'
-                  ' run neoctl pack --days 7'):
+                  ' remove any history older than N days: neoctl pack --days N'):
         assert words in answer.message
     assert answer.message in small.logged
     small.a.voted(TTID, oids=[1])
@@ -116,7 +116,8 @@ def test_the_operator_hears_of_a_disk_that_gets_full_and_of_space_again():
     text, = heard(master)
     assert text == ('disk nearly full: memory has 1023.0 MiB free, besides 64.0 MiB kept in reserve'
                     ' and 0 bytes promised to open transactions. Free 1.0 MiB there, enlarge the'
-                    ' disk, add a storage, or run neoctl pack --days 7')
+                    ' disk, add a storage, or remove any history older than N days: neoctl pack'
+                    ' --days N')
     assert text in script.logged
     engine.capacity -= MiB
     script.wait(limits.SPACE_INTERVAL * 3)

@@ -27,7 +27,8 @@ def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, 
         moved += '; ' + suspension_text(settings)
     if len(buckets) > MAX_BUCKETS:
         raise refused('the blobs are already in %d prefixes, which is the limit: empty one with'
-                      ' `neoctl blobs move` and a pack, and wait for its deletion', MAX_BUCKETS)
+                      ' `neoctl blobs move` and a pack, and wait for its deletion after'
+                      ' blob-grace', MAX_BUCKETS)
     if why := why_invalid(settings):
         raise refused('%s', why)
     return settings, store_text(settings) + moved

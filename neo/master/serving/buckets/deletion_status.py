@@ -39,7 +39,7 @@ def status(table: PartitionTable, prefixes: dict[bytes, Prefix], activity: str,
     for bucket in settings.buckets:
         prefix, url = prefixes.get(bucket.id, Prefix()), url_of(bucket)
         if prefix.result is not None:
-            texts.append('%s: %s' % (url, _result_text(prefix.result)))
+            texts.append('%s: %s' % (url, _result_text(url, prefix.result)))
             problems.append(_result_problem(url, prefix.result, settings.grace))
         if prefix.failure:
             texts.append('the last round in %s has failed %s' % (url, prefix.failure))
@@ -54,10 +54,10 @@ def status(table: PartitionTable, prefixes: dict[bytes, Prefix], activity: str,
                         _figures(list(prefixes.values()), bool(settings.suspended)))
 
 
-def _result_text(result: Swept) -> str:
+def _result_text(url: str, result: Swept) -> str:
     if result.owner:
-        return ('owned by %s, so this cluster deletes nothing (`set blob-store --take-over`'
-                ' changes that)' % result.owner)
+        return ('owned by %s, so this cluster deletes nothing. If it replaces that cluster for'
+                ' good, run `neoctl set blob-store %s --take-over`' % (result.owner, url))
     text = 'owned by this cluster, %s (%s), of which %d are condemned (%s)' % (
         count(result.objects, 'object'), size_text(result.bytes), result.condemned,
         size_text(result.condemned_bytes))

@@ -6,6 +6,7 @@ from ....cluster.formatting import duration, rows_text
 from ....cluster.nodes.node import Node
 from ....cluster.table.policies import CHECK_EVERY, POLICIES
 from ....protocol.types import MAX_ID, ClusterState, Figure, PolicyStatus, RecordPosition
+from ...announcements import DISCARDS
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables
@@ -258,8 +259,8 @@ class ContinuousCheck:
         problems = []
         if self._findings.doubtful:
             problems.append('the copies of %s differ, and the correct one is unknown: choose it'
-                            ' with `neoctl check PARTITION:STORAGE`'
-                            % rows_text(sorted(self._findings.doubtful)))
+                            ' with `neoctl check PARTITION:STORAGE`. %s'
+                            % (rows_text(sorted(self._findings.doubtful)), DISCARDS))
         found = {partition for check_pass in filter(None, (self.last, self.running))
                  for partition in check_pass.unrepaired}
         corrupt = found & {partition for peer in self._members.storages.values()

@@ -12,7 +12,7 @@ from collections.abc import Collection
 from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import FoundEqual
 from ....protocol.types import MAX_TID, ClusterState
-from ...announcements import Announcements
+from ...announcements import DISCARDS, Announcements
 from ...members import Members
 from ...tables import Tables
 from .condemned_cells import Untouched, condemned
@@ -38,8 +38,8 @@ class Findings:
         self.doubted.add(partition)
         self._report_doubts([partition])
         self._node.log('partition %d: the copies on %s differ or are corrupt, and the correct one'
-                       ' is unknown. To choose it: neoctl check %d:STORAGE',
-                       partition, ', '.join(sorted(ids)), partition, level=logging.ERROR)
+                       ' is unknown. To choose it: neoctl check %d:STORAGE. %s',
+                       partition, ', '.join(sorted(ids)), partition, DISCARDS, level=logging.ERROR)
 
     def decide(self, partition: int) -> None:
         """End the doubt about a partition that has been compared in full."""

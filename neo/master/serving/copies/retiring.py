@@ -47,7 +47,8 @@ class DroppedStorages:
             others = self._storages.takers({*table.leaving, *ids})
             return text + '. %s lack%s copies: %srun neoctl tweak' % (
                 rows_text(partitions).capitalize(), 's' * (len(partitions) == 1),
-                '' if len(others) > table.replicas else 'add a storage, then ')
+                '' if len(others) > table.replicas else
+                'start a new storage, run neoctl add all, then ')
         if few:
             text += '. Copies of %s are not up to date yet: see neoctl print summary' % (
                 rows_text(few))
@@ -121,7 +122,7 @@ class Retiring:
         try:
             balance.check_room(others, table.replicas + 1)
         except balance.Impossible as impossible:
-            ways = ['Add a storage']
+            ways = ['Add a storage (start it, then neoctl add all)']
             if others:
                 ways.append('lower the number of replicas (neoctl set replicas %d)' % (
                     len(others) - 1))

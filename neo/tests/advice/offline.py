@@ -1,0 +1,45 @@
+"""Keeps a command from the real network, where the addresses of virtual nodes belong to strangers.
+
+Python reports each socket and name lookup to audit hooks before it happens.  Threads and processes
+are refused too, since they could connect on the command's behalf.
+"""
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache
+
+WAYS_OUT = ('socket.', '_thread.start', 'subprocess.', 'os.fork', 'os.exec', 'os.posix_spawn',
+            'os.system')
+NO_STACK = 1 << 60              # no thread can start with it; Python 3.11 does not audit threads
+_confined: set[int] = set()     # threads
+
+
+class NeedsRealDaemons(BaseException):
+    """Not an Exception, which a client might take for a reason to retry."""
+
+
+@contextmanager
+def offline(is_offline: bool = True) -> Iterator[None]:
+    """Confine the calling thread, or with False, release it for a while."""
+    _install()
+    thread = threading.get_ident()
+    was_offline = thread in _confined
+    (_confined.add if is_offline else _confined.discard)(thread)
+    stack_size = threading.stack_size(NO_STACK if is_offline else 0)
+    try:
+        yield
+    finally:
+        threading.stack_size(stack_size)
+        (_confined.add if was_offline else _confined.discard)(thread)
+
+
+@cache
+def _install() -> None:
+    sys.addaudithook(_refuse)   # it cannot be removed
+
+
+def _refuse(event: str, arguments: object) -> None:
+    if _confined and event.startswith(WAYS_OUT) and event != 'socket.gethostname':
+        if threading.get_ident() in _confined:
+            raise NeedsRealDaemons(event)
