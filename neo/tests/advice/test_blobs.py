@@ -174,7 +174,7 @@ def test_too_many_prefixes(site: Operator) -> None:
         settings = site.settings()
         if not bucket_of(settings, first):
             break
-        wait_for(lambda: site.settings() != settings, 'a round begins or ends', 60, .2)
+        wait_for(lambda seen=settings: site.settings() != seen, 'a round begins or ends', 60, .2)
     assert not bucket_of(site.settings(), first)
     site.use(bucket)
     assert download(site) == CONTENT

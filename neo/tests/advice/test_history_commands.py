@@ -18,6 +18,7 @@ from ..full_disk import SmallDisk
 from ..migrate.databases import with_ids
 from ..migrate.test_neomigrate import into, neomigrate
 from ..process.test_full_disk import DATA, commit
+from ..simulation import test_keep_history
 from ..simulation.test_packing import pack
 from . import advised
 from .written import Written
@@ -117,3 +118,19 @@ def test_a_restore_that_prevents_a_pack_is_abandoned(tmp_path):
         assert status == 0, said
         commit(cluster.client(), z64, z64, b'new')
         assert cluster.ctl('pack', '--no-gc')[1] == 0
+
+
+@pytest.mark.long
+def test_a_manual_pack_passes_the_snapshots_of_clients():
+    """The warning takes hours, so it comes from a simulation."""
+    site, _ = test_keep_history.held_without_end()
+    command = advised(site.report()['problem'], 'or run `neoctl pack --no-gc --days %g`')
+    with Cluster(admin=True) as cluster:
+        client, data = cluster.wait_running().client(), root_record()
+        import_root(client, time.time() - 2 * DAY, data)
+        with closing(ZODB.DB(cluster.client())) as db, db.transaction() as reader:
+            assert not reader.root()
+            last = import_root(client, time.time() - DAY, data)
+            said, status = cluster.ctl(*command)
+            assert status == 0, said
+        assert [revision['tid'] for revision in client.history(z64, 9)] == [last]

@@ -166,8 +166,7 @@ def test_a_client_that_keeps_reconnecting_does_not_stop_the_packs(is_forgotten: 
     assert site.packed() > site.first
 
 
-@pytest.mark.parametrize('packs', [False, True])
-def test_holds_that_succeed_each_other_without_end_are_reported(packs: bool) -> None:
+def held_without_end() -> tuple[Site, Snapshot]:
     site = Site(kept=2).begin()
     for turn in range(6):
         snapshot = Snapshot(0)
@@ -175,6 +174,12 @@ def test_holds_that_succeed_each_other_without_end_are_reported(packs: bool) -> 
         site.write()
         assert turn > 3 or not site.report()['problem']
         site.run_for(HOLDS.snapshot / 3)
+    return site, snapshot
+
+
+@pytest.mark.parametrize('packs', [False, True])
+def test_holds_that_succeed_each_other_without_end_are_reported(packs: bool) -> None:
+    site, snapshot = held_without_end()
     problem = site.report()['problem']
     if packs:                   # neoctl would need a real client for that
         options = parser().parse_args(advised(problem, 'or run `neoctl pack --no-gc --days %g`'))
