@@ -24,6 +24,7 @@ from ..simulation.test_following import write
 from ..simulation.test_keep_history import HOLDS, SHORT, Site
 from . import advised
 from .following import Neoctl, Simulated, Stepped
+from .offline import offline
 
 NIGHTLY = 'db1:/srv/backup'
 
@@ -44,7 +45,8 @@ class Terminal(io.StringIO):
         return True
 
     def readline(self, size: int | None = -1) -> Any:
-        self._meanwhile()
+        with offline(False):    # simulated workers are threads
+            self._meanwhile()
         return 'yes\n'
 
 
