@@ -236,7 +236,4 @@ def run_blobs(seed: int, show: Any = None) -> Result:
     sites = BlobSites(seed, show, pruning=Random('pruning %s' % seed).choice([None, 0, 3600]))
     with closing(sites), closing(sites.a.sim), closing(sites.b.sim):
         violations = sites.run()
-    result = Result(SimpleNamespace(seed=seed, sim=sites.a.sim))
-    result.violations, result.counts = violations, sites.counts
-    result.commits = result.attempts = result.counts.pop('commits', 0)
-    return result
+    return sites.result(violations)

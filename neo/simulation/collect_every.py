@@ -44,8 +44,8 @@ class Workers:
     `orders` is as in collecting.py.  `at_call` may disturb a worker."""
 
     def __init__(self, sim: Any, trees: Trees, orders: list[int],
-                 limits: CollectLimits = LIMITS) -> None:
-        self.sim, self.trees, self.orders = sim, trees, orders
+                 limits: CollectLimits = LIMITS, name: str = NAME) -> None:
+        self.sim, self.trees, self.orders, self.name = sim, trees, orders, name
         self.results: list[tuple[Collect, Collected]] = []
         self.at_call: AtCall = lambda wait: None
         self.active = True
@@ -53,7 +53,7 @@ class Workers:
         self._job: Any = None
         self._running: Any = None       # its generator
         sim.amounts = sim.amounts._replace(collect=limits)
-        sim.add_operator(NAME, self._client, self._died)
+        sim.add_operator(self.name, self._client, self._died)
         sim.collectors = self
 
     def _client(self, machine: Any, rnd: Random) -> Client:
@@ -92,7 +92,7 @@ class Workers:
     def end(self) -> None:
         """Kill the worker, and let all later ones fail to start."""
         self.active = False
-        self.sim.world.kill(NAME)
+        self.sim.world.kill(self.name)
 
     def _run(self, admin: Any, job: Collect | None) -> None:
         self._job = None
@@ -101,21 +101,21 @@ class Workers:
     def _replace(self, admin: Any, job: Collect | None) -> None:
         world = self.sim.world
         self._job = None
-        if world.node(NAME) is not None:
-            world.kill(NAME, 'by its admin node')
+        if world.node(self.name) is not None:
+            world.kill(self.name, 'by its admin node')
         if job is None or admin.dead:
             return
         self._admin, self._job = admin, job
         if not self.active or job.objects and not self.trees.oids:
             self._report(Collect.Answer(nothing_removed(Outcome.FAILED, 'cannot start')))
             return
-        application = Application(world, world.start(NAME), self.sim.history, Random(job.key))
+        application = Application(world, world.start(self.name), self.sim.history, Random(job.key))
         self._running = self._work(application, job)
         application.spawn(self._running)
 
     def _work(self, application: Application, job: Collect) -> Generator[Any, Any, None]:
         def run(wait: Wait) -> Collected:
-            return TreeJob(Calls(application, wait, self.at_call), self, job).carry_out()
+            return self._make_job(Calls(application, wait, self.at_call), job).carry_out()
         result, counts = (yield from in_turns(run)), self.sim.world.counts
         if job is self._job:
             self.results.append((job, result))
@@ -123,6 +123,9 @@ class Workers:
             counts['objects collected automatically'] += result.objects
             self._report(Collect.Answer(result))
             self._run(self._admin, None)
+
+    def _make_job(self, calls: Calls, job: Collect) -> 'TreeJob':
+        return TreeJob(calls, self, job)
 
     def _report(self, report: Any) -> None:
         admin, event = self._admin, events.WorkerReported(self._job.key, report)

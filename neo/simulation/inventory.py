@@ -25,6 +25,8 @@ class Inventory:
     name: str
     world: Any
     _rnd: Random
+    collections: set[int]       # tids of the workers at both sites, which do not write object 0
+    unlinks = False             # whether it leaves garbage
 
     @property
     def application(self) -> Any:
@@ -69,7 +71,7 @@ class Inventory:
         yield client.sync()
         last, past = client.heard, self.past
         root, content = yield from self._content(last + 1)
-        wrong = [] if (root[0] if root else 0) == last else [0]
+        wrong = [] if (root[0] if root else 0) == last or last in self.collections else [0]
         for oid, (tid, data) in content.items():
             if oid >= CHUNKS and data is None:
                 continue                # unreachable, but a standby may still have it
@@ -88,11 +90,16 @@ class Inventory:
 
     def _changes(self, content: Content) -> Thread:
         rnd = self._rnd
+        objects = [oid for oid in content if oid < CHUNKS]
+        if self.unlinks and objects and rnd.random() < .1:
+            del content[rnd.choice(objects)]
         alive = [oid for oid, (_, data) in content.items() if data]
         changes: dict[int, bytes | None] = {}
         for oid in rnd.sample(alive, min(len(alive), rnd.randint(0, 2))):
             goes = len(alive) > MOST_OBJECTS or rnd.random() < .1
-            if goes or oid < CHUNKS:
+            if goes and self.unlinks and oid >= CHUNKS:
+                del content[oid]        # a worker deletes it, once no kept revision refers to it
+            elif goes or oid < CHUNKS:
                 changes[oid] = None if goes else rnd.randbytes(SIZE)
         for _ in range(rnd.randint(0, 2)):
             oid = yield self.client.new_oid()

@@ -4,6 +4,8 @@ It must see only consistent states, whatever it has cached; never return to a lo
 write to a trial; learn the true outcome of each commit; and end at the site that serves.
 """
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from random import Random
 from typing import Any
 
@@ -37,7 +39,8 @@ class Roamer(Inventory):
         self._failed: set[bytes] = set()        # descriptions of commits reported as failed
         self._epoch = 0                         # of its last commit
         self._followed: set[bytes] = set()      # timelines that a standby has replicated
-        self._is_wild = False
+        self._is_wild = self._is_spared = False
+        self.collections = sites.a.collections
         self.world.add(Machine(name, None, self._core, permanent=False))
         self._application = Application(self.world, self.world.start(name), History(), rnd)
 
@@ -156,11 +159,19 @@ class Roamer(Inventory):
             except Exception as error:
                 self.world.violation('%s raises %r' % (self.name, error))
 
+    @contextmanager
+    def undisturbed(self) -> Iterator[None]:
+        self._is_spared = True
+        yield
+        self._is_spared = False
+
     def _disturb(self) -> None:
         if not self._is_wild:
             return
         rnd, kind = self._rnd, self._rnd.randrange(4)
-        if kind == 0:
+        if self._is_spared:
+            pass
+        elif kind == 0:
             self.cut_from(rnd.choice(self._listed))
         elif kind == 1:
             self._application.replace()

@@ -7,6 +7,7 @@ from ZODB.POSException import ReadOnlyError
 
 from ..client.exception import NEOStorageError
 from ..cluster.nodes.roles import FOLLOWER
+from ..cluster.table.collecting import WORKER
 from ..ctl.node import Ctl
 from ..protocol.limits import UPSTREAM_TIMEOUT
 from ..protocol.packets import Lock
@@ -26,6 +27,7 @@ class Site(Inventory):
         self.hosts: list[SimulatedHost] = []
         self.writes = False             # whether its application commits continuously
         self.tids: list[int] = []       # of what it has committed
+        self.collections = set()
         self.collected = 0              # below that, its packs may have removed chunks
         self.on_commit: Callable[[Site, Any], None] = lambda site, table: None
         self.with_blobs: Callable[[Site, Any, dict[int, Any]], Any] = lambda *_: ()
@@ -42,6 +44,8 @@ class Site(Inventory):
             table = process.node.tables.in_force
             if found and found.client.data.name.startswith(FOLLOWER + 'F') != table.follows:
                 self.world.violation('site %s commits for the wrong client' % self.name)
+            if found and found.client.data.name == WORKER:
+                self.collections.add(packet.tid)
             if found and not table.follows:
                 self.on_commit(self, table)
 
@@ -51,6 +55,10 @@ class Site(Inventory):
 
     def do(self, thread: Thread) -> Any:
         return self.sim.do('C1' + self.name, thread)
+
+    def kill_primary(self) -> None:
+        primary = self.sim.primary()
+        self.sim.kill(primary.name if primary else self.sim.master_names[0])
 
     def send_command(self, request: Any) -> None:
         self._request, self._ended = request, None
@@ -146,7 +154,8 @@ class SimulatedHost:
     rescued transactions; saving one takes `keeping` seconds."""
 
     def __init__(self, name: str, here: Any, there: Any, make: Callable[..., Follower]) -> None:
-        self.machines = (here.world, 'F' + name), (there.world, 'U' + name)
+        self.upstream_machine = 'U' + name
+        self.machines = (here.world, 'F' + name), (there.world, self.upstream_machine)
         self.kept: list[tuple[int, int]] = []
         self.keeping = 0.0
         self._world, self._make = here.world, make

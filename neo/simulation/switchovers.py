@@ -94,7 +94,6 @@ class Switchovers:
     def _disturb(self, old: Site, new: Site) -> None:
         rnd = self._rnd
         site, kind = rnd.choice([old, new]), rnd.randrange(5)
-        primary = site.sim.primary()
         if kind == 0:
             self._sites.cut_line()
         elif kind == 1:
@@ -104,7 +103,7 @@ class Switchovers:
         elif kind == 3:
             site.sim.kill(rnd.choice(site.sim.storage_names))
         else:
-            site.sim.kill(primary.name if primary else site.sim.master_names[0])
+            site.kill_primary()
 
     def settle(self) -> bool:
         """Wait until one site writes, the other follows, and no switchover is in progress."""
@@ -124,11 +123,14 @@ class Switchovers:
         return is_settled()
 
     def take_over(self) -> None:
-        """Let the standby take over.  The old site must fence itself once it can know."""
-        sites = self._sites
-        old, new = sites.serving, sites.following
+        new = self._sites.following
         new.sim.restart()
         new.order(TAKEOVER)
+        self.bring_back()
+
+    def bring_back(self) -> None:
+        """After a takeover, the old site must fence itself once it can know.  It then follows."""
+        sites, old = self._sites, self._sites.serving
         sites.swap()
         sites.run_for(self._rnd.random())
         sites.heal()

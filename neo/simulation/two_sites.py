@@ -56,8 +56,10 @@ class TwoSites:
                 sim.use_readers(*choose_readers(Random('readers ' + sim.seed), sim.storage_names))
             if not shape and Random('rebuilds ' + sim.seed).random() < .5:
                 Rebuilds(sim, rnd, period=1)
+            self._configure(sim, name)
             sites.append(Site(sim.start(), name, rnd))
         self.a, self.b = self.serving, self.following = sites
+        self.b.collections = self.a.collections
         self.run_for = self.a.sim.run_for
         self.switchovers = Switchovers(self, Random('switchovers %s' % seed))
         self.a.on_commit = self.b.on_commit = self.switchovers.committing
@@ -67,6 +69,9 @@ class TwoSites:
                           for i in range(rnd.randint(1, 2))]
             here.do(here.work())
         self.heal()
+
+    def _configure(self, sim: Simulation, name: str) -> None:
+        """Let a subclass change a cluster before it starts."""
 
     def close(self) -> None:
         for host in *self.a.hosts, *self.b.hosts:
@@ -82,8 +87,8 @@ class TwoSites:
         for here, there in (self.a, self.b), (self.b, self.a):
             for host in here.hosts if only in (None, here) else ():
                 for name in there.world.permanent():
-                    there.world.network.cut(host.machines[1][1], name)
-                    there.world.network.cut(name, host.machines[1][1])
+                    there.world.network.cut(host.upstream_machine, name)
+                    there.world.network.cut(name, host.upstream_machine)
 
     def heal(self) -> None:
         for site in self.a, self.b:
@@ -149,21 +154,31 @@ class TwoSites:
     # -- a whole run ------------------------------------------------------------------------------
     def run(self, steps: int = 25) -> list[str]:
         rnd, self.a.writes = self._rnd, True
-        kinds: list[Callable[[], Any]] = [
-            self.cut_line, self._kill_node, self._kill_follower, self._reset, self._truncate,
-            *[self._pack, self.heal] * 3]
-        switches: list[Callable[[], Any]] = [
-            self.switch, self.switchovers.take_over, *[self.switchovers.switch_over] * 2]
         self.run_for(rnd.random() * 3)
         if rnd.random() < .5:
             self._pack()
         self.b.order(START)
         for _ in range(steps):
-            fault = rnd.choice(switches) if rnd.random() < .12 else rnd.choice(kinds)
-            self.a.world.counts['fault: ' + fault.__name__.strip('_')] += fault != self.heal
-            fault()
-            self.run_for(rnd.choice([.01, .1, 1, 3]) * rnd.random())
+            self._disturb()
         return self.judge()
+
+    def _disturb(self) -> None:
+        rnd = self._rnd
+        kinds: list[Callable[[], Any]] = [
+            self.cut_line, self._kill_node, self._kill_follower, self._reset, self._truncate,
+            *[self._pack, self.heal] * 3]
+        switches: list[Callable[[], Any]] = [
+            self.switch, self.switchovers.take_over, *[self.switchovers.switch_over] * 2]
+        fault = rnd.choice(switches) if rnd.random() < .12 else rnd.choice(kinds)
+        self.a.world.counts['fault: ' + fault.__name__.strip('_')] += fault != self.heal
+        fault()
+        self.run_for(rnd.choice([.01, .1, 1, 3]) * rnd.random())
+
+    def result(self, violations: list[str]) -> Result:
+        result = Result(SimpleNamespace(seed=self.seed, sim=self.a.sim))
+        result.violations, result.counts = violations, self.counts
+        result.commits = result.attempts = result.counts.pop('commits', 0)
+        return result
 
     def judge(self) -> list[str]:
         """Verify that both sites have the same data once all faults have ended."""
@@ -208,10 +223,7 @@ def run_two_sites(seed: int, show: Any = None) -> Result:
         roamer.run_wild()
         violations = sites.run()
         violations = violations or roamer.judge()
-    result = Result(SimpleNamespace(seed=seed, sim=sites.a.sim))
-    result.violations, result.counts = violations, sites.counts
-    result.commits = result.attempts = result.counts.pop('commits', 0)
-    return result
+    return sites.result(violations)
 
 
 def _described(past: Any, upstream: Any, pruned: int) -> dict[int, Any]:

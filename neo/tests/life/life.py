@@ -22,11 +22,11 @@ from typing import TYPE_CHECKING, Any
 
 from transaction.interfaces import TransientError
 from ZODB.FileStorage import FileStorage
-from ZODB.utils import u64
+from ZODB.utils import p64, u64
 
 from ...cluster.table.cluster_version import PREVIOUS, is_finalized
 from ...local.process import Process, poll
-from ...protocol.types import Bucket
+from ...protocol.types import MAX_TID, Bucket
 from .clocks import Clock
 from .model import EMPTY, Model, Version, Violation, dangling
 from .requests import Request
@@ -79,6 +79,7 @@ class Life:
         self.requests: list[Request] = []       # those that are open
         self.counted: set[str] = set()          # acknowledged requests that wrote to the catalog
         self.damaged = False                    # a copy of the live site lacks a record
+        self.has_workers = False                # they may commit between two requests
         # An application that lists both sites, and the generations of their clusters.
         self.roaming: tuple[Any, set[tuple[str, int]]] | None = None
         self._numbers: Counter[str] = Counter()
@@ -188,9 +189,22 @@ class Life:
     def record(self, request: Request) -> None:
         """Add a committed request to the model."""
         site = request.site
+        if self.has_workers:
+            self.record_deletions(site, before=request.tid)
         site.head = self.model.add(site.head, request.tid, request.name, request.written,
                                    request.mounted)
         self.say('%s commits %s' % (site, site.head))
+
+    def record_deletions(self, site: Site, before: int = MAX_TID) -> None:
+        """Add the transactions that have deleted garbage: they change nothing that is reachable."""
+        with closing(site.client(read_only=True)) as storage:
+            for found in storage.iterator(p64(site.head.tid + 1), p64(before - 1)):
+                tid = u64(found.tid)
+                replicated = [version for version in self.model.versions
+                              if version.tid == tid and version.parent is site.head
+                              and not version.written]
+                site.head = replicated[-1] if replicated else self.model.add(
+                    site.head, tid, 'pack', {})
 
     # -- commands -----------------------------------------------------------------------------
     def start(self, name: str, *arguments: object, clock: Clock | None = None) -> Process:

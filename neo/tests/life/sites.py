@@ -1,5 +1,6 @@
 """A cluster of real daemons, with its application, and what the model expects of it."""
-from collections.abc import Iterable
+import json
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
@@ -8,12 +9,14 @@ import ZODB
 from ZODB.utils import u64, z64
 
 from ...client.Storage import Storage
+from ...cluster.ids import standby_key
 from ...local.process import Process, poll
 from ...protocol.types import NodeKind
 from ...runtime.ask import NoAnswer
 from ...runtime.system import clock
 from ..daemons import Cluster
 from ..process.copies import wait_complete
+from . import copier
 from .clocks import Clock
 from .model import EMPTY, Violation
 
@@ -113,11 +116,32 @@ class Site:
             raise Violation('refused', '%s$ neoctl %s: %s' % (self, ' '.join(words), said))
         return said
 
+    def holds(self) -> dict[str, Any]:
+        self.wait()
+        listed = json.loads(self.must('--json', 'print', 'holds'))['holds']
+        return {hold['id']: hold for hold in listed}
+
+    def holder_id(self) -> str:
+        """Return its id among the holds of its upstream."""
+        self.wait()
+        return '%08x' % standby_key(self.cluster.describe().cluster_id)
+
+    def expect(self, rule: str, condition: Callable[[Any], Any]) -> Any:
+        """Return what `condition` gives for the cluster's description, once that is true."""
+        def result() -> Any:
+            with suppress(NoAnswer):
+                description = self.cluster.describe()
+                return description.table and condition(description)
+        if not (found := poll(result, DEADLINE, .1)):
+            raise Violation(rule, '%s: %s' % (self, self.ctl('print', 'summary')[0]))
+        return found
+
     # -- the line to the other site: an admin node that does nothing but copy -------------------
     def prepare_copier(self, other: 'Site') -> None:
         self.copier = self.cluster.daemon(
             'neoadmin', 'copier', '--bind', '127.0.0.1:0', '--upstream-cluster', other.name,
             '--upstream-masters', other.cluster.masters, '--rescue-dir', self.cluster.directory)
+        self.copier.module = copier.__name__
         self.cluster.others.append(self.copier)
 
     @property

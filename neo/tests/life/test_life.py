@@ -16,10 +16,13 @@ from .operations.history import pack_site
 from .operations.standby import take_over
 from .requests import Request
 
+# These wait for the timeouts of real daemons.
+SLOW = {'drill', 'lose_site', 'back_up_standby_twice', 'abandon_connection'}
+
 
 @pytest.mark.parametrize('seed', [1, 2, 6])
 def test_life(seed: int, tmp_path: Path) -> None:
-    with closing(Life(seed, tmp_path, print)) as life:
+    with closing(Life(seed, tmp_path, print, OPERATIONS.keys() - SLOW)) as life:
         life.run(20)
 
 
@@ -111,5 +114,15 @@ def test_clocks_reach_the_daemons(life: Life) -> None:
 
 def test_requests_survive_killed_and_stopped_readers(life: Life) -> None:
     for name in 'kill_readers', 'stop_readers':
+        life.do(name)
+        life.check()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('names', [
+    'drill', 'lose_site resume', 'lose_all_copies', 'back_up_standby_twice', 'abandon_connection',
+    'store_unreadable_garbage', 'back_up retire_backup retire_standby'])
+def test_operations_of_two_sites(life: Life, names: str) -> None:
+    for name in 'follow', *names.split():
         life.do(name)
         life.check()

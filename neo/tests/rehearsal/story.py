@@ -1,4 +1,6 @@
 """The life of a cluster. Each public function is a part of the rehearsal."""
+import shlex
+
 from ..advice import advised
 from .cache import Failure
 from .lab import Lab
@@ -8,6 +10,20 @@ from .steps import BACKUP, HOSTS, Site, open_site
 PREVIOUS_COMMIT, PREVIOUS_RELEASE = 'c4e74a39', '2.2'
 LYON = 'ly1', 'ly2', 'ly3'
 SUMMARY = 'neoctl print summary'
+# An application that lists only the standby.
+COMMIT_IN_LYON = '''
+import configparser
+import ZODB
+from neo.client.Storage import Storage
+
+parser = configparser.ConfigParser()
+parser.read("lyon/neoctl.conf")
+lyon = parser.defaults()
+db = ZODB.DB(Storage(lyon["masters"], "lyon", ca=lyon["ca"], cert=lyon["cert"], key=lyon["key"]))
+with db.transaction("only a rehearsal") as connection:
+    connection.root()["drill"] = True
+db.close()
+'''
 
 
 def short(lab: Lab) -> None:
@@ -88,10 +104,11 @@ def upgrade(lab: Lab) -> None:
 
 
 def sites(lab: Lab) -> None:
-    """Add a second site, switch over and back, lose the first site, and get it back."""
+    """Add a second site, hold a drill, switch over and back, lose the first site, get it back."""
     with open_site(lab) as site:
         site.install()
         _add_second_site(site)
+        _drill(site)
         _switch_over(site, 'db1', 'ly1')
         _switch_over(site, 'ly1', 'db1')
         # A takeover loses what was not replicated, so the editor waits until the site is lost.
@@ -198,6 +215,24 @@ def _add_second_site(site: Site) -> None:
     site.follow('second-site', 'With bundles', 1)
     site.expect('ly1', SUMMARY, ' 0 transactions behind')
     site.back_up(LYON[-1], '/srv/backup/lyon')
+    site.expect_ok(HOSTS + LYON)
+
+
+def _drill(site: Site) -> None:
+    """Zope lists both sites, and must stay at the active one: none of its edits may be removed."""
+    begin, end = site.lab.manual.block('second-site', 'Drills')
+    site.on('ly1', begin)
+    site.lab.substitute('a script commits during the drill, instead of a second Zope')
+    site.zope.run('/opt/zope/bin/python -c ' + shlex.quote(COMMIT_IN_LYON))
+    for host in 'db1', 'ly1':
+        site.expect(host, '! %s --check' % SUMMARY, 'is in a drill')
+    site.traffic.check()
+    if 'only a rehearsal' not in site.on('ly1', end):
+        raise Failure('the end of the drill does not show its commit')
+    if not any('only a rehearsal' in site.on(host, 'neoctl print rescued') for host in LYON):
+        raise Failure('the commit of the drill was not saved')
+    site.expect('ly1', SUMMARY, ' 0 transactions behind')
+    site.traffic.verify()
     site.expect_ok(HOSTS + LYON)
 
 

@@ -46,7 +46,7 @@ class Backup:
             raise Violation('wrong point in time', '%#018x is restored as %s' % (tid, found))
 
 
-def _of(life: Life, site: Site) -> Backup | None:
+def backup_of(life: Life, site: Site) -> Backup | None:
     return life.backups.get((site.name, site.generation))
 
 
@@ -147,10 +147,11 @@ def stop_continuous_backup(life: Life) -> None:
         life.backups[path.name, 0] = backup
 
 
-@operation(2, when=lambda life: _of(life, life.live), then='verify_backups restore_point expire')
+@operation(2, when=lambda life: backup_of(life, life.live),
+           then='verify_backups restore_point expire')
 def expire(life: Life) -> None:
     """Back up with `--keep`.  One wrong clock must not cost any recent point in time."""
-    backup = _of(life, life.live)
+    backup = backup_of(life, life.live)
     assert backup
     if life.rnd.random() < .4:          # without a pack, a new full copy has all that the old has
         life.one_of(['pack'])
@@ -170,12 +171,12 @@ def let_days_pass(life: Life, days: int) -> None:
     life.serve(Request.add)
 
 
-@operation(1, when=lambda life: _of(life, life.live) and not life.wrong_clocks,
+@operation(1, when=lambda life: backup_of(life, life.live) and not life.wrong_clocks,
            then='verify_backups restore restore_object copy_backup')
 def consolidate(life: Life) -> None:
     """Let a pack expire, so that `--keep` rewrites the files before it, and removes the old ones.
     A mirror that never deletes anything must end with the same state."""
-    backup = _of(life, life.live)
+    backup = backup_of(life, life.live)
     assert backup
     for name in 'blob', 'back_up', 'delete', 'commit', 'pack', 'back_up':
         life.one_of([name])
@@ -201,10 +202,10 @@ def verify_backups(life: Life) -> None:
             backup.check_point(_restored(life, backup, '--at', hex(tid), '--branch', branch), tid)
 
 
-@operation(2, when=lambda life: _of(life, life.live), then='pack truncate compare_backup')
+@operation(2, when=lambda life: backup_of(life, life.live), then='pack truncate compare_backup')
 def compare_backup(life: Life) -> None:
     """Whatever has happened since the backup, only a lost record is a difference."""
-    backup = _of(life, life.live)
+    backup = backup_of(life, life.live)
     assert backup
     said, status = life.command('neobackup', '--check', backup.path, *life.live.address)
     if status and not life.damaged and 'no transaction of the current timeline' not in said:
@@ -256,7 +257,7 @@ def restore(life: Life) -> None:
     """Replace the live database by the last state of a backup, or by an earlier one."""
     site, backup = life.live, life.rnd.choice(list(life.backups.values()))
     if life.rnd.random() < .6:
-        backup = _of(life, site) or backup
+        backup = backup_of(life, site) or backup
     points = backup.points()
     if not points:
         return
@@ -283,7 +284,7 @@ def seed_standby(life: Life) -> None:
     """Make the other site a standby by restoring a backup, which may be a little old."""
     site = life.other
     _back_up(life, life.live, '--full')
-    backup = _of(life, life.live)
+    backup = backup_of(life, life.live)
     site.connect()
     site.wait()
     if not backup or site.last_tid() and site.ctl('truncate', '-y', '0x0')[1]:
@@ -303,10 +304,10 @@ def seed_standby(life: Life) -> None:
     site.wait()
 
 
-@operation(2, when=lambda life: _of(life, life.live), then='undo pack')
+@operation(2, when=lambda life: backup_of(life, life.live), then='undo pack')
 def restore_object(life: Life) -> None:
     """Bring back one folder as it was, with the documents that no longer exist."""
-    site, backup = life.live, _of(life, life.live)
+    site, backup = life.live, backup_of(life, life.live)
     assert backup
     if not backup.points():
         return

@@ -2,15 +2,17 @@
 import time
 from contextlib import closing, suppress
 
+from ZODB.Connection import TransactionMetaData
 from ZODB.serialize import referencesf
+from ZODB.utils import u64, z64
 
 from ....cluster.ids import time_of
 from ....local.process import poll
 from ....runtime.ask import NoAnswer
-from ..life import Life, operation
+from ..life import OPERATIONS, Life, operation
 from ..model import Violation
 from ..sites import DEADLINE, Site
-from .history import outlive, recent, record_worker
+from .history import attend_to_standbys, outlive, pack_site, recent, record_worker
 
 
 def _await(site: Site, what: str, **expected: range) -> dict[str, int]:
@@ -46,6 +48,7 @@ def collect_automatically(life: Life) -> None:
     site.packed = max(site.packed, version, key=lambda it: it.tid)
     with closing(site.client()) as storage:
         storage.pack(time_of(version.tid) + 1e-5, referencesf, gc=False)
+    attend_to_standbys(life)
     site.must('set', 'collect-every', '1s')
     site.must('set', 'keep-history', '9999d', '-y')     # longer than any jump of a clock
     first = _await(site, 'no worker starts', running=range(1, 2))
@@ -65,3 +68,22 @@ def collect_automatically(life: Life) -> None:
     site.must('set', 'keep-history', 'all')
     site.must('set', 'collect-every', 'never')
     record_worker(life, site)
+
+
+@operation(1, when=lambda life: _may_collect(life) and not life.continuous, then='back_up migrate')
+def store_unreadable_garbage(life: Life) -> None:
+    """A record that is no pickle, and that nothing refers to, must not stop a collection."""
+    site, metadata = life.live, TransactionMetaData()
+    site.wait()
+    if not site.cluster.describe().table.collects:
+        return
+    with closing(site.client()) as storage:
+        storage.tpc_begin(metadata)
+        storage.store(storage.new_oid(), z64, b'no pickle', '', metadata)
+        storage.tpc_vote(metadata)
+        site.head = life.model.add(site.head, u64(storage.tpc_finish(metadata)), 'garbage', {})
+    pack_site(life, site, site.head)
+    if site.head.what != 'pack':
+        raise Violation('garbage stays', 'the pack has deleted nothing')
+    if OPERATIONS['catch_up'].when(life):
+        life.do('catch_up')

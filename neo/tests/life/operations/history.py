@@ -2,12 +2,12 @@
 import shutil
 from contextlib import closing
 from itertools import islice
+from typing import Any
 
 import transaction
 from transaction.interfaces import TransientError
 from ZODB.POSException import UndoError
 from ZODB.serialize import referencesf
-from ZODB.utils import p64, u64
 
 from ....client.writing.undo import id_of
 from ....cluster.ids import time_of
@@ -70,9 +70,7 @@ def pack_site(life: Life, site: Site, version: Version | None = None) -> None:
     site.packed = max(site.packed, version, key=lambda it: it.tid)
     with closing(site.client()) as storage:
         storage.pack(time_of(version.tid) + 1e-5, referencesf)
-        # The transactions that delete garbage change nothing that is reachable.
-        for found in storage.iterator(p64(site.head.tid + 1)):
-            site.head = life.model.add(site.head, u64(found.tid), 'pack', {})
+    life.record_deletions(site)
 
 
 @operation(4, then='undo truncate back_up migrate lose_record catch_up')
@@ -80,13 +78,25 @@ def pack(life: Life) -> None:
     pack_site(life, life.live)
 
 
+def attend_to_standbys(life: Life) -> None:
+    """A collection waits for standbys: connect the present one, and release former ones."""
+    site, other = life.sites
+    present = other.holder_id() if other.upstream and not other.orphaned else None
+    if present:
+        other.connect()
+    for id, hold in site.holds().items():
+        if hold['kind'] == 'standby' and hold['history'] and id != present:
+            site.must('release', id)
+
+
 def record_worker(life: Life, site: Site) -> None:
     """Wait for the admin node's worker, whose deletions change nothing that is reachable."""
-    wait_for(lambda: not policies(site.cluster.describe())['collect-every']['figures'].get(
-        'collect_running'), 'the end of the worker', DEADLINE, .05)
-    with closing(site.client()) as storage:
-        for found in storage.iterator(p64(site.head.tid + 1)):
-            site.head = life.model.add(site.head, u64(found.tid), 'pack', {})
+    def has_ended(description: Any) -> bool:
+        return not policies(description)['collect-every']['figures'].get('collect_running')
+    if not poll(lambda: has_ended(site.cluster.describe()), 1, .05):
+        attend_to_standbys(life)
+        site.expect('the worker does not end', has_ended)
+    life.record_deletions(site)
 
 
 @operation(2, then='finish_request finish_request undo catch_up back_up')

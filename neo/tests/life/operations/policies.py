@@ -5,7 +5,7 @@ from pathlib import Path
 from ....cluster.monitoring.summary import pack as pack_state
 from ...daemons import wait_for
 from ..life import Life, operation
-from ..sites import DEADLINE
+from ..sites import DEADLINE, Site
 from .history import outlive, pack_site, record_worker
 
 ON = 'rebuild-after 1s', 'check-every 1s', 'collect-every 1s', 'keep-history 0 -y'
@@ -52,6 +52,11 @@ def fail_under_all_policies(life: Life) -> None:
         life.say(fault.__name__.replace('_', ' '))
         fault(life)
         site.wait()
+    switch_off(life, site)
+
+
+def switch_off(life: Life, site: Site) -> None:
+    """End all policies, and add what they have done to the model."""
     for setting in OFF:
         site.must('set', *setting.split())
     record_worker(life, site)

@@ -9,7 +9,7 @@ from ..sites import DEADLINE, Site
 from .history import pack_site
 
 
-def _follows(life: Life) -> bool:
+def follows(life: Life) -> bool:
     return bool(life.other.upstream) and not life.other.orphaned
 
 
@@ -24,9 +24,9 @@ def take_over(life: Life, site: Site, command: str = 'set cluster STOPPING_BACKU
     site.head = life.offered_by(site)
 
 
-def _start_following(site: Site) -> tuple[str, int]:
+def _start_following(site: Site, *command: str) -> tuple[str, int]:
     def answer() -> tuple[str, int] | None:
-        said, status = site.ctl('set', 'cluster', 'STARTING_BACKUP')
+        said, status = site.ctl(*command)
         waits = status and re.search('no admin node|in a few seconds', said)
         return None if waits else (said, status)
     site.connect()
@@ -35,20 +35,22 @@ def _start_following(site: Site) -> tuple[str, int]:
     return found
 
 
-@operation(8, when=lambda life: not _follows(life), then='catch_up switch trial_switch delete')
+@operation(8, when=lambda life: not follows(life), then='catch_up switch trial_switch delete drill')
 def follow(life: Life) -> None:
     """Make the other site a standby; after a refusal, do what the manual says."""
     site = life.other
     if site.upstream:
         take_over(life, site)
-    said, status = _start_following(site)
-    named = re.search(r'neoctl truncate (0x[0-9a-f]+)', said)
-    for tid in *([named[1]] if named else []), '0x0':
-        if status:
-            life.say('%s: %s' % (site, said))
-            if not site.ctl('truncate', '-y', tid)[1]:
-                site.packed = site.packed if int(tid, 16) else EMPTY
-                said, status = _start_following(site)
+    command = life.rnd.choice(['standby', 'standby', 'set cluster STARTING_BACKUP']).split()
+    said, status = _start_following(site, *command)
+    if status and '`neoctl drill --end`' in said:
+        life.say('%s: %s' % (site, said))
+        said, status = _start_following(site, 'drill', '--end')
+    if status:
+        life.say('%s: %s' % (site, said))
+        site.must('truncate', '-y', '0x0')
+        site.packed = EMPTY
+        said, status = _start_following(site, *command)
     life.say('%s: %s' % (site, said))
     if status:
         raise Violation('refused', said)
@@ -56,7 +58,7 @@ def follow(life: Life) -> None:
     site.wait()
 
 
-@operation(3, when=_follows, then='switch trial_switch cut_line delete')
+@operation(3, when=follows, then='switch trial_switch cut_line delete')
 def catch_up(life: Life) -> None:
     """Wait until the standby has everything."""
     site, head = life.other, life.live.head
@@ -68,7 +70,7 @@ def catch_up(life: Life) -> None:
     site.head = head
 
 
-@operation(0, when=lambda life: _follows(life)
+@operation(0, when=lambda life: follows(life)
            and not life.live.head.descends_from(life.other.packed))
 def copy_again(life: Life) -> None:
     """The upstream has gone back to before the standby's own pack.  The standby must say so, and
@@ -91,7 +93,7 @@ def copy_again(life: Life) -> None:
     life.do('catch_up')
 
 
-@operation(2, when=lambda life: _follows(life) and life.other.connected,
+@operation(2, when=lambda life: follows(life) and life.other.connected,
            then='commit delete use_many_oids pack truncate')
 def cut_line(life: Life) -> None:
     life.other.disconnect()
@@ -101,7 +103,7 @@ def _has_folders(site: Site) -> bool:
     return len(list(site.head.history())) > 1
 
 
-@operation(4, when=_follows, then='commit commit follow follow finish_request undo pack')
+@operation(4, when=follows, then='commit commit follow follow finish_request undo pack')
 def switch(life: Life) -> None:
     """Let the standby take over with what it has.  The next switch is the way back."""
     if life.rnd.random() < .4 or life.other.head is EMPTY:
@@ -116,7 +118,7 @@ def switch(life: Life) -> None:
         life.say('%s serves %s' % (life.live, life.live.head))
 
 
-@operation(4, when=_follows, then='commit commit switchover finish_request undo pack back_up'
+@operation(4, when=follows, then='commit commit switchover finish_request undo pack back_up'
            ' move_master')
 def switchover(life: Life) -> None:
     """Swap the roles, from either site.  Nothing may be lost, or copied again."""
@@ -141,7 +143,7 @@ def switchover(life: Life) -> None:
     life.live.disconnect()
 
 
-@operation(2, when=_follows, then='commit catch_up switchover undo pack')
+@operation(2, when=follows, then='commit catch_up switchover undo pack')
 def takeover(life: Life) -> None:
     """Let the standby take over while the link is cut.  The old site must fence itself."""
     life.do('catch_up')
@@ -150,14 +152,21 @@ def takeover(life: Life) -> None:
     life.one_of(['commit', 'use_many_oids', 'back_up'])
     take_over(life, new, 'takeover')
     life.live, life.other = new, old
-    old.connect()
-    if not poll(lambda: old.cluster.describe().table.site.epoch
-                == new.cluster.describe().table.site.epoch, DEADLINE / 2, .05):
-        raise Violation('not fenced', old.must('print', 'summary'))
+    await_fence(old, new)
     life.do('follow')
 
 
-@operation(2, when=_follows, then='undo undo catch_up')
+def await_fence(old: Site, new: Site) -> None:
+    def is_fenced() -> bool:
+        ours, theirs = [site.cluster.describe().table for site in (old, new)]
+        return bool((ours.site.fenced or ours.upstream and not ours.upstream.ended)
+                    and ours.site.epoch == theirs.site.epoch)
+    old.connect()
+    if not poll(is_fenced, DEADLINE / 2, .05):
+        raise Violation('not fenced', old.must('print', 'summary'))
+
+
+@operation(2, when=follows, then='undo undo catch_up')
 def trial_switch(life: Life) -> None:
     """Let the standby serve for a while, and follow again."""
     site = life.other
