@@ -38,9 +38,9 @@ class ManagedSites(TwoSites):
 
     def __init__(self, seed: int, show: Any = None, **options: Any) -> None:
         super().__init__(seed, show, **options)
-        self.a.unlinks = self.b.unlinks = True
         rnd = Random('roamer %s' % seed)
         self.roamer = Roamer(self, rnd, fallback=rnd.random() < .5)
+        self.a.unlinks = self.b.unlinks = self.roamer.unlinks = True
 
     def _configure(self, sim: Simulation, name: str) -> None:
         rnd = Random('policies %s' % sim.seed)
