@@ -52,35 +52,28 @@ class Sparing(Unattended):
     def find(self, tid: int, dry_run: bool = False) -> None:
         super().find(tid, dry_run)
         # Sparing an object reaches it, so this is the last chance to list it.
-        found, _ = candidates.encode((oid for oid, _ in self._unreached()), MAX_ID)
-        if self._unreadable and self.ripe:
-            self._wait_for_unreadable(self.ripe.tid)
+        self._found = candidates.encode((oid for oid, _ in self._unreached()), MAX_ID)
+        self._spares = True
         listed = candidates.Cursor(candidates.decode(self.ripe.oids) if self.ripe else ())
         for oid, revision in self._unreached():
             if not (self.ripe and revision <= self.ripe.tid and oid in listed):
                 self._marks.reach(oid)
-        self._marks.follow()
-        for oid in self._kept_unreadable():     # being spared does not make it an obstacle
-            del self._unreadable[oid]
+        self._follow()
+        found, _ = self._found
         doomed = candidates.Cursor(oid for oid, _ in self._unreached())
         self._spared, self.spared = candidates.encode(
             (oid for oid in candidates.decode(found) if oid not in doomed), MAX_ID)
-        self.objects, self.bytes = 0, 0
+        self.objects, self.bytes, self.chunks = 0, 0, 0
         for oid, _, size in self._marks.unreached():
             self.objects += oid < CHUNKS
+            self.chunks += oid >= CHUNKS
             self.bytes += size
 
-    def _wait_for_unreadable(self, listed_at: int) -> None:
-        """Spare everything if an unreadable object was written or referred to after the candidates
-        were listed: it may refer to them.  One that merely did not fit into the list must not have
-        this effect, or the list would never shrink."""
-        for oid, revision in self._unreached():
-            if revision > listed_at:
-                self._marks.reach(oid)
-        self._marks.follow()
-        if self._kept_unreadable():
-            self._say('all objects are spared this time: a recently used one cannot be read')
-            self._marks.keep(CHUNKS)
+    def bring_back(self) -> None:
+        super().bring_back()
+        if self.hindrance:              # it may have arisen after `find`
+            self._spared, self.spared = self._found
+            self.objects, self.bytes = 0, 0
 
     def remaining(self) -> Iterator[int]:
         """Yield the objects that were found unreferenced, and were spared."""

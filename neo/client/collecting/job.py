@@ -32,6 +32,8 @@ class NoRoot(Exception):
 class Job(Packer):
     """`report(text, records)` receives the progress: the last message, and a count."""
 
+    _collector: Unattended
+
     def __init__(self, access: Any, history: Any, order: Collect,
                  report: Callable[[str, int], None]) -> None:
         super().__init__(access, history, self._said)
@@ -64,6 +66,9 @@ class Job(Packer):
             result = self._collect_objects(tid, result)
         elif self._job.resumes or self._history.has_chunks():
             garbage = self._collect(tid, False, self._prepared(self._chunk_collector))
+            collector = self._collector
+            if collector.hindrance and (self._history.has_chunks() or not collector.restored_all):
+                return nothing_removed(Outcome.FAILED, collector.hindrance)
             result = result._replace(chunks=garbage.objects)
         return result._replace(has_chunks=self._history.has_chunks())
 
@@ -94,11 +99,12 @@ class Job(Packer):
         self._access.run(Client.attempt, Exchange.keep(kept._replace(oids=data)))
         return result._replace(
             objects=collector.objects, bytes=collector.bytes, spared=collector.spared,
-            chunks=garbage.objects - collector.objects, candidates=kept.key if count else 0)
+            chunks=collector.chunks, candidates=kept.key if count else 0,
+            message=collector.hindrance)
 
     def _prepared(self, make: Callable[..., Unattended]) -> Callable[..., Unattended]:
         def prepare(*args: Any) -> Unattended:
-            collector = make(*args)
+            collector = self._collector = make(*args)
             collector.hold, collector.on_progress = self._hold, self._counted
             return collector
         return prepare

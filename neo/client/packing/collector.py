@@ -28,7 +28,7 @@ from .fingerprint import fingerprint
 from .index import Index, Misleading
 from .marks import Marks
 from .references import fast
-from .unreadable import MOST, ROOT, Unreadable
+from .unreadable import KEPT, MOST, ROOT, Unreadable
 
 OID = 8                 # bytes
 DELETED_AT_ONCE = 2000  # objects in one transaction
@@ -68,9 +68,10 @@ class Collector:
         self._directory = directory
         self._marks = Marks(directory)
         self._unreadable = {}           # oid -> Unreadable
-        self._keeps_all = False         # one of them stays, and may refer to anything
+        self.hindrance = ''             # what is kept because one of them stays
         self._obstacle = None           # the error for one to which something refers
-        self._not_restored = None       # the BrokenData of an object that could not come back
+        self._spares = False            # from then on, garbage is marked as reached too
+        self.restored_all = True        # False: a deleted object is corrupt, and cannot come back
         self.known = 0                  # the tid up to which all is taken into account
         self._completed = self._table().last_pack.collected     # up to there nothing comes back
         self.interrupted = False        # another pack has deleted something, and has not ended
@@ -89,14 +90,12 @@ class Collector:
         while self._catch_up() > LITTLE:
             pass
         self._begin_with_root(count)
-        self._marks.follow()
-        self._review_unreadable()
+        self._follow()
         if self._obstacle:
             raise self._obstacle
         if self._unreadable:
-            self._say('%d objects cannot be read, such as %#x%s' % (
-                len(self._unreadable), min(self._unreadable),
-                '; all blob chunks are kept' if self.only_blobs else ''))
+            self._say('%d objects cannot be read, such as %#x' % (
+                len(self._unreadable), min(self._unreadable)))
 
     def _scan(self, tid: int, dry_run: bool) -> int:
         """Mark the objects as of `tid`, and return their number."""
@@ -264,29 +263,30 @@ class Collector:
         if record.hides_chunks or oid not in self._unreadable:
             self._unreadable[oid] = record
 
-    def _kept_unreadable(self) -> set[int]:
-        """Return the unreadable objects that stay, and keep all chunks that may be theirs."""
+    def _follow(self) -> None:
+        """Follow references.  An unreadable object that stays, for whatever reason, counts as
+        referring to all objects; a corrupt blob also to all chunks."""
+        self._marks.follow()
         kept = set(filter(self._marks.is_reached, self._unreadable))
-        if any(self._unreadable[oid].hides_chunks for oid in kept):
-            self._marks.keep(MAX_ID + 1, CHUNKS)
-        return kept
+        if not kept:
+            return
+        if self.collects and not self.hindrance:
+            self.hindrance = KEPT % ('objects', min(kept))
+            self._obstacle = None if self._spares else self._error_if_referenced(kept)
+        blobs = [oid for oid, record in self._unreadable.items() if record.hides_chunks]
+        if blobs and not self.hindrance:
+            self.hindrance = KEPT % ('blob chunks', min(blobs))
+        self._marks.keep(MAX_ID + 1 if blobs else CHUNKS)
+        self._marks.follow()
 
-    def _review_unreadable(self) -> None:
-        """An unreadable object that stays may refer to anything, so everything stays or comes back.
-        That is an error only if something refers to it: otherwise a later pack removes it."""
-        kept = self._kept_unreadable()
-        if kept and self.collects and not self._keeps_all:
-            self._keeps_all = True
-            if ROOT in kept:
-                self._obstacle = self._unreadable[ROOT].error()
-            elif found := self._marks.reference_to(kept):
-                referrer, oid = found
-                self._obstacle = self._unreadable[oid].error(referrer)
-            else:
-                self._say('all objects are kept this time: object %#x cannot be read, and is too'
-                          ' new to be removed' % min(kept))
-        if self._keeps_all:
-            self._marks.keep(MAX_ID + 1)
+    def _error_if_referenced(self, kept: set[int]) -> NEOStorageError | None:
+        """Return None if nothing refers to these unreadable objects: a later pack removes them."""
+        if ROOT in kept:
+            return self._unreadable[ROOT].error()
+        if found := self._marks.reference_to(kept):
+            referrer, oid = found
+            return self._unreadable[oid].error(referrer)
+        return None
 
     def _progress(self, message, *args):
         now = time.monotonic()
@@ -318,22 +318,26 @@ class Collector:
         self._catch_up()
         while self._bring_back():
             self._catch_up()
-        if error := self._obstacle or self._not_restored:
-            raise error
+        if self._obstacle:
+            raise self._obstacle
 
     def delete(self):
         """Delete what can't be reached, unless that is to be kept; how many objects that were."""
         self.bring_back()
         self._deleted = 0
         unreached, change = self._marks.unreached(), None
+        hindrance = self.hindrance
+
+        def continues() -> bool:
+            return self._may_delete() and self.hindrance == hindrance
         try:
-            while self._may_delete() and (records := [
+            while continues() and (records := [
                     deletion(oid, tid)
                     for oid, tid, _ in islice(unreached, self.deleted_at_once)]):
                 former, change = change, self._change(records)
                 if former is not None:
                     self._end(former)
-            if change is not None and self._may_delete() and not self._keeps_all:
+            if change is not None and continues():
                 self._end(change)
         finally:
             if change is not None:
@@ -357,16 +361,14 @@ class Collector:
     def _bring_back(self):
         """What is missed by now; whether that was anything."""
         self._may_delete()              # if not, more is missed
-        self._marks.follow()
-        self._review_unreadable()       # likewise
+        self._follow()
         missed = False
         while oids := list(islice(self._marks.missed(), RETURNED_AT_ONCE)):
             missed = True
             records = [record for record in map(self._return, oids) if record is not None]
             if records:
                 self._deleted -= len(self._change(records).end()[1])
-            self._marks.follow()
-            self._review_unreadable()
+            self._follow()
         return missed
 
     def _return(self, oid):
@@ -376,11 +378,8 @@ class Collector:
         try:
             self._access.run(Client.load_before, oid, MAX_ID)
         except NoObject:
-            try:
-                with suppress(NoObject, NoRevision):    # a pack of somebody else has removed them
-                    found, record = self._former(oid)
-            except BrokenData as error:                 # the others come back first
-                self._not_restored = error
+            with suppress(NoObject, NoRevision):    # a pack of somebody else has removed them
+                found, record = self._former(oid)
         self._marks.write(found or [(oid, 0, 0, b'')])
         return record
 
@@ -388,7 +387,13 @@ class Collector:
         """What Marks want to know of the last data of an object that was deleted, and the Record
         with which it gets them back."""
         (deleted, _), *_ = self._access.run(Client.object_history, oid, MAX_ID, 1)
-        tid, _, encoding, expected, data, _ = self._access.repeat(stored, oid, deleted)
+        try:
+            tid, _, encoding, expected, data, _ = self._access.repeat(stored, oid, deleted)
+        except BrokenData as error:
+            self._say('object %#x was deleted, and cannot be restored: %s' % (oid, error))
+            self.restored_all = False
+            self._note_unreadable(oid, deleted, error)
+            return [], None
         found = self._described([StoredRecord(oid, tid, encoding, expected, data, None)])
         return found, return_of(oid, deleted, encoding, data)
 

@@ -94,10 +94,10 @@ class Marks:
             page[oid & MASK] = WAITING if known == FOUND else MISSED
         return known != NOTHING
 
-    def keep(self, end, start=0):
-        """As if something referred to all objects from `start` to below `end`; both begin pages."""
+    def keep(self, end):
+        """As if something referred to all objects below this oid, the first one of a page."""
         for number, page in self._pages.items():
-            if start >> BITS <= number < end >> BITS:
+            if number < end >> BITS:
                 page[:] = page.translate(_REACHED)
 
     def _page(self, number):

@@ -159,9 +159,13 @@ class Packer:
                     self._say('pack-gc was set to false: unreferenced objects are kept, and those'
                               ' already deleted were restored')
                     return None
+            if collector.hindrance:
+                self._log(logging.WARNING, 'pack: ' + collector.hindrance)
             return garbage
 
     def _collected_by(self, collector, tid, garbage):
+        if not collector.restored_all:
+            return 0                    # storages keep its data, which may still be repaired
         if garbage.objects or collector.interrupted:
             return collector.known
         return self._without_deletions(tid, collector.known)

@@ -9,6 +9,7 @@ MOST = 100_000                  # records that are remembered; more stop the col
 REASON = 120                    # characters
 UNLINK = ('remove that reference in the application; collection resumes once the pack time is after'
           ' that change')
+KEPT = 'all %s are kept: object %#x cannot be read, and may refer to them'
 WITHOUT_GC = '`neoctl pack --no-gc` removes old revisions only'
 
 

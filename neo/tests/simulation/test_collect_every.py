@@ -264,6 +264,24 @@ def test_unreadable_references_are_reported_and_not_retried_soon(scene: Scene) -
     assert scene.status().problem.startswith('garbage cannot be collected: only the application')
 
 
+def test_runs_that_have_to_keep_everything_become_a_problem(scene: Scene) -> None:
+    def write_unreadable() -> Generator[Any, Any, None]:
+        work = scene.sim.work('C1')
+        oid = yield from work.new([-1])         # not an oid
+        scene.trees.nodes.add(oid)
+        scene.trees.heads[oid] = 0
+        yield from work.commit()
+    scene.do(write_unreadable())
+    scene.sim.run_for(5)
+    scene.collect_every()
+    assert scene.sim.run_for(EVERY, lambda: 'all objects are kept' in scene.status().text)
+    assert not scene.status().problem
+    scene.sim.run_for(3 * EVERY)
+    assert scene.status().problem.startswith('garbage cannot be collected: all objects are kept')
+    scene.sim.run_for(GRACE)
+    assert not scene.left() and not scene.status().problem
+
+
 @pytest.mark.parametrize('is_set_again', [False, True])
 def test_a_suspended_policy_collects_nothing_until_it_is_resumed(is_set_again: bool) -> None:
     scene = Scene(collect_every=EVERY, suspended=('collect-every',))

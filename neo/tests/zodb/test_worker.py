@@ -1,6 +1,7 @@
 """The runs of the worker of `collect-every`, on real databases.  The tests play the primary."""
+import sqlite3
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from itertools import count
 from typing import Any
@@ -12,14 +13,21 @@ from persistent.mapping import PersistentMapping
 from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
 from ZODB.POSException import POSKeyError
+from ZODB.serialize import referencesf
 from ZODB.utils import u64, z64
 
+from neo.client.collecting import candidates
 from neo.client.collecting.job import Job
+from neo.client.core.client import Client
+from neo.client.core.upkeep.candidate_lists import Exchange
+from neo.client.exception import BrokenData
+from neo.client.packing.deletions import Change, deletion
 from neo.protocol.packets import Collect
 from neo.protocol.types import Collected, Outcome
 
 from ..advice import advised
 from ..daemons import Cluster, wait_for
+from ..process.copies import stop, wait_complete
 from .test_unreadable_records import spoil
 
 
@@ -61,10 +69,10 @@ class Site:
         self.worker.sync()
         self.worker._access.run(lambda core: core.order_pack(core.last_tid))
 
-    def run(self, ripe: bool = True, objects: bool = True) -> Collected:
+    def run(self, ripe: bool = True, objects: bool = True,
+            report: Callable[[str, int], None] = lambda text, records: None) -> Collected:
         job = Collect(next(self._keys), objects, False, self.candidates, ripe)
-        result = Job(self.worker._access, self.worker._history, job,
-                     lambda text, records: None).carry_out()
+        result = Job(self.worker._access, self.worker._history, job, report).carry_out()
         if objects and result.outcome == Outcome.DONE:
             self.candidates = result.candidates
         return result
@@ -75,6 +83,23 @@ class Site:
         result = self.run(ripe)
         assert result.outcome == Outcome.DONE, result
         return result.objects, result.spared
+
+    def interrupt(self, *oids: bytes) -> None:
+        """Leave these objects deleted, as a pack does that is killed after one transaction."""
+        self.worker.sync()
+        records = [deletion(u64(oid), u64(self.worker.load(oid)[1])) for oid in oids]
+        Change(self.worker._access, self.worker._access.core.past, records).end()
+
+    def corrupt(self, oid: bytes) -> None:
+        """Damage all copies of an object."""
+        stop(self.cluster)
+        for path in self.cluster.databases:
+            with closing(sqlite3.connect(path)) as database, database:
+                database.execute("UPDATE obj SET data = x'00' WHERE oid = ? AND data IS NOT NULL",
+                                 [u64(oid)])
+        self.cluster.start()
+        wait_complete(self.cluster)
+        self.worker = self.cluster.client(server_sync=True)
 
     def has(self, oid: bytes) -> bool:
         self.worker.sync()
@@ -91,6 +116,12 @@ def site() -> Iterator[Site]:
         yield site
         if site.db is not None:
             site.db.close()
+
+
+@pytest.fixture
+def single() -> Iterator[Site]:
+    with Cluster(admin=True, mysql=()) as cluster, closing((site := Site(cluster).open()).db):
+        yield site
 
 
 def test_only_ripe_candidates_go_also_behind_zlibstorage(site: Site) -> None:
@@ -240,6 +271,88 @@ def test_an_unreadable_candidate_that_is_spared_again_keeps_its_children(site: S
         connection.add(PersistentMapping(held=held))
     assert site.counts() == (0, 3) and site.has(child._p_oid)
     assert site.counts() == (3, 0)
+
+
+@pytest.mark.parametrize('is_interrupted', [False, True])
+def test_a_spared_unreadable_object_is_linked_during_the_run(
+        single: Site, is_interrupted: bool) -> None:
+    bad = single.garbage(child=(child := PersistentMapping()))
+    with single.root() as root:
+        held = root._p_jar[bad]
+    spoil(single.db.storage, bad)
+    if is_interrupted:
+        single.interrupt(child._p_oid)
+    else:                               # the list had room only for the child
+        assert single.counts() == (0, 2)
+        run = single.worker._access.run
+        listed = run(Client.attempt, Exchange.fetch(single.candidates))
+        oids, _ = candidates.encode([u64(child._p_oid)])
+        run(Client.attempt, Exchange.keep(listed._replace(oids=oids)))
+
+    def link(text: str, records: int) -> None:
+        if 'are unreferenced' in text:
+            with single.root() as root:
+                root['back'] = held
+    single.expire()
+    single.run(report=link)
+    assert single.has(child._p_oid)
+    assert 'object 0x0 refers to it' in single.run().message
+
+
+def test_a_run_for_chunks_names_the_corrupt_blob_that_keeps_them(single: Site) -> None:
+    single.garbage(file=(blob := Blob(b'contents')))
+    single.corrupt(blob._p_oid)
+    single.expire()
+    result = single.run(objects=False)
+    assert result.outcome == Outcome.FAILED
+    assert 'blob chunks are kept: object %#x' % u64(blob._p_oid) in result.message
+    assert [single.counts(), single.counts()] == [(0, 2), (2, 0)]
+    assert single.run(objects=False).outcome == Outcome.DONE
+
+
+def test_a_deleted_corrupt_object_does_not_block_the_worker(single: Site) -> None:
+    corrupt, bad = single.garbage(), single.garbage()
+    assert single.counts() == (0, 2)
+    single.interrupt(corrupt)
+    spoil(single.db.storage, bad)
+    single.corrupt(corrupt)
+    completed = single.worker._history.table().last_pack.collected
+    assert single.counts() == (0, 1)
+    assert single.worker._history.table().last_pack.collected == completed     # it can be repaired
+    assert single.counts() == (1, 0)
+    assert single.worker._history.table().last_pack.collected > completed
+
+
+def test_the_children_of_a_linked_object_that_cannot_come_back_do(single: Site) -> None:
+    with single.root() as root:
+        root['folder'] = folder = PersistentMapping(child=(child := PersistentMapping()))
+    single.interrupt(folder._p_oid, child._p_oid)
+    single.corrupt(folder._p_oid)
+    with pytest.raises(BrokenData) as stopped:
+        single.worker.pack(time.time() + 1, referencesf)
+    assert single.has(child._p_oid) and 'Object 0x0 refers to it' in str(stopped.value)
+
+
+@pytest.mark.parametrize('moment', ['expired', 'recent', 'during'])
+def test_a_run_names_the_unreadable_garbage_that_keeps_all(single: Site, moment: str) -> None:
+    bad, other = single.garbage(), single.garbage()
+    with single.root() as root:
+        root['file'] = Blob(b'old')
+    assert single.counts() == (0, 2)
+    with single.root() as root, root['file'].open('w') as file:
+        file.write(b'new')
+
+    def write(now: str) -> None:
+        if now == moment:
+            spoil(single.db.storage, bad)
+    write('expired')
+    single.expire()
+    write('recent')
+    result = single.run(report=lambda text, _: write('during' if 'are unref' in text else ''))
+    assert (result.outcome, result.objects, result.chunks) == (Outcome.DONE, 0, 1)
+    assert result.message.startswith('all objects are kept: object %#x' % u64(bad))
+    assert single.has(other)
+    assert single.counts()[0] + single.counts()[0] == 2 and not single.run().message
 
 
 def test_nothing_is_collected_without_a_root(site: Site) -> None:

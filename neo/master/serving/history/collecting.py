@@ -299,9 +299,10 @@ class Collecting:
 
     def _result(self) -> str:
         garbage = self._garbage
-        return '%d objects removed (%s), %d unreferenced ones spared for at least %s' % (
-            garbage.objects, size_text(garbage.bytes), garbage.spared,
-            period_words(max(1, round(self._limits.grace))))
+        return garbage.hindrance or (
+            '%d objects removed (%s), %d unreferenced ones spared for at least %s' % (
+                garbage.objects, size_text(garbage.bytes), garbage.spared,
+                period_words(max(1, round(self._limits.grace)))))
 
     def _problem(self) -> str:
         if self._run is None and self._due()[0] <= self._node.now and not (
@@ -312,4 +313,6 @@ class Collecting:
         if max(self._garbage.failures if self._period() else 0,
                self._chunks.failures) >= PATIENT_FAILURES:
             return 'collections keep failing: see `neoctl print summary` and the admin node\'s log'
+        if self._period() is not None and self._garbage.hindered >= PATIENT_FAILURES:
+            return 'garbage cannot be collected: ' + self._garbage.hindrance
         return ''

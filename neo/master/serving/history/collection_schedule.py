@@ -28,6 +28,7 @@ class Schedule:
         self.is_unfinished = bool(unfinished)   # deleted objects may have to be restored
         self.failures, self.failure = 0, ''
         self.is_impossible = False
+        self.hindered, self.hindrance = 0, ''   # finished runs in a row that had to keep all
         self._retry = 0.0
 
     def note(self, now: float) -> None:
@@ -65,6 +66,8 @@ class Schedule:
         if result.outcome == Outcome.DONE:
             self.forgive()
             self.last, self.is_unfinished = now, False
+            self.hindered = self.hindered + 1 if result.message else 0
+            self.hindrance = result.message
             self.objects, self.bytes, self.spared = result.objects, result.bytes, result.spared
             if result.candidates != self.candidates:
                 self.candidates, self._listed = result.candidates, now
