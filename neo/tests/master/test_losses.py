@@ -5,9 +5,9 @@ from neo.cluster.ids import first_ttid
 from neo.protocol.limits import SILENCE_TOLD
 from neo.protocol.packets import (Error, Finish, Lock, NodesChanged, Ping, ReserveOids, Settle,
                                   TableChanged, TakeOids, WhatBecameOf)
-from neo.protocol.types import Cell, ClusterState, ErrorCode
+from neo.protocol.types import Cell, CellState, ClusterState, ErrorCode
 
-from .conversation import OUT, begin, finish, grant, lock, refusal, running, write
+from .conversation import OUT, back, begin, finish, grant, lock, refusal, running, write, write_all
 
 
 @pytest.mark.parametrize('request_kind', [Lock, ReserveOids, WhatBecameOf])
@@ -109,6 +109,32 @@ def test_what_is_broken_in_one_storage_is_asked_of_the_others(known):
     second.reply(WhatBecameOf, 77, known)
     assert client.take(WhatBecameOf.Answer)[0].tid == known
     assert first.open and client.open and talk.node.phase == ClusterState.RUNNING
+
+
+@pytest.mark.parametrize('was_asked', [False, True])
+def test_an_outcome_is_asked_again_of_a_copy_that_has_caught_up_meanwhile(was_asked):
+    talk, (first, second) = running(2, replicas=1, partitions=2)
+    client, tables = talk.client(), talk.node.tables
+
+    def catch_up(*partitions):
+        tables.write(tables.newest._with([(n, 'S2') for n in partitions], CellState.UP_TO_DATE))
+        talk.act()
+        write_all(first, second)
+    second.leave()
+    write(first)
+    second = back(talk, second)
+    if was_asked:
+        catch_up(0)
+    client.say(WhatBecameOf(77))
+    if was_asked:
+        second.reply(WhatBecameOf, 77, None)
+    catch_up(0, 1)
+    first.leave()
+    write_all(second)
+    assert refusal(client) == ErrorCode.NOT_READY
+    client.say(WhatBecameOf(77))
+    second.reply(WhatBecameOf, 77, 1000)
+    assert client.take(WhatBecameOf.Answer)[0].tid == 1000
 
 
 def test_what_is_broken_in_the_only_copy_is_not_known():

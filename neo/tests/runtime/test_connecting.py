@@ -35,6 +35,7 @@ class Reaching(Toy):
         self.accepts = accepts
 
     def starting(self):
+        self.began = time.monotonic()   # after the loop has collected the garbage of all tests
         self.connect(('name', 1))
 
     def step(self, now, event):
@@ -60,11 +61,10 @@ def names(*places):
 
 def test_the_second_address_of_a_name_when_the_first_does_not_answer(echo):
     sockets = full_listener()
-    started = time.monotonic()
     node = Reaching()
     assert Loop(Records(), names(sockets[0].getsockname(), echo.address)).run(node) == 0
     assert not events_of(node, events.ConnectFailed)
-    assert time.monotonic() - started < limits.CONNECT_TIMEOUT
+    assert time.monotonic() - node.began < limits.CONNECT_TIMEOUT
     for sock in sockets:
         sock.close()
 

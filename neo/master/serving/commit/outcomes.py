@@ -3,6 +3,7 @@ from typing import Any
 
 from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import Error, WhatBecameOf
+from ....protocol.types import ErrorCode
 from ...round import Poll
 from ...tables import Tables
 
@@ -29,6 +30,7 @@ class Outcomes:
     def ask_storages(self, ttid: int, peer: Peer, request_id: int) -> None:
         node, tables = self._node, self._tables
         self._asked += 1
+        before = tables.in_force        # a copy may catch up after it has answered
 
         def done(answers: dict[Peer, Any]) -> None:
             self._asked -= 1
@@ -36,10 +38,11 @@ class Outcomes:
             known = {peer.id: answer.tid for peer, answer in answers.items()
                      if type(answer) is not Error}
             # An import has several tids, and each storage knows those of its partitions.
-            if tables.in_force.operational(known):
+            if before.operational(known) and tables.in_force.operational(known):
                 tids = [tid for tid in known.values() if tid is not None]
                 node.answer(peer, request_id, WhatBecameOf.Answer(ttid, max(tids, default=None)))
             elif errors:
                 node.refuse(peer, request_id, errors[0].error, errors[0].message)
-            # Otherwise the outcome is unknown, and the client's connection closes too.
+            else:                       # the client asks again
+                node.refuse(peer, request_id, ErrorCode.NOT_READY, 'the storages have changed')
         Poll(node, tables, dict.fromkeys(tables.present(), WhatBecameOf(ttid)), done)
