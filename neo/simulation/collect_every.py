@@ -4,18 +4,20 @@ Invariant: it deletes no object earlier than the grace period after that was fir
 whatever the clocks say.  Those of collecting.py hold as well.
 """
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from random import Random
 from typing import Any
 
 from ..client.collecting.collectors import Chunks, Sparing, Unattended
 from ..client.collecting.job import Job
 from ..client.core.client import Client
+from ..client.exception import NEOStorageError
 from ..client.packing.collector import ChunkCollector
 from ..cluster.nodes import events
 from ..cluster.table.collecting import WORKER, nothing_removed
 from ..protocol.limits import CollectLimits
 from ..protocol.packets import Collect, CollectProgress
-from ..protocol.types import ClientKind, Collected, Outcome
+from ..protocol.types import ClientKind, Collected, HoldKind, Outcome
 from .application import Application
 from .collecting import AtCall, Calls, Collecting, Orders, Past, TreeCollector, Trees
 from .simulation import CLUSTER
@@ -115,7 +117,11 @@ class Workers:
 
     def _work(self, application: Application, job: Collect) -> Generator[Any, Any, None]:
         def run(wait: Wait) -> Collected:
-            return self._make_job(Calls(application, wait, self.at_call), job).carry_out()
+            result = self._make_job(Calls(application, wait, self.at_call), job).carry_out()
+            if application.client.primary is not None:
+                with suppress(NEOStorageError):         # as `Access.close` does
+                    wait(application.client.hold_history(HoldKind.SNAPSHOT, None))
+            return result
         result, counts = (yield from in_turns(run)), self.sim.world.counts
         if job is self._job:
             self.results.append((job, result))
