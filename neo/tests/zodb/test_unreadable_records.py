@@ -10,7 +10,7 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.serialize import referencesf
 from ZODB.utils import load_current, p64, u64
 
-from neo.client.exception import NEOStorageError
+from neo.client.exception import BrokenData, NEOStorageError
 from neo.client.packing.collector import Collector
 from neo.client.packing.fingerprint import fingerprint
 from neo.protocol.types import Encoding
@@ -72,6 +72,15 @@ def test_one_that_is_newer_than_the_pack_time_keeps_what_it_may_refer_to(
         if is_late:
             spoil(site.storage, p64(1))
         assert collector.delete() == 0
+    assert site.pack().oids == [1, 2]
+
+
+def test_a_corrupt_one_stops_collections_until_the_pack_time_has_passed_it(site: Site) -> None:
+    tid = site.write({0: [], 1: []})
+    site.write({2: [1]})
+    site.sql("UPDATE obj SET data = x'00' WHERE oid = 2")
+    with pytest.raises(BrokenData, match='object 0x2'), found(site, tid):
+        pass
     assert site.pack().oids == [1, 2]
 
 
