@@ -3,12 +3,14 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
+from ZODB.POSException import POSError
+
 from ...cluster.table.collecting import nothing_removed
 from ...protocol.packets import Collect
 from ...protocol.types import MAX_ID, Candidates, Collected, Outcome
 from ..core.client import Client
 from ..core.upkeep.candidate_lists import Exchange
-from ..exception import NEOStorageError, NoObject, NoRevision
+from ..exception import NoObject, NoRevision
 from ..packing.pack import Packer
 from ..packing.unreadable import ROOT, UNLINK, UnknownFormat
 from ..reading.reads import stored
@@ -54,7 +56,7 @@ class Job(Packer):
                 return nothing_removed(Outcome.IMPOSSIBLE, OPAQUE)
             return nothing_removed(Outcome.IMPOSSIBLE,
                                    ONE_OPAQUE % (error.oid, error.referrer, UNLINK, OPAQUE))
-        except NEOStorageError as error:
+        except POSError as error:       # also ReadOnlyError, after a switchover
             return nothing_removed(Outcome.FAILED, str(error))
 
     def _carry_out(self, tid: int) -> Collected:

@@ -7,7 +7,7 @@ from ...runtime.system.forks import begin_anew, here
 from ...runtime.system.locks import reentrant_lock
 from ..core.client import Client
 from ..core.commit.import_batch import are_enough
-from ..exception import ClientReplaced, NEOStorageError, TidRefused
+from ..exception import ClientReplaced, NEOStorageError, ReadOnlyError, TidRefused
 from ..reading.history import wait_for
 
 
@@ -92,7 +92,7 @@ class Restoring:
                 session.run(wait_for, operation)
             except ClientReplaced:
                 self._access.repeat(lambda successor: successor.run(Client.find_out, operation))
-        except NEOStorageError as error:
+        except (NEOStorageError, ReadOnlyError) as error:
             if self.lost is None:
                 self.lost, self._untold = (tid, error), True
         with suppress(ValueError):      # a finalizer or a signal handler has done so meanwhile

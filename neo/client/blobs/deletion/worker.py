@@ -6,12 +6,14 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from typing import Any
 
+from ZODB.POSException import POSError
+
 from ....cluster.table.blob_settings import bucket_of
 from ....protocol.packets import CommitRound, Sweep
 from ....protocol.types import NOT_SWEPT, Swept, as_reason
 from ...core.client import Client
 from ...core.primary_requests import Question
-from ...exception import BucketRefused, NEOStorageError, RequestRefused
+from ...exception import BucketRefused, RequestRefused
 from ..bucket.names import Reference
 from ..bucket.prefix import BucketClient
 from ..bucket.tasks import in_order
@@ -43,7 +45,7 @@ class Sweeper:
                 raise RequestRefused('the settings of the cluster have changed')
             with closing(self._connect(bucket)) as client:
                 return Round(self, client, self._job).run()
-        except NEOStorageError as error:
+        except POSError as error:
             return NOT_SWEPT._replace(failure=as_reason(str(error)) or type(error).__name__,
                                       is_refusal=isinstance(error, BucketRefused))
         except sqlite3.Error as error:
