@@ -11,7 +11,7 @@ from ..cluster.table.collecting import WORKER
 from ..ctl.node import Ctl
 from ..protocol.limits import UPSTREAM_TIMEOUT
 from ..protocol.packets import Lock
-from ..protocol.types import CHUNKS, ClientKind
+from ..protocol.types import ClientKind
 from ..standby.connection import Core
 from ..standby.follower import Follower
 from .inventory import Inventory, Thread, records_of, store
@@ -95,8 +95,6 @@ class Site(Inventory):
         past, last = client.past, client.heard
         root, content = yield from self._content(last + 1)
         changes = yield from self._changes(content)
-        if self.unlinks and client.table.follows:       # an unlinked chunk may have that oid
-            changes = {oid: data for oid, data in changes.items() if oid < CHUNKS}
         transaction = yield client.begin()
         try:
             if past != client.past or last and not root:

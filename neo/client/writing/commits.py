@@ -311,7 +311,9 @@ class Commits:
                 merged.add((oid, serial))
 
     def _merge(self, pending, oid, base, serial):
-        record = pending.core.records[oid]
+        record = pending.core.records.get(oid)
+        if record is None:                      # a blob chunk, which gets another oid in a retry
+            raise _conflict(oid, base, serial, False)
         if record.data_tid is not None:         # an undo
             data = self._storage.loadSerial(p64(oid), p64(record.data_tid))
         else:

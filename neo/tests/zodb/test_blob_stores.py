@@ -8,10 +8,13 @@ import transaction
 import ZODB
 from ZODB.blob import Blob
 from ZODB.Connection import TransactionMetaData
-from ZODB.utils import z64
+from ZODB.POSException import ConflictError
+from ZODB.utils import u64, z64
 
 from ...client.blobs.transfer import _store_chunk
 from ...client.exception import NEOStorageError
+from ...client.packing.deletions import Change, return_of
+from ...protocol.types import CHUNKS, Encoding
 from ..alarms import before_line
 from ..daemons import Cluster
 from ..full_disk import SmallDisk
@@ -51,6 +54,19 @@ def test_an_oid_that_can_be_none(cluster: Cluster, tmp_path: Path) -> None:
         storage.storeBlob(b'\xff' * 8, z64, b'pickle', str(path), '', txn)
     storage.tpc_abort(txn)
     assert path.exists() and not os.listdir(storage.temporaryDirectory())
+
+
+def test_a_chunk_whose_oid_is_in_use_conflicts(cluster: Cluster, tmp_path: Path) -> None:
+    storage, path, txn = cluster.client(), tmp_path / 'file', TransactionMetaData()
+    oid, access = storage.new_oid(), cluster.client()._access
+    chunk = return_of(CHUNKS + u64(oid) + 1, 0, Encoding.CHUNK, b'data')
+    Change(access, access.core.past, [chunk]).end()
+    path.write_bytes(LARGE)
+    storage.tpc_begin(txn)
+    storage.storeBlob(oid, z64, b'pickle', str(path), '', txn)
+    with pytest.raises(ConflictError):
+        storage.tpc_vote(txn)
+    storage.tpc_abort(txn)
 
 
 def test_a_folder_that_is_lost_before_the_end(cluster: Cluster, tmp_path: Path) -> None:

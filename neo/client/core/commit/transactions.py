@@ -305,6 +305,8 @@ class Transaction:
             yield oid, self.checks[oid], serial, True
         elif oid in self.records and self.records[oid].base != serial:
             yield oid, self.records[oid].base, serial, False
+        elif serial and oid in self.chunks:     # its oid is in use
+            yield oid, 0, serial, False
 
     def part_has_voted(self, client: Committer, part: Part, round: int, for_all: bool) -> None:
         part.asked = False
