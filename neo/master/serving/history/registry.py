@@ -163,6 +163,9 @@ class Registry:
             return True
         if (entry.release, entry.name) != (noted.release, noted.name):
             return True
+        upstream = self._tables.in_force.upstream
+        if upstream is not None and noted.copied == upstream.whole < entry.copied:
+            return True                 # the former upstream follows, and so can take over again
         is_idle = (entry.tid, entry.copied) == (noted.tid, noted.copied)
         return entry.contact - noted.contact >= (self.limit(entry) / 100 if is_idle else NOTE_EVERY)
 
