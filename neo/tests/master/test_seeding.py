@@ -28,6 +28,8 @@ def test_the_next_primary_repeats_the_pack_of_the_backup() -> None:
     write(desk.storages[0])
     assert desk.table.follows and not desk.table.last_pack.tid
     desk.change_primary()
+    desk.storages[0].say(PackProgress(desk.table.last_pack, 1000, 0))       # as to every primary
+    write_all(*desk.storages)
     assert desk.table.last_pack.tid == last
 
 
