@@ -26,6 +26,7 @@ class Holder(NamedTuple):
     info: HolderInfo
     pins: list['FoundPin']
     is_registered: bool = True
+    stays_in: tuple[str, ...] = ()      # the prefixes in which this cluster cannot remove its pin
 
     @property
     def contact(self) -> float:
@@ -57,16 +58,20 @@ def _survey(options: Namespace, answers: Admins) -> tuple[list[Holder], list[str
     if not Policies.of(description.table.policies).blobs.buckets:
         return [Holder(info, []) for info in registered], []
     from .blobs.unpinning import find_pins
-    pins, problems = find_pins(description, options.timeout)
+    listed, problems = find_pins(description, options.timeout)
+    pins = {name: [pin for pin in found if pin.is_removable] for name, found in listed.items()}
+    staying = {name: tuple([url_of(pin.bucket) for pin in found if not pin.is_removable])
+               for name, found in listed.items()}
     claims = Counter(info.pin for info in registered)       # a disputed pin is listed by itself
     undisputed = [info if claims[info.pin] == 1 else info._replace(pin='') for info in registered]
-    holders = [Holder(info, pins.pop(info.pin, [])) for info in undisputed]
+    holders = [Holder(info, pins.pop(info.pin, []), stays_in=staying.get(info.pin, ()))
+               for info in undisputed]
     for name, found in pins.items():
         if not any(pin.is_owned for pin in found):
             continue
         kind = HoldKind.BACKUP if found[0].is_of_backup else HoldKind.STANDBY
         info = HolderInfo(kind, name, found[0].pin.holder, 0, 0, 0, 0, name)
-        holders.append(Holder(info, found, is_registered=False))
+        holders.append(Holder(info, found, is_registered=False, stays_in=staying[name]))
     return holders, problems
 
 
@@ -115,8 +120,7 @@ def _choose(options: Namespace, answers: Admins) -> Holder:
     """Return the holder that the operator means.  Raises Nothing unless its pins can be removed."""
     holders, problems = _survey(options, answers)
     name = options.holder
-    matches = [holder for holder in holders if name in (holder.info.id, holder.info.pin)] or [
-        holder for holder in holders if holder.info.name == name]
+    matches = _named(holders, name)
     if len(matches) > 1:
         raise Nothing('%d standbys or backups are named %s: give one of the ids %s' % (
             len(matches), name, ', '.join([holder.info.id for holder in matches])))
@@ -127,10 +131,19 @@ def _choose(options: Namespace, answers: Admins) -> Holder:
     holder = matches[0]
     is_recent = time.time() - holder.contact < RECENT_CONTACT * HoldLimits().backup
     if is_recent and not holder.info.contact and not options.force:     # else the primary decides
+        arguments = holder.info.id + ' -n' * options.dry_run
         raise Nothing('the pin of %s was written at %s, and may still be in use. If its holder is'
                       ' gone for good, run `neoctl retire %s --force`'
-                      % (holder.info.name, utc(holder.contact), holder.info.id))
+                      % (holder.info.name, utc(holder.contact), arguments))
     return holder
+
+
+def _named(holders: list[Holder], name: str) -> list[Holder]:
+    by_id = [holder for holder in holders if name in (holder.info.id, holder.info.pin)]
+    by_name = [holder for holder in holders if holder.info.name == name]
+    by_path = [holder for holder in holders if name.startswith('/')
+               and holder.info.name.endswith(':' + name.rstrip('/'))]
+    return by_id or by_name or by_path
 
 
 def _retirement(holder: Holder, options: Namespace, answers: Admins, dry_run: bool) -> str:
@@ -145,6 +158,9 @@ def _retirement(holder: Holder, options: Namespace, answers: Admins, dry_run: bo
         losers = 'all its restore points' if info.kind == HoldKind.BACKUP else 'that cluster'
         text += '. Its pin in %s ends: %s may lose the blobs that this cluster no longer needs' % (
             ', '.join([url_of(found.bucket) for found in holder.pins]), losers)
+    if holder.stays_in:
+        text += ('. It still keeps the objects in %s. Once the active site owns that prefix, run'
+                 ' `neoctl retire %s --force` there' % (', '.join(holder.stays_in), info.pin))
     return text
 
 

@@ -20,6 +20,7 @@ class FoundPin(NamedTuple):
     bucket: Bucket
     pin: pins.Pin
     is_owned: bool              # the prefix is this cluster's, which accepts writes
+    is_removable: bool = True   # by this cluster
 
     @property
     def is_of_backup(self) -> bool:
@@ -37,8 +38,8 @@ class FoundPin(NamedTuple):
 
 def find_pins(description: DescribeCluster.Answer,
               timeout: float) -> tuple[dict[str, list[FoundPin]], list[str]]:
-    """Return the pins that this cluster may remove, by name, and why some buckets cannot be read.
-    Unless it is the writable owner, those are the pins of backups, which may be its own."""
+    """Return the pins by name, and why some buckets cannot be read.  Unless this cluster is the
+    writable owner, it can remove only the pins of backups, which may be its own."""
     by_name: dict[str, list[FoundPin]] = {}
     problems = []
     settings, table = settings_of(description), PartitionTable.unpack(description.table)
@@ -57,11 +58,13 @@ def find_pins(description: DescribeCluster.Answer,
             problems.append('the owner of %s is unknown' % url_of(bucket))
             continue
         is_ours = owner.cluster_id == description.cluster_id and not table.read_only
+        of_owner = pin_of(owner.cluster_id)     # its successor will write that one
+        listed.setdefault(of_owner, pins.Pin(of_owner, 'the owner'))
         for pin in listed.values():
             found = FoundPin(bucket, pin, is_ours)
             may_remove = is_ours or owner.cluster_id in sites and found.is_of_backup
-            if may_remove and found.pin.name != pin_of(owner.cluster_id):
-                by_name.setdefault(found.pin.name, []).append(found)
+            by_name.setdefault(pin.name, []).append(
+                found._replace(is_removable=may_remove and pin.name != of_owner))
     return by_name, problems
 
 

@@ -107,6 +107,17 @@ def test_a_running_backup_is_listed_and_counts_as_in_use():
     assert 'only while it runs' in neoctl.refused('retire', 'db2:/new', '--force')
 
 
+def test_a_path_names_a_backup_and_a_dry_run_stays_one():
+    desk = settled()
+    for key, name in enumerate([NIGHTLY, 'db2:/srv/backup', 'db2:/backup'], 1):
+        back_up(desk, key, name)
+    neoctl = Stepped(desk.talk, desk.storages)
+    assert 'ids 00000001, 00000002' in neoctl.refused('retire', '/srv/backup', '--force')
+    refusal = neoctl.refused('retire', '/backup/', '-n')
+    command = advised(refusal, 'stopped for good, run `neoctl retire %s --force`')
+    assert 'db2:/backup would be retired' in neoctl(*command) and len(holds(neoctl)) == 3
+
+
 def test_namesakes_are_retired_by_id_and_the_last_ends_the_failed_check():
     desk = settled()
     for key in 1, 2:

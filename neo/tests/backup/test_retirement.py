@@ -62,7 +62,8 @@ def test_a_backup_is_retired_with_its_pin(single: Site, store: Store) -> None:
     assert not holds(cluster) and single.contents()[1][2] == b'blob'
 
 
-def test_a_standby_and_its_backup_are_retired(single: Site, store: Store) -> None:
+@pytest.mark.parametrize('is_owner', [False, True])
+def test_a_standby_and_its_backup_are_retired(single: Site, store: Store, is_owner: bool) -> None:
     paris, folder = single.cluster, single.directory / 'of-lyon'
     first = single.commit({0: b'root 1'}, {1: b'blob'})
     with Cluster(name='lyon', admin=True, start=False) as lyon:
@@ -86,14 +87,21 @@ def test_a_standby_and_its_backup_are_retired(single: Site, store: Store) -> Non
         owner = ownership.read(store.client)
         assert owner is not None
         pins.create(store.client, pin_of(owner.cluster_id), 'cluster test')
-        ownership.write(store.client, owner._replace(cluster_id=lyon.describe().cluster_id))
+        of_lyon = owner._replace(cluster_id=lyon.describe().cluster_id)
+        ownership.write(store.client, of_lyon)
         ctl(lyon, 'retire', pin_of(owner.cluster_id), '--force', status=1)
         assert not holds(lyon)
         ownership.write(store.client, owner)
     ctl(paris, 'set', 'blob-grace', '7s')
     wait_for(lambda: holds(paris)['lyon']['pins'], 'a round has written the pin', 60)
     pin = holds(paris)['lyon']['pins'][0]['name']
-    ctl(paris, 'retire', 'lyon', '--force')
+    if is_owner:                        # as just after a takeover
+        ownership.write(store.client, of_lyon)
+    said = ctl(paris, 'retire', 'lyon', '--force')
+    if is_owner:
+        assert pin in pins.names(store.client)
+        ownership.write(store.client, owner)
+        ctl(paris, *advised(said, 'owns that prefix, run `neoctl retire %s --force`'))
     assert not holds(paris) and pin not in pins.names(store.client)
 
 

@@ -54,9 +54,10 @@ def retire_holder(master: MasterWithServing, peer: Peer, packet: RetireHolder,
         effects += '. It is the upstream of this drill, whose end may then need a full copy'
     silence = max(0.0, serving.holds.now() - entry.contact)
     if silence < RECENT_CONTACT * serving.registry.limit(entry) and not packet.force:
+        arguments = serving.registry.argument(entry) + ' -n' * packet.dry_run
         raise refused('%s was heard from %s ago, and may still be in use. %s. If it is stopped for'
                       ' good, run `neoctl retire %s --force`', entry.title, duration(silence),
-                      'Once it is retired, ' + effects, serving.registry.argument(entry))
+                      'Once it is retired, ' + effects, arguments)
     blobs = table.policies.blobs
     pinned = blobs.standbys
     if entry.kind == STANDBY and not table.follows:
