@@ -219,7 +219,8 @@ class Admin(Node):
             self.phase, self.why(), self.cluster, self.cluster_id,
             self.primary.id if self.primary else None, self._node_infos(), self.partitions,
             self.table, *told, protocols=() if ids is None else ids.protocols,
-            jobs=() if ids is None else ids.jobs)
+            jobs=() if ids is None else ids.jobs,
+            pack_awaits_standby=ids is not None and ids.pack_awaits_standby)
 
     def _backup(self, age):
         if not self.backup_max_age:

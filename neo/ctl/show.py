@@ -135,6 +135,8 @@ def pack_lines(description):
 
 
 def pack_text(found):
+    if found['awaits_standby']:
+        return 'up to %(tid)s (%(time)s): waiting for a standby to copy that history' % found
     return 'up to %(tid)s (%(time)s): ' % found + {
         'ordered': 'waiting for open transactions, and for partitions that are being replicated',
         'running': 'running', 'done': 'done'}[found['state']]

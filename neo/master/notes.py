@@ -22,6 +22,9 @@ class Notes:
     def get(self, name: str) -> tuple[int, ...]:
         return self._notes[name].numbers if name in self._notes else ()
 
+    def texts(self, name: str) -> tuple[str, ...]:
+        return self._notes[name].texts if name in self._notes else ()
+
     def records(self, name: str, texts: int, numbers: int) -> list[Record]:
         """Return a note as records of so many texts and numbers."""
         note = self._notes.get(name)

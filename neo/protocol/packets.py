@@ -790,6 +790,7 @@ class DescribeCluster:
         clock: Default(Time, 0.)    # of the admin node; 0: unknown
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
+        pack_awaits_standby: New(Bool, False, since=4)
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -841,6 +842,7 @@ class DescribeIds:
         site: Default(Optional(SiteStatus), None)
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
+        pack_awaits_standby: New(Bool, False, since=4)
 
 
 @request(code=104, route='master -> client, master -> storage')
@@ -1903,9 +1905,13 @@ class MarkPlaceholders:
 
 @request(code=321, route='client -> master')
 class IsPacking:
-    """Return whether a readable copy may still have revisions that a pack is to remove."""
+    """Return whether a readable copy may still have revisions that a pack is to remove, and
+    what the table does not say about packs: up to where a standby's upstream has `collected`, and
+    the timelines that began with `clean_cuts`, which kept all completed collections."""
     class Answer:
         packing: Bool
+        collected: New(Tid, 0, since=4)
+        clean_cuts: New(List(Uuid), (), since=4)
 
 
 @request(code=322, route='client -> storage')

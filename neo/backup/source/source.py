@@ -26,7 +26,7 @@ from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
 from ...protocol.checksum import checksum
 from ...protocol.limits import MAX_NAME, MiB
-from ...protocol.packets import Load, ObjectHistory, ReportBackupCheck
+from ...protocol.packets import IsPacking, Load, ObjectHistory, ReportBackupCheck
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import PRESENT
@@ -52,6 +52,7 @@ class State(NamedTuple):
     pruned: int = 0             # emptied transactions up to there may be absent
     prunes: bool = False        # the setting `pack-metadata`
     buckets: tuple[Bucket, ...] = ()
+    clean_cuts: tuple[bytes, ...] = ()      # see IsPacking
 
     @property
     def whole_from(self) -> int:
@@ -62,7 +63,7 @@ class State(NamedTuple):
         """Return whether a truncation since that history may have removed a pack's deletions.  The
         garbage stays away then, and no transaction says so."""
         return any((cut.packed or not cut.term) and cut.tid < self.collected
-                   for cut in since(self.cuts, history))
+                   for cut in since(self.cuts, history) if cut.history not in self.clean_cuts)
 
 
 class Source:
@@ -90,7 +91,8 @@ class Source:
         while True:
             now, past = time.time(), self._access.ready().core.past
             last = self._access.run(Client.sync)
-            state: State = self._access.call(_state, now, last)
+            packs = self._access.run(lambda core: core.attempt(Question(IsPacking())))
+            state: State = self._access.call(_state, now, last, packs)
             if state.past == past:
                 return state
 
@@ -269,8 +271,9 @@ def _with_chunks(storage: str | None, stop: int, core: Client, partitions: tuple
     return core.attempt(RecordsWithChunks(partitions, position, stop, storage))
 
 
-def _state(core: Client, now: float, last: int) -> State:
+def _state(core: Client, now: float, last: int, packs: IsPacking.Answer) -> State:
     table = core.table
+    collected = max(table.last_pack.collected, packs.collected)
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
-                 table.packed, table.last_pack.collected, table.pruned, table.policies.prunes,
-                 tuple(table.policies.blobs.buckets))
+                 table.packed, collected, table.pruned, table.policies.prunes,
+                 tuple(table.policies.blobs.buckets), tuple(packs.clean_cuts))

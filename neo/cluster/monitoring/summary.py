@@ -212,6 +212,7 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
     runs = any(report.done < 1000 for report in description.packing)
     return {'tid': '0x%016x' % table.packed, 'time': moment(table.packed),
             'state': 'ordered' if ordered else 'running' if runs else 'done',
+            'awaits_standby': ordered and description.pack_awaits_standby,
             'storages': [] if ordered else storages}
 
 

@@ -83,7 +83,8 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         serving.switching.status() if serving else None,
         protocols=master.members.protocols(),
         jobs=job_problems(master.backups, master.imports,
-                          serving.transactions.last_told if serving else None)))
+                          serving.transactions.last_told if serving else None),
+        pack_awaits_standby=bool(serving and serving.packing.awaits_standby())))
 
 
 def job_problems(backups: Backups, imports: Imports,

@@ -87,11 +87,12 @@ class Serving:
             may_exclude=lambda: master.phase == ClusterState.RUNNING and not master.hand_over.begun,
             on_change=self._reachability_changed)
         self.departures = Departures(tables)
-        self.standby_waits = StandbyWaits(node, tables, self.holds)
+        self.standby_waits = StandbyWaits(node, tables, self.holds, master.notes)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
                                is_replicating=lambda: self.replication.is_advancing()
                                or self.turns.holds_pack(),
-                               pruning=lambda: self.pruning, standbys=self.standby_waits)
+                               pruning=lambda: self.pruning, standbys=self.standby_waits,
+                               notes=master.notes)
         self.pruning = Pruning(node, members, tables, transactions, self.holds, self.packing,
                                on_over=self._pruned)
         self.turns: Turns = Turns(tables, self.packing)
@@ -108,7 +109,8 @@ class Serving:
         self.dropped = DroppedStorages(node, members, storages, announcements)
         self.retiring = Retiring(node, members, tables, storages, self.dropped, self.kept_cells,
                                  self.last_copies, self.commands)
-        self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations)
+        self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations,
+                                     master.notes)
         self.standby = Standby(node, members, tables, transactions, self.packing,
                                    self.truncation, self.commands, self.holds, master.notes)
         self.sites = Sites(node, master.cluster.id, tables, transactions, self.standby,

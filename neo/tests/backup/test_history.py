@@ -193,6 +193,20 @@ def test_garbage_stays_away_whose_deletion_is_truncated(site: Site) -> None:
     assert site.restored() == site.contents() and 1 not in site.contents()
 
 
+def test_a_collection_after_a_truncation_needs_no_full_backup(site: Site) -> None:
+    first = site.commit({0: b'root 1', 1: b'garbage'})
+    site.pack(time_of(first) + 1e-5)
+    kept = site.commit({0: b'root'})
+    site.back_up()
+    site.commit({0: b'drill'})
+    site.truncate(kept)
+    later, then = site.commit({0: b'later'}), site.contents()
+    site.pack(time_of(kept) + 1e-5)
+    assert 'branch 2 continues' in site.back_up()
+    assert site.restored() == site.contents() and 1 not in site.contents()
+    assert site.restored('--at', hex(later)) == then
+
+
 def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
     with Cluster(storages=2, replicas=1, admin=True) as cluster:
         site = Site(cluster, tmp_path)

@@ -1,15 +1,17 @@
 """Only the client that the primary has appointed may change a standby."""
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from neo.backup.source.source import _state
 from neo.cluster.ids import tid_text
 from neo.cluster.nodes import roles
 from neo.master.serving.sites.standby import FRESH, NOBODY
 from neo.protocol.limits import FOLLOWER_WAIT
-from neo.protocol.packets import (Error, Follow, Invalidate, OrderPack, PackProgress, PlanFollowing,
-                                  RemoveAbove, ReportRescue, SetClusterState, SetUpstream,
-                                  TableTaken, Truncate, WriteTable)
+from neo.protocol.packets import (Error, Follow, Invalidate, IsPacking, OrderPack, PackProgress,
+                                  PlanFollowing, RemoveAbove, ReportRescue, SetClusterState,
+                                  SetUpstream, TableTaken, Truncate, WriteTable)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode, Lag, Pack, Upstream
 
 from ..advice import advised
@@ -149,6 +151,31 @@ def test_a_pack_limits_what_the_follower_may_remove() -> None:
     desk.client.say(desk.change(keep=0))
     words = advised(desk.client.take(Error)[0].message, 'running here: neoctl print pack')
     assert '%#018x' % pack.tid in Stepped(desk.talk)(*words)
+
+
+def showing() -> Any:
+    """The standby has stopped hiding, and its pack waits for the follower to take the table."""
+    desk = following()
+    desk.accepts(desk.client, desk.change(PARIS._replace(whole=0)))
+    desk.accepts(desk.client, desk.change(pack=Pack(desk.told - 1, 0, desk.told)))
+    assert desk.table.whole is None and desk.table.last_pack == NO_PACK
+    return desk
+
+
+def test_a_backup_knows_the_collection_as_soon_as_the_standby_shows_it() -> None:
+    desk = showing()
+    desk.client.say(IsPacking())
+    core: Any = SimpleNamespace(table=desk.table, cluster_id=b'', history=b'', past=None)
+    state = _state(core, 0, desk.told, desk.client.take(IsPacking.Answer)[0])
+    assert state.whole_from == desk.told
+
+
+def test_a_promotion_does_not_forget_the_collection() -> None:
+    desk = showing()
+    desk.admin.say(STOP)
+    desk.recovers()
+    write_all(*desk.storages)
+    assert desk.table.last_pack == Pack(desk.told - 1, desk.told, desk.told)
 
 
 def test_only_the_follower_commits_to_a_standby() -> None:

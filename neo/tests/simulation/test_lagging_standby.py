@@ -116,6 +116,22 @@ def test_a_manual_pack_waits_while_the_standby_advances(pair: Pair) -> None:
     assert pack.done or pair.run_for(1, lambda: pack.done)
 
 
+@pytest.mark.parametrize('returns', [False, True])
+def test_the_next_primary_waits_for_the_standby_too(pair: Pair, returns: bool) -> None:
+    tids = [pair.write(1) for _ in range(4)]
+    pair.begin_pack(tids[-1])
+    pair.run_for(1)
+    pair.a.sim.kill('M1a')
+    pair.a.sim.restart('M1a')
+    neoctl = Simulated(pair.a.sim)
+    for tid in tids if returns else tids[:1]:
+        pair.run_for(STALLED / 2)
+        assert 'waiting for a standby' in neoctl('print', 'pack')
+        assert not returns or pair.copy(tid) == tid
+    pair.run_for(STALLED + 1)
+    assert 'done' in neoctl('print', 'pack')
+
+
 def test_no_undo_can_refer_to_a_deletion_that_is_shown(pair: Pair) -> None:
     unlinked, deleted = pair.write(4), pair.write(2, collects=True)
     pair.pack(unlinked)

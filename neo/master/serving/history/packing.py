@@ -5,7 +5,7 @@
     pack       the next table says what is removed, and storages do that by themselves
     end        all connected storages have reported completion
 
-The table holds all the state, so the next primary resumes where this one stopped.
+The next primary resumes where this one stopped, from the table and the notes.
 """
 from collections.abc import Callable
 from typing import Protocol
@@ -21,6 +21,7 @@ from ....protocol.types import MAX_ID, NO_PACK, ErrorCode, Pack, TableKey
 from ....protocol.types import Packing as Progress
 from ...announcements import ordered
 from ...members import Members
+from ...notes import Notes
 from ...past_cells import BEFORE_ALL
 from ...tables import Tables
 from ..commit.blocking_clients import BlockingClients
@@ -31,9 +32,9 @@ DONE = 1000                     # thousandths
 COLLECTS = 'packs remove unreferenced objects'
 KEEPS = 'packs remove old revisions only, and keep unreferenced objects'
 CLAIM = 10.0                    # seconds in which a waiting command is repeated
-STANDBY_WAIT = 600.0            # seconds for which a client's pack waits for advancing standbys
 STANDBY_POLL = .2
 PACK = 'pack'                   # timer
+SCHEDULED = 'scheduled pack'    # note: its tid and `collected`, which only its second table has
 
 
 class Pruner(Protocol):
@@ -51,9 +52,8 @@ class Packing:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  blocking: BlockingClients, is_replicating: Callable[[], bool],
-                 pruning: Callable[[], Pruner], standbys: StandbyWaits) -> None:
-        self._standbys = standbys
-        self._waits_until = 0.0         # for standbys
+                 pruning: Callable[[], Pruner], standbys: StandbyWaits, notes: Notes) -> None:
+        self._standbys, self._notes = standbys, notes
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking = transactions, blocking
         self._is_replicating, self._pruning = is_replicating, pruning
@@ -64,7 +64,8 @@ class Packing:
         self._packed = table.packed     # according to the committed table
         self._since = table.key         # the first table of this term with that value
         self._upto: int | None = None   # the last tid given when all clients knew of the pack
-        self._collected = 0             # up to where nothing refers to what was collected
+        self.collected_upstream = self._noted_collection()
+        self._collected = self.collected_upstream   # up to where nothing refers to collected data
         self._prunes = False            # an order waits for `pruned` to be raised
         self._undos: dict[Peer, TableKey] = {}      # by client: see TableTaken
         self._progress: dict[Peer, PackProgress] = {}
@@ -74,6 +75,17 @@ class Packing:
         self._is_automatic = table.policies.keep_history is not None
         self._logged: Pack | None = None        # the last pack whose end was logged
         self._claimed_until = 0.0       # no automatic pack starts before then
+
+    def _noted_collection(self) -> int:
+        """Return `collected` of the pack that a previous primary has scheduled, or 0."""
+        table = self._tables.in_force
+        packed, collected = (*self._notes.get(SCHEDULED), 0, 0)[:2]
+        is_shown = table.whole is None or collected <= table.whole
+        is_awaited = self._due and packed == table.packed
+        if is_awaited and is_shown and collected <= self._transactions.last_told:
+            return collected
+        self._notes.put(SCHEDULED)
+        return 0
 
     # -- the command ----------------------------------------------------------------------------
     def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
@@ -85,9 +97,7 @@ class Packing:
                               % tid_text(table.packed))
             self._due, self._is_automatic = True, False
             ordered(self._node, peer, 'a pack up to %s begins', tid_text(packet.tid))
-            if self._standbys.is_copying(packet.tid):
-                self._node.log('the pack waits for a standby to copy that history')
-                self._waits_until = self._node.now + STANDBY_WAIT
+            self._standbys.pack_ordered(packet.tid)
             self._tables.write(table.to_be_packed(packet.tid))
         if peer.data.name != WORKER:
             self._claimed_until = self._node.now + CLAIM    # its next step may follow
@@ -122,7 +132,11 @@ class Packing:
         """Return the table that starts the upstream cluster's pack, after a running one."""
         self._due = True
         self._collected = max(self._collected, pack.collected)
-        return table.to_be_packed(pack.tid)
+        table = table.to_be_packed(pack.tid)
+        if self._collected > table.last_pack.collected:
+            self.collected_upstream = self._collected
+            self._notes.put(SCHEDULED, table.packed, self._collected)
+        return table
 
     def adopt(self, table: PartitionTable, packed: int, collected: int) -> PartitionTable:
         """Return the table in which a copy has the pack of its source, when `is_over`.  Only a
@@ -152,14 +166,18 @@ class Packing:
             return                      # it was scheduled while the previous one was running
         elif self._is_replicating():
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
-        elif self._node.now < self._waits_until and self._standbys.is_copying(self._packed):
+        elif self.awaits_standby():
             self._node.set_timer(PACK, self._node.now + STANDBY_POLL)
             self._tell(PackAdvanced(0, 0, awaits_standby=True))
         else:
-            self._due, self._upto, self._waits_until = False, None, 0.0
+            self._due, self._upto = False, None
+            self._standbys.pack_started()
             self._prunes = False
             self._tables.write(self._pruning().raised(self._tables.newest.with_pack(
                 self._transactions.last_told, self._collected)))
+
+    def awaits_standby(self) -> bool:
+        return self._due and self._standbys.delays_pack(self._packed)
 
     def _is_known(self) -> bool:
         """Return whether no client that is unaware of the pack can still undo anything."""

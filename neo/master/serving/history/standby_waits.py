@@ -5,16 +5,21 @@ from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.packets import HoldHistory
 from ....protocol.types import HoldKind
+from ...notes import Notes
 from ...tables import Tables
 from .holds import Holds
 
 STALLED = 15.0                  # seconds without progress; an idle follower reports more often
+STANDBY_WAIT = 600.0            # seconds for which a client's pack waits for advancing standbys
+WAITING = 'waiting pack'        # note: its tid, and when it was ordered
 
 
 class StandbyWaits:
 
-    def __init__(self, node: Node, tables: Tables, holds: Holds) -> None:
-        self._node, self._tables, self._holds = node, tables, holds
+    def __init__(self, node: Node, tables: Tables, holds: Holds, notes: Notes) -> None:
+        self._node, self._tables, self._holds, self._notes = node, tables, holds, notes
+        # If a pack was waiting for a standby, that one first has to find the new primary.
+        self._reconnects_until = node.now + STALLED if notes.get(WAITING) else 0.0
         self._followers: dict[int, Peer] = {}       # by the key of their standby
 
     def reported(self, peer: Peer, packet: HoldHistory) -> None:
@@ -29,6 +34,22 @@ class StandbyWaits:
         if role_of(table) is SiteRole.TRIAL and table.packed <= table.upstream.whole:
             if standby_key(table.upstream.cluster_id) not in self._holds.standby_progress():
                 self._holds.promoted(table.upstream, table.upstream.whole, is_drill=True)
+
+    def pack_ordered(self, tid: int) -> None:
+        if self.is_copying(tid):
+            self._node.log('the pack waits for a standby to copy that history')
+            self._notes.put(WAITING, tid, int(self._holds.now()))
+
+    def pack_started(self) -> None:
+        self._notes.put(WAITING)
+
+    def delays_pack(self, tid: int) -> bool:
+        waiting, since = (*self._notes.get(WAITING), 0, 0)[:2]
+        if waiting != tid or abs(self._holds.now() - since) > STANDBY_WAIT:     # clocks may differ
+            return False
+        if self._node.now < self._reconnects_until:
+            return bool(self.lacking(tid))
+        return self.is_copying(tid)
 
     def is_copying(self, tid: int) -> bool:
         """Return whether a connected standby is advancing towards this tid."""

@@ -16,9 +16,13 @@ from ....cluster.table.timelines import PACKED, binding
 from ....protocol.packets import FindLast, Truncate
 from ....protocol.types import NO_PACK, Cut, ErrorCode
 from ...announcements import ordered
+from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .packing import Packing
+
+CLEAN_CUTS = 'clean cuts'       # note: the timelines that they began
+REMEMBERED = 32                 # of those
 
 
 class Order(NamedTuple):
@@ -33,8 +37,8 @@ class Truncation:
     """The truncations of one term; `orders` are the unanswered ones, from earlier terms too."""
 
     def __init__(self, node: Node, tables: Tables, transactions: Transactions, packing: Packing,
-                 orders: list[Order]) -> None:
-        self._node, self._tables = node, tables
+                 orders: list[Order], notes: Notes) -> None:
+        self._node, self._tables, self._notes = node, tables, notes
         self._transactions, self._packing, self._orders = transactions, packing, orders
 
     def check(self, tid: int) -> None:
@@ -82,8 +86,17 @@ class Truncation:
         if not last:                    # where nothing is left, nothing was packed
             following = following.amended(packed=0, last_pack=NO_PACK, pruned=0,
                                           policies=table.policies._replace(placeholders=False))
+        if cut.packed and table.last_pack.collected <= last:
+            clean = [*self.clean_cuts(), history][-REMEMBERED:]
+            self._notes.put(CLEAN_CUTS, texts=tuple([timeline.hex() for timeline in clean]))
         self._tables.write(following)
         return cut
+
+    def clean_cuts(self) -> tuple[bytes, ...]:
+        """Return the timelines whose cut is known to have kept all completed collections."""
+        noted = self._notes.texts(CLEAN_CUTS)
+        return tuple([cut.history for cut in self._tables.newest.cuts
+                      if cut.history.hex() in noted])
 
     def answer_later(self, order: Order) -> None:
         self._orders.append(order)

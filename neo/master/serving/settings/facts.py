@@ -20,7 +20,9 @@ def next_oid(master: MasterWithServing, peer: Peer, packet: NextOid, request_id:
 
 @handles(IsPacking, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def is_packing(master: MasterWithServing, peer: Peer, packet: IsPacking, request_id: int) -> None:
-    master.answer(peer, request_id, IsPacking.Answer(not master.serving.packing.is_over()))
+    packing = master.serving.packing
+    master.answer(peer, request_id, IsPacking.Answer(
+        not packing.is_over(), packing.collected_upstream, master.serving.truncation.clean_cuts()))
 
 
 @handles(AdoptPolicies, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
