@@ -55,6 +55,7 @@ class Backup:
         self._shows_progress = True
         self._warning: str | None = None
         self._pin_problem: str | None = None
+        self._in_drill = False
         self._retry_at = 0.0
         self._replaced: Branch | None = None    # not yet compared with its successor
         self._running_chores: Generator[None, None, None] | None = None     # of `follow`
@@ -199,6 +200,16 @@ class Backup:
             if warning and warning != self._warning:
                 self._notify(warning)
             self._warning = warning
+        with suppress(NEOStorageError):     # the backup is complete, even if the cluster is lost
+            self._warn_of_drill()
+
+    def _warn_of_drill(self) -> None:
+        source = self.copying.source
+        upstream = source.drill_upstream()
+        if upstream and not self._in_drill:
+            self._notify("cluster %s is in a drill: this backup has the drill's commits, and lacks"
+                         ' those of cluster %s since it began' % (source.name, upstream))
+        self._in_drill = bool(upstream)
 
     # -- chores -----------------------------------------------------------------------------------
     def _chores(self, copy: Callable[[], Iterator[None]]) -> Generator[None, None, None]:

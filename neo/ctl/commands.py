@@ -161,6 +161,8 @@ def _start(options):
 def _set_cluster(options):
     if options.state != ClusterState.STARTING_BACKUP and (options.dry_run or options.yes):
         raise Misused('set cluster: -n and -y are only for becoming a standby')
+    if options.command == 'standby':
+        return message(SetClusterState(options.state, refuses_drill=True))
     return order(options.state)
 
 

@@ -796,8 +796,10 @@ class DescribeCluster:
 @request(code=61, route='ctl -> admin, admin -> master')
 class SetClusterState:
     """RUNNING starts the cluster.  STOPPING completes the work in progress, then all nodes exit.
-    STARTING_BACKUP makes the cluster a standby, and STOPPING_BACKUP promotes it."""
+    STARTING_BACKUP makes the cluster a standby, and STOPPING_BACKUP promotes it.  With
+    `refuses_drill`, the cluster does not become a standby of its own standby's drill."""
     state: ClusterStateType
+    refuses_drill: New(Bool, False, since=4)
 
     class Answer:
         message: Text
@@ -815,6 +817,8 @@ class ForceStart:
 class PlanFollowing:
     """Describe what STARTING_BACKUP would do, and whether it `removes` transactions.  Changes
     nothing."""
+    refuses_drill: New(Bool, False, since=4)
+
     class Answer:
         message: Text
         removes: Bool
@@ -1167,6 +1171,7 @@ class Follow:
         ends_drill: New(Bool, False, since=4)   # the operator gives up the commits of a drill
         rescues: New(Bool, False, since=4)      # a promotion waits for ReportRescue
         held: New(Optional(Tid), None, since=4)     # for this cluster's own backups and standbys
+        refuses_drill: New(Bool, False, since=4)    # see SetClusterState
 
 
 @request(code=528, since=4, route='client -> master', writes=True)

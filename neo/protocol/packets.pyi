@@ -466,6 +466,7 @@ class DescribeCluster(_Packet):
 
 class SetClusterState(_Packet):
     state: int
+    refuses_drill: bool = ...
     class Answer(_Packet):
         message: str
 
@@ -474,6 +475,7 @@ class ForceStart(_Packet):
         message: str
 
 class PlanFollowing(_Packet):
+    refuses_drill: bool = ...
     class Answer(_Packet):
         message: str
         removes: bool
@@ -680,6 +682,7 @@ class Follow(_Packet):
         ends_drill: bool = ...
         rescues: bool = ...
         held: int | None = ...
+        refuses_drill: bool = ...
 
 class ReportRescue(_Packet):
     after: int

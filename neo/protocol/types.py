@@ -330,7 +330,8 @@ is a request to its upstream.  `obstacle` says why it cannot take part in a swit
                     upstream=Optional(Upstream), last_tid=Tid, pack=Pack, collects=Bool,
                     policies=Policies, lag=Optional(Lag), watches=Optional(Uuid),
                     saw_offer=Optional(Uuid), attempt=Optional(Attempt), obstacle=Text,
-                    version=New(Version, OLDEST, since=4))
+                    version=New(Version, OLDEST, since=4),
+                    in_drill=New(Optional(Bool), None, since=4))
 SiteStatus = Struct('SiteStatus', """A fence or a drill (`problem`), the last switchover, and
 a recent report of the `other` site.""",
                     problem=Text, attempt=Optional(Attempt), other=Optional(SiteReport))

@@ -417,6 +417,7 @@ class SiteReport(NamedTuple):
     attempt: Attempt | None
     obstacle: str
     version: int = ...
+    in_drill: bool | None = ...
 
 class SiteStatus(NamedTuple):
     problem: str

@@ -182,7 +182,7 @@ def follows(options, answers):
     and raise Nothing if the operator declines."""
     if not options.dry_run and (options.yes or not is_terminal()):
         return True
-    plan = answers(PlanFollowing())
+    plan = answers(PlanFollowing(refuses_drill=options.command == 'standby'))
     if options.dry_run:
         show(options, message(PlanFollowing()), plan)
         return False

@@ -15,10 +15,10 @@ from ..client.writing.imports import BATCH_TRANSACTIONS
 from ..cluster.ids import tid_text
 from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.facts import beyond
-from ..cluster.table.sites import SiteRole, is_granted, outranks, role_of
+from ..cluster.table.sites import SiteRole, is_granted, is_in_drill, outranks, role_of
 from ..cluster.table.timelines import binding
-from ..protocol.packets import (AdoptPolicies, Follow, IsPacking, ReportRescue, SetPackGc,
-                                SetUpstream, Sync)
+from ..protocol.packets import (AdoptPolicies, DescribeSite, Follow, IsPacking, ReportRescue,
+                                SetPackGc, SetUpstream, Sync)
 from ..protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
 from . import gaps
 from .batch import Batch, Reading
@@ -41,6 +41,8 @@ SHOWN = 5                       # commits of a drill that its end describes
 RESYNC = ('To replicate from scratch, back up this cluster, then run `neoctl drill` if it is a'
           ' standby, `neoctl truncate 0x0` and `neoctl standby`')
 ELSEWHERE = 'Only the future standby runs `neoctl standby`'
+DRILL_THERE = ('cluster %s is in a drill. To end it, run `neoctl drill --end` there. If that site'
+               ' is to replace this one, first run `neoctl takeover` there')
 KEEP = 'To keep what it has lost, run `neoctl takeover` here'
 
 
@@ -140,6 +142,8 @@ class Follower:
                 if not here.table.follows else 'choose the active site with `neoctl takeover`'))
         if not here.table.follows:
             self._problem = ''
+            if answer.refuses_drill and here.last and self._is_drill_of(here, there):
+                raise RequestRefused(DRILL_THERE % self._there.name)
             self._start(here, there, answer.dry_run, ends_drill=answer.ends_drill)
         elif self._agree(here, there) and self._apply_pack(here, there):
             self._hold(here, here.last)
@@ -226,6 +230,13 @@ class Follower:
             return False
         return True
 
+    def _is_drill_of(self, here: State, there: State) -> bool:
+        """Return whether the other site is this cluster's standby, in a drill."""
+        upstream = there.table.upstream
+        if not upstream or upstream.cluster_id != here.cluster_id or took_over_last(here, there):
+            return False
+        return is_in_drill(self._there.ask(DescribeSite())[0].report)
+
     def _start(self, here: State, there: State, dry_run: bool, automatic: bool = False,
                ends_drill: bool = False) -> None:
         name = self._there.name
@@ -233,7 +244,8 @@ class Follower:
             raise RequestRefused('`upstream-masters` points to this cluster itself')
         self._check_version(here, there)
         former = here.table.upstream
-        began_empty = ends_drill and (former.cluster_id, former.whole) == (there.cluster_id, 0)
+        is_trial = role_of(here.table) is SiteRole.TRIAL
+        began_empty = is_trial and (former.cluster_id, former.whole) == (there.cluster_id, 0)
         if here.last and not there.last and not began_empty:
             raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
                                  % (name, ELSEWHERE))
@@ -241,20 +253,20 @@ class Follower:
         if here.last and not fork and not began_empty:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
                                  ' %s' % (name, RESYNC))
+        if here.last and not fork and not ends_drill:
+            raise _only_copy(name)
         packed = has_own_collection(here, there, fork) or is_packed_beyond(self._here, here, fork)
         resync = ('this cluster was packed after %s, the last transaction that it shares with'
                   ' cluster %s. %s' % (tid_text(fork), name, RESYNC))
         ours, theirs = here.table.site, there.table.site
         if here.last and (why := _why_not_below(here, there)):
-            raise RequestRefused('cluster %s %s. %s: run it there, or run `neoctl takeover` there'
-                                 ' first' % (name, why, ELSEWHERE))
+            opening = 'To follow it,' if is_trial else ELSEWHERE + ': run it there, or'
+            raise RequestRefused('cluster %s %s. %s run `neoctl takeover` there first'
+                                 % (name, why, opening))
         if ends_drill and took_over_last(there, here):
-            raise RequestRefused('the drill is in cluster %s, not in this one' % name)
+            raise RequestRefused(DRILL_THERE % name)
         if fork < here.last and not (ours.fenced or ends_drill) and took_over_last(here, there):
-            raise RequestRefused(
-                'this cluster has taken over from cluster %s, and has the only copy of the'
-                ' later commits. %s: run it there. If this was a drill%s' % (
-                    name, ELSEWHERE, ': ' + resync if packed else ', run `neoctl drill --end`'))
+            raise _only_copy(name, resync if packed else '')
         if packed:
             raise RequestRefused(resync)
         text = ('the cluster would become a read-only standby of cluster %s' if dry_run
@@ -571,6 +583,15 @@ class Follower:
             self._counted_at = self._host.now()
         self._more = self._counted_to < wanted
         self._missing = max(self._missing, int(self._more))
+
+
+def _only_copy(upstream: str, resync: str = '') -> RequestRefused:
+    """Return the refusal of a promoted cluster to give up its commits."""
+    ending = ('If this was a drill: ' + resync if resync
+              else 'If this was a drill, run `neoctl drill --end`')
+    return RequestRefused(
+        'this cluster has the only copy of its commits since it was a standby of cluster %s. %s.'
+        ' To make it the active site instead, run `neoctl takeover`' % (upstream, ending))
 
 
 def _why_not_below(here: State, there: State) -> str:

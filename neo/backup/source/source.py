@@ -23,10 +23,11 @@ from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import without_chunks
 from ...cluster.table.facts import Facts
+from ...cluster.table.sites import SiteRole, is_in_drill, role_of
 from ...cluster.table.timelines import since
 from ...protocol.checksum import checksum
 from ...protocol.limits import MAX_NAME, MiB
-from ...protocol.packets import IsPacking, Load, ObjectHistory, ReportBackupCheck
+from ...protocol.packets import DescribeSite, IsPacking, Load, ObjectHistory, ReportBackupCheck
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import PRESENT
@@ -95,6 +96,13 @@ class Source:
             state: State = self._access.call(_state, now, last, packs)
             if state.past == past:
                 return state
+
+    def drill_upstream(self) -> str:
+        """Return the name of the upstream if the cluster is in a drill, or ''."""
+        if self._access.call(lambda core: core.table and role_of(core.table)) is not SiteRole.TRIAL:
+            return ''
+        report = self._access.run(lambda core: core.attempt(Question(DescribeSite()))).report
+        return printable(report.upstream.cluster) if is_in_drill(report) else ''
 
     def hold(self, tid: int, key: int = 0, name: str = '', pin: str = '', new_key: int = 0) -> None:
         """Keep automatic packs from passing `tid` while this client is connected.  With the `key`

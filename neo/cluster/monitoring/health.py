@@ -83,7 +83,7 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> list
     if _lacks_backup(found):
         wrong.append(('backup', _backup_problem(description, found)))
     if _is_behind(found):
-        wrong.append(('following', 'standby of ' + found['following']['text']))
+        wrong.append(('following', _following_problem(description, found)))
     if found['site'] and found['site']['problem']:
         wrong.append(('site', found['site']['problem']))
     protection, _ = security(description)
@@ -128,6 +128,13 @@ def _backup_problem(description: DescribeCluster.Answer, found: Data) -> str:
 def _is_behind(found: Data) -> bool:
     following = found['following']
     return bool(following and (following['trouble'] or (following['seconds'] or 0) > FOLLOWER_LAG))
+
+
+def _following_problem(description: DescribeCluster.Answer, found: Data) -> str:
+    text = 'standby of %s' % found['following']['text']
+    if description.site and description.site.other:
+        return text
+    return text + '. If that cluster is permanently lost, run `neoctl takeover`'
 
 
 def _down(description: DescribeCluster.Answer) -> list[NodeInfo]:

@@ -42,7 +42,7 @@ def set_cluster_state(master: MasterWithServing, peer: Peer, packet: SetClusterS
         master.stopping.order(peer, request_id)
     elif state == ClusterState.STARTING_BACKUP:
         master.status.check_runs()
-        master.serving.standby.start(peer, request_id)
+        master.serving.standby.start(peer, request_id, refuses_drill=packet.refuses_drill)
     elif state == ClusterState.STOPPING_BACKUP:
         master.status.check_runs()
         master.serving.standby.stop(peer, request_id)

@@ -87,7 +87,8 @@ class Serving:
             may_exclude=lambda: master.phase == ClusterState.RUNNING and not master.hand_over.begun,
             on_change=self._reachability_changed)
         self.departures = Departures(tables)
-        self.standby_waits = StandbyWaits(node, tables, self.holds, master.notes)
+        self.standby_waits = StandbyWaits(node, tables, self.holds, master.notes,
+                                          in_drill=lambda: self.sites.drills.is_running)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
                                is_replicating=lambda: self.replication.is_advancing()
                                or self.turns.holds_pack(),
@@ -113,9 +114,9 @@ class Serving:
                                      master.notes)
         self.standby = Standby(node, members, tables, transactions, self.packing,
                                    self.truncation, self.commands, self.holds, master.notes)
-        self.sites = Sites(node, master.cluster.id, tables, transactions, self.standby,
-                           self.commands, self.holds, master.notes,
-                           lambda: master.handle_late(finish, transactions.take_parked()))
+        self.sites: Sites = Sites(node, master.cluster.id, tables, transactions, self.standby,
+                                  self.commands, self.holds, master.notes,
+                                  lambda: master.handle_late(finish, transactions.take_parked()))
         self.switching = Switching(node, master.cluster.name, members, tables, transactions,
                                    self.packing, self.holds, self.standby, self.sites)
 

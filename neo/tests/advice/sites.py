@@ -37,7 +37,7 @@ class Pair(TwoSites):
         self.run_for(5)
         last = max(self.a.tids + self.b.tids) if last is None else last
         assert role(active) is SiteRole.ACTIVE and described(active).last_tid == last
-        write(active, 1)
+        write(active)                   # the writer may pause for more than a second
         assert active.tids[-1] > last
         if active is not self.serving:
             self.swap()

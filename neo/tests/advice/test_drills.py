@@ -28,13 +28,38 @@ def test_a_drill_from_beginning_to_end(pair: Pair) -> None:
     assert 'not in a drill' in paris.refused(*end)
     assert end == advised(lyon.problems(), 'To end the drill, run `neoctl drill --end`')
     assert end == advised(paris.problems(), 'this one: run `neoctl drill --end`')
-    assert end == advised(lyon.refused('standby'), ', run `neoctl drill --end`', 'follower.py')
+    assert end == advised(lyon.refused('standby'), 'was a drill, run `neoctl drill --end`')
     plan = lyon(*end, '-n')
     assert '%d transactions' % len(b.tids) in plan and tid_text(b.tids[-2]) in plan
     assert not pair.rescued(b) and described(b).last_tid == b.tids[-1]
     assert tid_text(b.tids[-2]) in lyon(*end)
     assert pair.rescued(b) == [(shared, b.tids[-1])] and 'already' in lyon(*end)
     pair.check(a, a.tids[-1])
+
+
+@pytest.mark.parametrize('is_meant', [False, True])
+def test_the_active_site_does_not_follow_a_drill(drill: Pair, is_meant: bool) -> None:
+    paris, lyon = drill.paris, drill.lyon
+    assert 'is in a drill' in paris.refused('standby', '-n')    # even if it would remove nothing
+    write(drill.a, 1)
+    here, there = lyon.refused('standby'), paris.refused('standby', '-y')
+    assert 'run it there' not in here and not drill.rescued(drill.a)
+    if is_meant:
+        words = advised(there, 'to replace this one, first run `neoctl takeover`')
+        assert words == advised(here, 'the active site instead, run `neoctl takeover`')
+        lyon(*words)
+        drill.run_for(3)
+        paris('standby')
+        drill.check(drill.b, drill.b.tids[-1])
+    else:
+        lyon(*advised(there, 'To end it, run `neoctl drill --end`'))
+        drill.check(drill.a)
+
+
+def test_the_end_of_a_drill_just_after_the_upstream_has_stopped(drill: Pair) -> None:
+    drill.lose(drill.a)
+    assert 'the drill continues, and nothing was removed' in drill.lyon.refused('drill', '--end')
+    assert described(drill.b).last_tid == drill.b.tids[-1]
 
 
 def test_warnings_outlast_restarts_without_a_link(drill: Pair) -> None:
@@ -98,9 +123,15 @@ def test_a_manual_failover_is_not_a_drill(drill: Pair) -> None:
     write(drill.a)
     drill.restart(drill.b)
     assert '--end` there' in lyon.problems() and 'not in a drill' in lyon.refused('drill', '--end')
+    assert 'is in a drill' in lyon.refused('standby')
     paris('drill', '--end')
     drill.swap()
     assert drill.judge() == []
+
+
+def test_a_manual_failback_removes_what_only_the_old_site_has(drill: Pair) -> None:
+    write(drill.a, 1)
+    assert 'removed, and saved' in drill.paris('set', 'cluster', 'STARTING_BACKUP')
 
 
 def test_a_drill_right_after_a_switchover_or_another_drill(pair: Pair) -> None:
@@ -132,7 +163,7 @@ def test_a_standby_of_nothing(apart: Pair) -> None:
     apart.lyon('drill')
     write(apart.b)
     apart.lyon.refused('takeover')
-    apart.lyon('drill', '--end')
+    apart.lyon(*advised(apart.lyon.refused('standby'), 'was a drill, run `neoctl drill --end`'))
     assert apart.rescued(apart.b) == [(0, apart.b.tids[-1])]
     apart.check(apart.a, 0)
 

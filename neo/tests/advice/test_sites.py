@@ -46,8 +46,14 @@ def test_a_lost_site(pair: Pair) -> None:
     roaming.commit(pair, application)
     pair.run_for(1)
     pair.lose(pair.a)
-    pair.run_for(15)
-    pair.lyon(*advised(pair.lyon.advice(), 'permanently lost, run `neoctl takeover`'))
+    pair.run_for(2)
+    assert 'was last heard 2 s ago' in pair.lyon('takeover', '-n')
+    pair.run_for(13)
+    assert 'was last heard 15 s ago' in pair.lyon('takeover', '-n')
+    words = advised(pair.lyon.advice(), 'it is permanently lost, run `neoctl takeover`')
+    assert words == advised(pair.lyon.run('print', 'summary', '--check')[1],
+                            'that cluster is permanently lost, run `neoctl takeover`')
+    pair.lyon(*words)
     pair.check(pair.b, roaming.commit(pair, application))
 
 
@@ -81,7 +87,7 @@ def test_a_write_to_a_standby(pair: Pair, is_lost: bool) -> None:
         run(pair.b, pair.b.commit())
     words = advised(str(raised.value), 'To promote it: neoctl switchover')
     assert words == advised(pair.paris.refused('standby'), 'the roles, run `neoctl switchover`')
-    assert words == advised(pair.lyon('takeover', '-n'), ': `neoctl switchover`', 'takeover.py')
+    assert words == advised(pair.lyon('takeover', '-n'), 'still runs, `neoctl switchover`')
     if is_lost:
         pair.lose(pair.a)
         words = advised(str(raised.value), 'neoctl switchover, or neoctl takeover')
@@ -143,7 +149,7 @@ def test_the_site_that_took_over_is_lost(pair: Pair) -> None:
 
 def test_a_takeover_is_taken_back(pair: Pair) -> None:
     fence_paris(pair)
-    pair.paris(*advised(pair.lyon.refused('standby'), 'run it there, or run `neoctl takeover`'))
+    pair.paris(*advised(pair.lyon.refused('standby'), '%s. %s run `neoctl takeover`'))
     pair.check(pair.a)
 
 
@@ -234,7 +240,8 @@ def test_both_sites_accept_writes(pair: Pair) -> None:
     application = roaming.start(pair)
     copy_disk(pair)
     pair.lyon('drill')
-    pair.paris('standby')
+    pair.paris('set', 'cluster', 'STARTING_BACKUP')
+    pair.run_for(2)                     # Lyon learns that this was a failover
     last = roaming.commit(pair, application)
     restore_disk(pair)
     error = roaming.call(pair, application, 'sync')

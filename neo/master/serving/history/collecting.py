@@ -187,7 +187,7 @@ class Collecting:
         if standby := self._holds.unheard_standby():
             # It may have been promoted: after a collection, this cluster could not follow it.
             return standby + ' has not reported since the primary changed'
-        if self._standbys.is_drill() and not self._garbage.is_unfinished:
+        if self._standbys.holds_for_drill() and not self._garbage.is_unfinished:
             return 'this cluster is in a drill'
         if self._packers:
             return '%s is packing' % next(iter(self._packers)).id
@@ -196,7 +196,7 @@ class Collecting:
     def _due(self) -> tuple[float, bool]:
         """Return the time of the next run, and whether it collects objects."""
         table, period, garbage = self._tables.in_force, self._period(), self._garbage
-        if garbage.is_unfinished and self._standbys.is_drill():
+        if garbage.is_unfinished and self._standbys.holds_for_drill():
             period = None               # only restore what the upstream's run has deleted
         objects = inf if period is None else garbage.due(period)
         if objects <= self._node.now or period is not None and garbage.is_retried_soon:

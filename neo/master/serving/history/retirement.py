@@ -50,7 +50,7 @@ def retire_holder(master: MasterWithServing, peer: Peer, packet: RetireHolder,
         raise refused('%s is not registered. A first backup or an export holds only while it runs:'
                       ' stop it', packet.id)
     effects = _effects(entry)
-    if serving.standby_waits.is_drill() and entry.key == standby_key(table.upstream.cluster_id):
+    if serving.sites.drills.is_running and entry.key == standby_key(table.upstream.cluster_id):
         effects += '. It is the upstream of this drill, whose end may then need a full copy'
     silence = max(0.0, serving.holds.now() - entry.contact)
     if silence < RECENT_CONTACT * serving.registry.limit(entry) and not packet.force:

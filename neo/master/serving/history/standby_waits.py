@@ -1,8 +1,9 @@
 """When packs and collections wait for a standby (docs/design/standby.md, "Waiting for a standby").
 """
+from collections.abc import Callable
+
 from ....cluster.ids import standby_key
 from ....cluster.nodes.node import Node, Peer
-from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.packets import HoldHistory
 from ....protocol.types import HoldKind
 from ...notes import Notes
@@ -16,8 +17,10 @@ WAITING = 'waiting pack'        # note: its tid, and when it was ordered
 
 class StandbyWaits:
 
-    def __init__(self, node: Node, tables: Tables, holds: Holds, notes: Notes) -> None:
+    def __init__(self, node: Node, tables: Tables, holds: Holds, notes: Notes,
+                 in_drill: Callable[[], bool]) -> None:
         self._node, self._tables, self._holds, self._notes = node, tables, holds, notes
+        self._in_drill = in_drill
         # If a pack was waiting for a standby, that one first has to find the new primary.
         self._reconnects_until = node.now + STALLED if notes.get(WAITING) else 0.0
         self._followers: dict[int, Peer] = {}       # by the key of their standby
@@ -31,7 +34,7 @@ class StandbyWaits:
     def history_limited(self) -> None:
         """Hold for the upstream if keep-history is first set during a drill."""
         table = self._tables.in_force
-        if role_of(table) is SiteRole.TRIAL and table.packed <= table.upstream.whole:
+        if self._in_drill() and table.packed <= table.upstream.whole:
             if standby_key(table.upstream.cluster_id) not in self._holds.standby_progress():
                 self._holds.promoted(table.upstream, table.upstream.whole, is_drill=True)
 
@@ -61,14 +64,13 @@ class StandbyWaits:
 
     def lacking(self, tid: int) -> str:
         """Return a site that lacks this tid, and that this cluster may have to follow, or ''."""
-        defeated = None if self.is_drill() else self._former_upstream()
+        defeated = None if self._in_drill() else self._former_upstream()
         return min([standby.title for key, standby in self._holds.standby_progress().items()
                     if standby.copied < tid and key != defeated], default='')
 
-    def is_drill(self) -> bool:
-        """Return whether the cluster is expected to return to its upstream."""
-        is_trial = role_of(self._tables.in_force) is SiteRole.TRIAL
-        return is_trial and self._former_upstream() is not None
+    def holds_for_drill(self) -> bool:
+        """Return whether a drill is running, and the hold of its upstream has not ended."""
+        return self._in_drill() and self._former_upstream() is not None
 
     def _former_upstream(self) -> int | None:
         """Return its key, while it holds packs back and has not followed this cluster."""

@@ -88,7 +88,7 @@ class Drills:
             if not self.is_running:
                 raise refused('this cluster is not in a drill')
             if other is None:
-                raise Refused(ErrorCode.NOT_READY, 'no admin node reaches cluster %s, so the drill'
-                              ' continues. If that cluster is lost, run `neoctl takeover`'
-                              % table.upstream.cluster)
+                raise Refused(ErrorCode.NOT_READY, 'no admin node reaches cluster %s, so nothing'
+                              ' was removed, and the drill continues. If that cluster is lost, run'
+                              ' `neoctl takeover`' % table.upstream.cluster)
         self._standby.start(peer, request_id, dry_run, ends_drill=True)

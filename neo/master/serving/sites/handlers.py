@@ -18,7 +18,8 @@ def follow(master: MasterWithServing, peer: Peer, packet: Follow, request_id: in
     held = serving.limited_holds.for_upstream() if master.tables.in_force.follows else None
     master.answer(peer, request_id, Follow.Answer(
         serving.standby.appoint(peer, packet.lag), serving.transactions.last_told,
-        serving.standby.is_dry_run, serving.standby.ends_drill, serving.standby.wants_rescue, held))
+        serving.standby.is_dry_run, serving.standby.ends_drill, serving.standby.wants_rescue, held,
+        serving.standby.refuses_drill))
 
 
 @handles(ReportRescue, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
@@ -32,7 +33,7 @@ def report_rescue(master: MasterWithServing, peer: Peer, packet: ReportRescue,
 def plan_following(master: MasterWithServing, peer: Peer, packet: PlanFollowing,
                    request_id: int) -> None:
     master.status.check_runs()
-    master.serving.standby.start(peer, request_id, dry_run=True)
+    master.serving.standby.start(peer, request_id, dry_run=True, refuses_drill=packet.refuses_drill)
 
 
 @handles(SetUpstream, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)

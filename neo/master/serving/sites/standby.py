@@ -50,6 +50,7 @@ class Standby:
         self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
         self._dry_run = False                               # that request changes nothing
         self._ends_drill = False                            # it is Drill
+        self.refuses_drill = False                          # it is `neoctl standby`
         self._lag = UNKNOWN                                 # as last reported
         self._as_of = 0.0                                   # all that was committed by then is here
         self._since = node.now                              # when a follower was last heard
@@ -121,7 +122,7 @@ class Standby:
         return self._starting is not None and self._ends_drill
 
     def start(self, peer: Peer, request_id: int, dry_run: bool = False,
-              ends_drill: bool = False) -> None:
+              ends_drill: bool = False, refuses_drill: bool = False) -> None:
         """Request the standby role; nothing changes until a follower has compared both clusters."""
         node, table = self._node, self._tables.newest
         self._check_settled()
@@ -134,7 +135,7 @@ class Standby:
             ordered(node, peer, 'making the cluster a standby')
         self._packing.yields()
         self._starting, self._appointed, self._dry_run = (peer, request_id), None, dry_run
-        self._ends_drill = ends_drill
+        self._ends_drill, self.refuses_drill = ends_drill, refuses_drill
         node.set_timer(START, node.now + FOLLOWER_WAIT, self._look_for_follower)
 
     def _look_for_follower(self, node: Node) -> None:
@@ -228,7 +229,8 @@ class Standby:
         if peer is follower:
             self._heard(lag)
             if lag.trouble:
-                self._refuse_start(ErrorCode.REFUSED, lag.trouble)
+                outcome = 'the drill continues, and nothing was removed: ' * self.ends_drill
+                self._refuse_start(ErrorCode.REFUSED, as_reason(outcome + lag.trouble))
         if not follows and self._starting is None:
             return False
         if self.ends_drill and not peer.knows(Drill):

@@ -69,7 +69,8 @@ class Switching:
             self._name, self._sites.cluster_id, self._tables.history or b'', table.site,
             table.upstream, last, Pack(facts.packed, 0, facts.collected), table.collects,
             table.policies, self._standby.lag(), other.cluster_id if other else None,
-            offer.id if offer else None, self._attempt, as_reason(self._obstacle()), table.version)
+            offer.id if offer else None, self._attempt, as_reason(self._obstacle()), table.version,
+            self._sites.drills.is_running)
 
     def status(self) -> SiteStatus | None:
         status = SiteStatus(as_reason(self._sites.problem()), self._attempt, self._sites.other)

@@ -3,6 +3,7 @@ and fencing (docs/design/standby.md).  The admin nodes fetch the other site's re
 import logging
 from collections.abc import Callable
 
+from ....cluster.formatting import duration
 from ....cluster.ids import tid_text, time_of
 from ....cluster.nodes.node import Node, Peer, refused
 from ....cluster.table.cluster_version import PREVIOUS
@@ -159,10 +160,14 @@ class Sites:
             text += self._drill_text(table, dry_run)
         elif role is SiteRole.FENCED:
             text += '. It lacks what the other site has committed since it was fenced'
+        if dry_run and self._other is not None and self._is_related(self._other):
+            text += '. Cluster %s was last heard %s ago' % (
+                self._other.cluster, duration(int(max(0, node.now - self._heard))))
         if other is not None and claim_in(other):
-            text += '. Cluster %s %s' % (other.cluster, 'is still running%s' % (
-                ': `neoctl switchover` would lose nothing' * table.follows) if dry_run
-                else 'turns read-only as soon as it learns of this')
+            if not dry_run:
+                text += '. Cluster %s turns read-only as soon as it learns of this' % other.cluster
+            elif table.follows:
+                text += '. If it still runs, `neoctl switchover` would lose nothing'
         elif other is None or role_of(other) is role is SiteRole.STANDBY:
             text += '. The other site may accept writes until it learns of this'
         if self._other is not None and self._other.version < table.version:

@@ -43,6 +43,8 @@ def follow(life: Life) -> None:
         take_over(life, site)
     command = life.rnd.choice(['standby', 'standby', 'set cluster STARTING_BACKUP']).split()
     said, status = _start_following(site, *command)
+    if status and 'is in a drill' in said:      # the live site was promoted by hand
+        said, status = _start_following(site, 'set', 'cluster', 'STARTING_BACKUP')
     if status and '`neoctl drill --end`' in said:
         life.say('%s: %s' % (site, said))
         said, status = _start_following(site, 'drill', '--end')
