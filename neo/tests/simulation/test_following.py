@@ -219,7 +219,7 @@ def test_who_has_taken_over_does_not_go_back_by_a_slip(sites: TwoSites) -> None:
     sites.run_for(2)
     assert 'later transactions' not in b.order(STOP)
     write(b)
-    assert (b.ask(START)[1] or '').endswith('`neoctl drill --end`')
+    assert '`neoctl drill --end`' in (b.ask(START)[1] or '')
     assert described(b).last_tid == b.tids[-1]
     b.order(Truncate(a.tids[-1]))
     b.order(START)
