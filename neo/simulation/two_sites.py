@@ -21,7 +21,7 @@ from .roaming import Roamer
 from .run import Result
 from .simulation import Simulation
 from .sites import SimulatedHost, Site
-from .switchovers import Switchovers
+from .switchovers import Switchovers, table_of
 
 START, STOP = (SetClusterState(state) for state in (
     ClusterState.STARTING_BACKUP, ClusterState.STOPPING_BACKUP))
@@ -115,7 +115,10 @@ class TwoSites:
             self.serving.do(self.serving.pack(self._recent()))
 
     def _truncate(self) -> None:
-        tid = max(self._recent(), self.serving.collected) if self._rnd.random() < .9 else 0
+        """Keep completed collections, also a worker's: a standby may still have that garbage."""
+        table = table_of(self.serving)
+        collected = max(self.serving.collected, table.last_pack.collected if table else 0)
+        tid = max(self._recent(), collected) if self._rnd.random() < .9 else 0
         if self.serving.ask(Truncate(tid))[0] is not None:
             self.serving.tids = [kept for kept in self.serving.tids if kept <= tid]
             self.serving.world.counts['truncations'] += 1
