@@ -67,11 +67,12 @@ class State(NamedTuple):
     table: PartitionTable
     last: int
     connection: int             # number of connections to its primaries so far
+    collected_upstream: int = 0     # see IsPacking
 
     @property
     def facts(self) -> Facts:
         """After a truncation, they can reach beyond the last transaction."""
-        return Facts.of_table(self.table)
+        return Facts.of_table(self.table).with_collection(self.collected_upstream)
 
     @property
     def pack(self) -> Pack:

@@ -162,7 +162,17 @@ class Follower:
             self._wait_for_more(there.last)
 
     def _upstream_state(self) -> State:
-        return self._there.ask(Sync())[1]
+        """The upstream may be a standby too, and lack garbage before its own pack has begun."""
+        while True:
+            state = self._there.ask(Sync())[1]
+            if state.table.upstream is None or state.table.packed <= state.table.last_pack.tid:
+                return state
+            packs, later = self._there.ask(IsPacking())
+            if later.table.key != state.table.key:
+                continue
+            if packs.collected > state.last:
+                raise TransactionFailed('cluster %s is about to show a pack' % self._there.name)
+            return state._replace(collected_upstream=packs.collected)
 
     def _wait_for_more(self, last: int) -> None:
         site = self._there.known_site()

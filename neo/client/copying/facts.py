@@ -22,7 +22,9 @@ class ClusterFacts:
         return self._access.run(lambda core: core.attempt(operation(*arguments)))
 
     def read(self) -> Facts:
-        return self._run(ReadFacts)
+        scheduled = self._run(Question, IsPacking()).collected      # first: it moves to the table
+        facts: Facts = self._run(ReadFacts)
+        return facts.with_collection(scheduled)
 
     def is_packing(self) -> bool:
         return bool(self._run(Question, IsPacking()).packing)

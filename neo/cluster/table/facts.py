@@ -22,6 +22,10 @@ class Facts(NamedTuple):
         return cls(table.packed, table.last_pack.collected, next_oid, table.collects,
                    table.pruned, table.policies, table.policies.placeholders)
 
+    def with_collection(self, collected: int) -> 'Facts':
+        """Add a collection that the table does not have yet: see IsPacking."""
+        return self._replace(collected=max(self.collected, collected))
+
     def up_to(self, last: int) -> 'Facts':
         """Return the facts of a copy that ends with this transaction."""
         return self._replace(packed=min(self.packed, last), collected=min(self.collected, last),

@@ -1,14 +1,17 @@
 """What a standby that is behind shows and keeps while its upstream packs and collects."""
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from neo.client.copying.facts import ClusterFacts
 from neo.client.exception import NEOStorageError
 from neo.client.packing.deletions import METADATA, deletion
 from neo.master.serving.history.standby_waits import STALLED
 from neo.protocol.packets import SetPolicy, Takeover
 from neo.simulation.inventory import Thread, record_of
 from neo.simulation.two_sites import START, STOP
+from neo.standby.follower import Follower
 
 from ..advice import advised
 from ..advice.following import Simulated
@@ -139,6 +142,24 @@ def test_no_undo_can_refer_to_a_deletion_that_is_shown(pair: Pair) -> None:
     assert not follower._copy(*pair.host.states())
     assert (pair.host.states()[0].last, pair.table().packed) == (unlinked, unlinked)
     assert pair.copy(deleted) == deleted
+
+
+@pytest.mark.parametrize('reader', ['standby', 'backup'])
+def test_copies_of_the_standby_know_a_collection_before_it_has_run_there(
+        pair: Pair, reader: str) -> None:
+    packed, deleted = pair.write(4), pair.write(4, collects=True)
+    pair.pack(packed, deleted)
+    assert pair.copy(packed) == pair.first
+    follower = pair.host.follower
+    follower._copy(follower._report()[1], follower._upstream_state())
+    pair.b.sim.freeze('S1b')            # the pack's second table has to wait
+    assert pair.host.states()[0].last == deleted and not pair.table().last_pack.collected
+    line = pair.host.lines[0]
+    if reader == 'standby':
+        facts = Follower(pair.host, line, line)._upstream_state().facts
+    else:
+        facts = ClusterFacts(SimpleNamespace(_access=line, _history=None)).read()
+    assert facts.whole_from == deleted
 
 
 def overtake(pair: Pair) -> tuple[int, int]:
