@@ -11,6 +11,7 @@ from ...cluster.ids import time_of
 from ...cluster.nodes.roles import may_send_commands
 from ...cluster.table.blob_settings import pin_of
 from ...migrate.progress import Progress
+from ...protocol.limits import SITE_FRESH, SITE_POLL
 from ...protocol.packets import DescribeSite, FinishSeeding
 from ...protocol.types import NO_POLICIES, Upstream
 from ..store.branches import Branch
@@ -48,14 +49,23 @@ class Seeding(ClusterRestore):
             raise BackupError(
                 '%s is a standby of cluster %s already. To seed it again, run `neoctl drill`'
                 ' and `neoctl truncate 0x0` there' % (name, upstream.cluster))
-        if self.destination.ask(DescribeSite()).report.watches not in (
-                None, self.upstream.cluster_id):
+        if self._watches_another():
             raise BackupError(
                 'this is the backup of cluster %s (%s), but the `upstream-*` options of %s name'
                 ' another cluster. Use a backup of that one, not of a standby or of an earlier'
                 ' cluster of that name' % (
                     self.upstream.cluster, self.upstream.cluster_id[:8].hex(), name))
         super().restore()
+
+    def _watches_another(self) -> bool:
+        """The last report of an upstream that was just replaced counts for some seconds."""
+        deadline = time.monotonic() + SITE_FRESH + SITE_POLL
+        expected = None, self.upstream.cluster_id
+        while self.destination.ask(DescribeSite()).report.watches not in expected:
+            if time.monotonic() > deadline:
+                return True
+            time.sleep(SITE_POLL)
+        return False
 
     def _pin(self) -> None:
         """Stop the deletion of objects until this standby has caught up.  What the cluster has

@@ -171,7 +171,7 @@ def test_refusals(site: Site) -> None:
     assert 'itself' in fails(*seeding)
 
 
-def test_the_backup_of_another_cluster_is_refused_at_once(site: Site, lyon: Cluster) -> None:
+def test_the_backup_of_another_cluster_is_refused_first(site: Site, lyon: Cluster) -> None:
     """That of an earlier standby, for example."""
     with Cluster(name='nice') as nice:
         other = Site(nice, site.directory)

@@ -167,6 +167,7 @@ def test_a_switchover_needs_equal_versions(sites: TwoSites) -> None:
     sites.run_for(2)
     for site in sites.a, sites.b:
         command = advised(site.ask(SWITCHOVER)[1], 'upgrade is finalized: run `neoctl finalize`')
+        assert site._ended.may_repeat   # neoctl waits for the next report of the other site
     Simulated(sites.a.sim)(*command)
     sites.a.order(SWITCHOVER)
     sites.run_for(4)

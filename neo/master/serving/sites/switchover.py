@@ -29,6 +29,7 @@ from .takeover import Sites
 
 SWITCH = 'switchover'           # timer
 STARTING = 'the change to a standby is in progress'
+FINALIZED = 'the upgrade is finalized: run `neoctl finalize` in cluster %s, once that is upgraded'
 UNHEARD = ('no admin node of cluster %s reaches the other site: a switchover needs both sites'
            ' running, each with the `upstream-*` options for the other')
 
@@ -87,8 +88,7 @@ class Switching:
                        if peer.data.full or peer.data.disk and peer.data.disk.full], key=node_order)
         other = self._sites.other
         if other is not None and other.version < self._tables.newest.version:
-            return ('the upgrade is finalized: run `neoctl finalize` in cluster %s, once that is'
-                    ' upgraded' % other.cluster)
+            return FINALIZED % other.cluster
         if self._tables.in_force.follows:
             return 'the disk of %s is full' % ', '.join(full) if full else ''
         if self._tables.newest.restoring or self._holds.has_importers():
@@ -118,9 +118,9 @@ class Switching:
         if new.site.epoch > old.site.epoch:
             raise refused('cluster %s has lost its site epoch: run `neoctl takeover` there first',
                           old.cluster)
-        for site in old, new:
-            if site.obstacle == STARTING:
-                raise _not_yet('in cluster %s, %s', site.cluster, STARTING)
+        for site, other in (old, new), (new, old):
+            if site.obstacle in (STARTING, FINALIZED % other.cluster):
+                raise _not_yet('in cluster %s, %s', site.cluster, as_reason(site.obstacle))
             if site.obstacle:
                 raise refused('in cluster %s, %s', site.cluster, as_reason(site.obstacle))
         if new.lag is not None and new.lag.trouble:
