@@ -48,9 +48,9 @@ def collect_automatically(life: Life) -> None:
     site.packed = max(site.packed, version, key=lambda it: it.tid)
     with closing(site.client()) as storage:
         storage.pack(time_of(version.tid) + 1e-5, referencesf, gc=False)
-    attend_to_standbys(life)
-    site.must('set', 'collect-every', '1s')
     site.must('set', 'keep-history', '9999d', '-y')     # longer than any jump of a clock
+    attend_to_standbys(life)                            # in a drill, that has created a hold
+    site.must('set', 'collect-every', '1s')
     first = _await(site, 'no worker starts', running=range(1, 2))
     if life.rnd.random() < .3:
         time.sleep(life.rnd.random() * 2)               # a fault at any point of the runs

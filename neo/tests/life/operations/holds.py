@@ -24,6 +24,7 @@ def _release_others(life: Life) -> None:
         for id, hold in site.holds().items():
             if hold['history'] and id != life.other.holder_id():
                 site.ctl('release', id)
+        site.ctl('release', 'backup')   # the last backup also holds without its directory
 
 
 def _retire(life: Life, site: Site, id: str) -> None:
