@@ -10,12 +10,12 @@ from typing import Any, NamedTuple, Protocol
 from ZODB.POSException import ReadOnlyError, StorageError
 
 from ..client.exception import NEOStorageError, RequestRefused, TransactionFailed
-from ..client.packing.deletions import is_of_pack
+from ..client.packing.deletions import is_of_pack, is_packed_elsewhere
 from ..client.writing.imports import BATCH_TRANSACTIONS
 from ..cluster.ids import tid_text
 from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.facts import beyond
-from ..cluster.table.sites import SiteRole, is_granted, is_in_drill, outranks, role_of
+from ..cluster.table.sites import IMPORTING, SiteRole, is_granted, is_in_drill, outranks, role_of
 from ..cluster.table.timelines import binding
 from ..protocol.packets import (AdoptPolicies, DescribeSite, Follow, IsPacking, ReportRescue,
                                 SetPackGc, SetUpstream, Sync)
@@ -536,7 +536,11 @@ class Follower:
     def _fill(self, batch: Batch, reading: Reading, here: State, there: State) -> int | None:
         """Read a batch.  If applications may not see all of it, return how far they may."""
         previous, is_shown = here.last, here.table.whole is None
+        may_be_importing = True
         for metadata in reading.transactions:
+            if may_be_importing and metadata.tid > there.removed and is_packed_elsewhere(metadata):
+                self._check_no_import()
+                may_be_importing = False
             batch.add(metadata, reading.records_of(metadata))
             deletes_early = is_of_pack(metadata) and (
                 here.table.packed < min(there.pack.tid, previous))
@@ -548,6 +552,12 @@ class Follower:
         if not batch.imported:
             raise reading.reader.missing('its last transaction, %#018x' % there.last)
         return None
+
+    def _check_no_import(self) -> None:
+        """An import adopts its pack last.  Until then, nothing says which state is consistent."""
+        if self._there.ask(DescribeSite())[0].report.obstacle == IMPORTING:
+            raise RequestRefused('cluster %s is importing packed history: replication continues'
+                                 ' when that is complete' % self._there.name)
 
     def _stop_at(self, stop: int, here: State, there: State, is_complete: bool) -> None:
         """Copy up to `stop`, and prepare for the next transaction, which `is_complete` or not."""

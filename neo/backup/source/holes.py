@@ -1,7 +1,7 @@
 """Which points in time cannot be restored from what was read (docs/design/backups.md)."""
 from collections.abc import Iterable
 
-from ...client.packing.deletions import is_of_pack
+from ...client.packing.deletions import is_packed_elsewhere
 from ...client.reading.all_copies import is_loss
 from ...protocol.types import StoredMetadata
 from ..store.errors import BackupError, lost_record_advice
@@ -22,7 +22,7 @@ class Holes:
         # The highest tid that each truncation has removed, for those still ahead.
         highest = {*ends, *[cut.last for cut in state.cuts if cut.tid < cut.last]}
         self._cuts = sorted([tid for tid in highest if tid > self._last], reverse=True)
-        self._packed_elsewhere = previous is not None and _is_packed_elsewhere(previous)
+        self._packed_elsewhere = previous is not None and is_packed_elsewhere(previous)
         self._first_removed = 0
         self._last_removed = 0, 0       # tid, oid
 
@@ -34,7 +34,7 @@ class Holes:
         goes_on = self._packed_elsewhere and metadata.status == PACKED
         if goes_on:
             self._add(self._last, tid, True)
-        self._packed_elsewhere = goes_on or _is_packed_elsewhere(metadata)
+        self._packed_elsewhere = goes_on or is_packed_elsewhere(metadata)
         self._last = tid
 
     def removed(self, oid: int) -> None:
@@ -65,9 +65,3 @@ class Holes:
         if self._found and self._found[-1][1:] == (start, packed):
             start = self._found.pop().start
         self._found.append(Hole(start, stop, packed))
-
-
-def _is_packed_elsewhere(metadata: StoredMetadata) -> bool:
-    """Return whether it was packed before an import or restore.  In a run of such transactions,
-    only the last one is a consistent state."""
-    return metadata.status == PACKED and not is_of_pack(metadata)

@@ -20,6 +20,12 @@ def is_of_pack(metadata: StoredMetadata) -> bool:
     return (metadata.status, metadata.description) == (METADATA[0], METADATA[2])
 
 
+def is_packed_elsewhere(metadata: StoredMetadata) -> bool:
+    """Return whether it was packed before an import or restore.  In a run of such transactions,
+    only the last one is a consistent state."""
+    return metadata.status == METADATA[0] and not is_of_pack(metadata)
+
+
 def deletion(oid: int, base: int) -> Record:
     """Return the record that deletes an unreferenced object, last written by `base`."""
     return Record(oid, base, None, Encoding.COLLECTED, NO_DATA, None, None)

@@ -9,6 +9,7 @@ from neo.client.exception import NEOStorageError
 from neo.client.packing.deletions import METADATA, deletion
 from neo.master.serving.history.standby_waits import STALLED
 from neo.protocol.packets import SetPolicy, Takeover
+from neo.protocol.types import HoldKind
 from neo.simulation.inventory import Thread, record_of
 from neo.simulation.two_sites import START, STOP
 from neo.standby.follower import Follower
@@ -36,14 +37,14 @@ class Pair:
         self.run_for(.5)
         self.host.rounds(5)
 
-    def write(self, oid: int, collects: bool = False, site: Any = None) -> int:
+    def write(self, oid: int, collects: bool = False, site: Any = None, status: str = ' ') -> int:
         def thread() -> Thread:
             client, base = site.client, self.serials.get(oid, 0)
             yield client.new_oid()
             transaction = yield client.begin()
             client.store(transaction,
                          deletion(oid, base) if collects else record_of(oid, base, b'data'))
-            yield client.vote(transaction, METADATA if collects else (' ', b'', b'', b''))
+            yield client.vote(transaction, METADATA if collects else (status, b'', b'', b''))
             self.serials[oid] = yield client.finish(transaction)
         site = site or self.a
         site.sim.wait(done := site.do(thread()))
@@ -97,6 +98,19 @@ def test_it_advances_and_collects_while_a_collection_is_always_ahead(
         pair.pack(packed, latest := pair.write(oid, collects=True))
         assert pair.copy(previous) == previous == pair.table().last_pack.collected
         previous = latest
+
+
+def test_packed_history_is_not_shown_while_the_upstream_imports_it(pair: Pair) -> None:
+    def hold(tid: int | None) -> Thread:
+        yield pair.a.client.hold_history(HoldKind.IMPORT, tid)
+    pair.a.sim.wait(pair.a.do(hold(0)))
+    pair.write(1, status='p')
+    pair.host.rounds(3)
+    assert pair.host.states()[0].last == pair.first and 'is importing' in pair.host.said[-1]
+    last = pair.write(2, status='p')
+    pair.a.sim.wait(pair.a.do(hold(None)))
+    pair.host.rounds(3)
+    assert pair.host.states()[0].last == last
 
 
 def test_a_pack_of_copied_history_discards_no_batch(pair: Pair) -> None:
