@@ -5,6 +5,7 @@ from typing import Any
 from neo.client.blobs.record import wrap
 from neo.cluster.ids import standby_key, tid_text
 from neo.master.serving.sites.hidden import PAUSE
+from neo.protocol.limits import SITE_FRESH
 from neo.protocol.packets import DescribeSite, Drill, RelaySite, SetPolicy, Truncate
 from neo.protocol.types import CHUNKS, HoldKind, Upstream
 from neo.simulation.inventory import Thread, record_of
@@ -65,6 +66,17 @@ def test_a_report_from_before_a_drill_does_not_make_it_a_failover(pair: Pair) ->
     pair.run_for(2)
     pair.host.here.ask(RelaySite(outdated, ''))
     assert 'this cluster is in a drill' in Simulated(pair.b.sim).problems()
+
+
+def test_the_warning_ends_when_the_site_in_a_drill_is_replaced(pair: Pair) -> None:
+    pair.b.order(DRILL)
+    pair.run_for(2)
+    report = pair.host.here.ask(DescribeSite())[0].report
+    pair.host.there.ask(RelaySite(report, ''))
+    assert 'is in a drill' in Simulated(pair.a.sim).problems()
+    pair.run_for(SITE_FRESH + 1)
+    pair.host.there.ask(RelaySite(report._replace(cluster_id=bytes(16), upstream=None), ''))
+    assert 'drill' not in Simulated(pair.a.sim).problems()
 
 
 def test_a_drill_stays_if_the_upstream_is_truncated_during_the_rescue(pair: Pair) -> None:

@@ -53,6 +53,7 @@ class Sites:
         for watch, old in zip(self.watches, former.watches):
             watch.seek.know(old.seek.masters)
             watch.state, watch.answered_at = old.state, old.answered_at
+            watch.cluster_id = old.cluster_id
 
     def start(self, client: Mover) -> None:
         if client.now - self._looked > limits.SITE_SILENCE:     # what was inherited is stale
@@ -103,6 +104,7 @@ class Sites:
         if problem and problem != watch.problem:
             client.log('ignoring site %s: %s', watch.name, problem, level=logging.ERROR)
         watch.problem, watch.answered_at = problem, client.now
+        watch.cluster_id = state.cluster_id
         watch.state = None if problem else state
         if self.anchor is not None and not problem and watch is self.watches[self.anchor[0]]:
             self.anchor = self.anchor[0], state
@@ -117,6 +119,10 @@ class Sites:
         claim, state = self._claim, watch.state
         if claim is None or state is None or watch.primary is None:
             return
+        listed = [site.cluster_id for site in self.watches]
+        if claim.cluster_id not in listed and state.upstream and (
+                state.upstream.cluster_id in listed):
+            return                      # it has followed the cluster that replaces the claimant
         if not state.follows and outranks(claim.site, state.site):
             client.send(watch.primary, ReportTakeover(claim))
 

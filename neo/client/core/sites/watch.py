@@ -37,6 +37,7 @@ class Watch(Context):
         self.name = name
         self.seek = Seek(masters)               # used by the client while it is at this site
         self.state: SiteState | None = None     # the latest one, however old
+        self.cluster_id: bytes | None = None    # in the latest answer, even an ignored one
         self.answered_at = -inf
         self.problem = ''                       # why its answers are ignored
         self.primary: Peer | None = None

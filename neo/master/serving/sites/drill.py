@@ -42,8 +42,12 @@ class Drills:
         serves_us = is_upstream and (table.follows or self.is_running)
         if is_copy and role is SiteRole.TRIAL and not serves_us:
             self._notes.put(ELSEWHERE, key, texts=(report.cluster,))
-        elif is_copy or self._notes.get(ELSEWHERE) == (key,):
+        elif is_copy or self._notes.get(ELSEWHERE) == (key,) or self._replaces_noted(report):
             self._notes.put(ELSEWHERE)
+
+    def _replaces_noted(self, report: SiteReport) -> bool:
+        """A site that was restored into a new cluster has the same name, and another id."""
+        return any(texts == (report.cluster,) for texts, _ in self._notes.records(ELSEWHERE, 1, 1))
 
     def problem(self, other: SiteReport | None) -> str:
         """Return the warning about a drill on either site, or ''."""

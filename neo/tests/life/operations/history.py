@@ -89,13 +89,15 @@ def attend_to_standbys(life: Life) -> None:
             site.must('release', id)
 
 
+def worker_has_ended(description: Any) -> bool:
+    return not policies(description)['collect-every']['figures'].get('collect_running')
+
+
 def record_worker(life: Life, site: Site) -> None:
     """Wait for the admin node's worker, whose deletions change nothing that is reachable."""
-    def has_ended(description: Any) -> bool:
-        return not policies(description)['collect-every']['figures'].get('collect_running')
-    if not poll(lambda: has_ended(site.cluster.describe()), 1, .05):
+    if not poll(lambda: worker_has_ended(site.cluster.describe()), 1, .05):
         attend_to_standbys(life)
-        site.expect('the worker does not end', has_ended)
+        site.expect('the worker does not end', worker_has_ended)
     life.record_deletions(site)
 
 

@@ -6,7 +6,9 @@ from ..life import Life, operation
 from ..model import EMPTY, Violation
 from ..requests import Request
 from ..sites import DEADLINE, Site
-from .history import pack_site
+from .history import pack_site, worker_has_ended
+
+WORKER = 5.0                    # seconds; in a drill, it then waits for the other site
 
 
 def follows(life: Life) -> bool:
@@ -20,7 +22,18 @@ def take_over(life: Life, site: Site, command: str = 'set cluster STOPPING_BACKU
     site.disconnect()
     if not site.orphaned and site.head is not EMPTY:
         site.oids |= site.upstream.oids
-    site.upstream = None
+    _record_promotion(life, site)
+
+
+def _record_promotion(life: Life, site: Site) -> None:
+    """A site whose upstream has had policies runs the worker once, which may delete chunks."""
+    upstream, site.upstream = site.upstream, None
+    assert upstream
+    poll(lambda: worker_has_ended(site.cluster.describe()), WORKER, .05)
+    copied = site.cluster.describe().table.upstream.whole
+    if site.last_tid() > copied:
+        site.head = (site if site.orphaned else upstream).head.at(copied)
+        life.record_deletions(site)
     site.head = life.offered_by(site)
 
 
@@ -137,8 +150,8 @@ def switchover(life: Life) -> None:
     if not status:
         new.wait()
         new.oids |= old.oids
-        new.upstream, new.head = None, life.offered_by(new)
-        if new.head is not old.head:
+        _record_promotion(life, new)
+        if not new.head.descends_from(old.head):
             raise Violation('lost', '%s has %s, not %s' % (new, new.head, old.head))
         old.upstream, old.orphaned = new, False
         life.live, life.other = new, old
