@@ -14,7 +14,7 @@ from neo.client.exception import (ClusterRefused, ClusterUnavailable, OutcomeUnk
 from neo.cluster.table.sites import SiteRole, is_paused
 from neo.protocol import limits
 from neo.protocol.packets import Finish, ListTransactions
-from neo.protocol.types import ClusterState
+from neo.protocol.types import NO_SITE, Claim, ClusterState
 from neo.simulation.inventory import Thread, records_of
 from neo.simulation.roaming import Roamer
 from neo.simulation.switchovers import SWITCHOVER, TAKEOVER, role, table_of
@@ -167,6 +167,18 @@ def test_it_never_returns_to_a_lower_epoch(sites: TwoSites, is_replaced: bool) -
     error = end(sites, roamer.do(roamer.commit()))
     assert type(error) is ClusterUnavailable and roamer.site is sites.b
     assert role(sites.a) is SiteRole.FENCED
+
+
+def test_the_takeover_of_a_replaced_cluster_fences_no_copy_of_its_successor(
+        sites: TwoSites) -> None:
+    roamer = start(sites)
+    commit(sites, roamer)
+    # As after a takeover by an earlier cluster at site a, which the simulation lacks.
+    known, epoch = roamer.client.sites, NO_SITE._replace(epoch=3)
+    known.highest, known._claim = epoch, Claim('a', bytes(16), sites.b.client.cluster_id, epoch)
+    sites.b.order(TAKEOVER)
+    sites.run_for(5)
+    assert role(sites.b) is SiteRole.ACTIVE
 
 
 def test_a_superseded_site_that_answers_first_is_not_used(sites: TwoSites) -> None:
