@@ -4,7 +4,7 @@ from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.policies import are_valid
 from ....protocol.packets import FinishSeeding
-from ....protocol.types import ClusterState, ErrorCode, NodeKind, Pack
+from ....protocol.types import NO_SITE, ClusterState, ErrorCode, NodeKind, Pack
 from ...announcements import ordered
 from ..parts import MasterWithServing
 
@@ -32,6 +32,8 @@ def finish_seeding(master: MasterWithServing, peer: Peer, packet: FinishSeeding,
         raise refused('this upstream is not valid')
     ordered(master, peer, 'the cluster is now a read-only standby of cluster %s, seeded up to %s',
             upstream.cluster, tid_text(packet.last_tid))
+    if table.upstream is None or table.upstream.cluster_id != upstream.cluster_id:
+        table = table.with_site(NO_SITE)        # its epoch was that of another pair of sites
     table = table.with_policies(policies).with_upstream(upstream)
     if site := serving.sites.last_site_of(upstream.cluster_id):
         table = table.with_site(site)   # a takeover must outrank an upstream that is lost by now
