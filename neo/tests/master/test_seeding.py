@@ -48,13 +48,14 @@ def test_the_epoch_of_an_upstream_that_was_lost_during_the_restore_is_adopted() 
     assert desk.table.follows and desk.table.site == site
 
 
-@pytest.mark.parametrize('former_upstream, epoch', [(UPSTREAM.cluster_id, 3), (b'x' * 16, 0)])
+@pytest.mark.parametrize('former_upstream, epoch', [(UPSTREAM.cluster_id, 3), (b'x' * 16, 0)],
+                         ids=['same', 'other'])
 def test_without_a_report_only_an_epoch_of_the_same_pair_is_kept(
         former_upstream: bytes, epoch: int) -> None:
     desk, client, last = restoring()
     former = UPSTREAM._replace(cluster_id=former_upstream, whole=0, ended=bytes(16))
-    desk.talk.node.tables.write(
-        desk.table.with_upstream(former).with_site(Site(3, bytes(16), False, 1, None)))
+    table = desk.table.with_upstream(former).with_site(Site(3, bytes(16), False, 1, None))
+    desk.talk.node.tables.write(table.with_restore(True, table.policies))
     desk.talk.act()
     write_all(*desk.storages)
     client.say(FinishSeeding(UPSTREAM, last, NO_BUCKETS))
