@@ -32,7 +32,9 @@ def _record_promotion(life: Life, site: Site) -> None:
     poll(lambda: worker_has_ended(site.cluster.describe()), WORKER, .05)
     copied = site.cluster.describe().table.upstream.whole
     if site.last_tid() > copied:
-        site.head = (site if site.orphaned else upstream).head.at(copied)
+        site.head = upstream.head.at(copied)
+        if site.head.tid != copied:     # the upstream has lost it since
+            site.head = [version for version in life.model.versions if version.tid == copied][-1]
         life.record_deletions(site)
     site.head = life.offered_by(site)
 
