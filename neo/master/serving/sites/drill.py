@@ -47,7 +47,7 @@ class Drills:
 
     def _replaces_noted(self, report: SiteReport) -> bool:
         """A site that was restored into a new cluster has the same name, and another id."""
-        return any(texts == (report.cluster,) for texts, _ in self._notes.records(ELSEWHERE, 1, 1))
+        return self._notes.texts(ELSEWHERE) == (report.cluster,)
 
     def problem(self, other: SiteReport | None) -> str:
         """Return the warning about a drill on either site, or ''."""
