@@ -147,20 +147,23 @@ class Blobs:
     def _fetch_once(self, era, oid, tid, place):
         # Several threads may want it at once, or a signal handler that has come in between.
         with self._turns.setdefault((os.getpid(), place), reentrant_lock()):
-            if not self.folder.is_known(place):
-                self._fetch(era, oid, tid, place)
+            if self.folder.is_known(place):
+                return
+            blob = self._reads.blob(oid, tid)
+            if self.folder.is_whole(place, blob.size):
+                return                  # another process has fetched it
+            fetch = partial(self._fetch, era, oid, tid, place, blob.size)
+            if blob.reference is None:
+                return fetch(partial(self._access.repeat, self._write, blob, tid))
+        self._downloads.fetch(era, place, blob.reference, blob.size, fetch)
 
-    def _fetch(self, era, oid, tid, place):
-        blob = self._reads.blob(oid, tid)
-        if self.folder.is_whole(place, blob.size):
-            return                      # another process has fetched it
+    def _fetch(self, era, oid, tid, place, size, write):
+        if self.folder.is_known(place):
+            return                      # another thread's download has just ended
         try:
-            self.folder.make_room(blob.size)
+            self.folder.make_room(size)
             with self.folder.new_file() as (file, path):
-                if blob.reference is None:
-                    self._access.repeat(self._write, blob, tid, file)
-                else:
-                    self._downloads.write(blob.reference, blob.size, file, place)
+                write(file)
                 file.close()
                 if self._is_still_at(era, oid, tid, place):
                     self.folder.put(path, place)

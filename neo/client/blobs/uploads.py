@@ -48,10 +48,16 @@ class Uploads:
             except OSError as error:
                 raise NEOStorageError('the blob file cannot be read: %s' % error) from error
         if len(self._last) >= BLOBS_AT_ONCE:
-            self._last.pop(next(iter(self._last))).result(self._tick)
+            oldest = next(iter(self._last))
+            self.result(oldest[0], self._last.pop(oldest))
         task = self._last[target, digest] = Task(
             partial(client.store, digest, size, target.generation, upload, scope))
         return task
+
+    def result(self, target: Target, task: Task[Reference]) -> Reference:
+        if not task.done.is_set():
+            self._blobs.buckets.client_of(target.bucket).outages.wait(lambda: task, self._tick)
+        return task.result()
 
     def close(self) -> None:
         """Cancel the uploads that are still in progress."""
@@ -117,7 +123,7 @@ class TransactionUploads:
             if blob.target != target:
                 self._start(blob, target)
         for blob in blobs:
-            reference = blob.task.result(self._keep_alive)
+            reference = self._uploads.result(target, blob.task)
             if reference != blob.reference:
                 assert blob.records is not None
                 blob.reference = reference

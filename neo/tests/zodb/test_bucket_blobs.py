@@ -5,7 +5,7 @@ import subprocess
 import sys
 from ast import literal_eval
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import closing
 from hashlib import sha256
 from pathlib import Path
@@ -159,6 +159,36 @@ def test_an_outage_fails_only_what_needs_the_store(cluster: Cluster, store: Faul
     assert storage.lastTransaction() == last and not os.listdir(storage.temporaryDirectory())
     assert read(storage, places['cached']) == cached
     assert read(storage, commit(storage, small=b'small')['small']) == b'small'
+
+
+def test_a_stalled_request_is_repeated(cluster: Cluster, store: FaultyStore) -> None:
+    storage, data = cluster.client(wait_timeout=6), content()
+    store.inject(Hold(), 'PUT', times=1)
+    place = commit(storage, blob=data)['blob']
+    os.unlink(storage.loadBlob(*place))
+    store.inject(Hold(), 'GET', times=1)
+    assert read(storage, place) == data
+
+
+@pytest.mark.parametrize('blobs', [1, 4])
+def test_a_silent_store_keeps_one_thread(cluster: Cluster, store: FaultyStore, blobs: int) -> None:
+    contents = {str(number): content() for number in range(blobs)}
+    places = [*commit(cluster.client(), **contents).values()] * (4 // blobs)
+    storage = cluster.client(wait_timeout=9)
+    store.inject(Hold())
+    with ThreadPoolExecutor(4) as pool:
+        loads = as_completed([pool.submit(read, storage, place) for place in places])
+        for _ in range(3):
+            with pytest.raises(BucketUnavailable, match='the blob store is down'):
+                next(loads).result()
+        transaction, _ = begin(storage, content())
+        with pytest.raises(BucketUnavailable, match='the blob store is down'):
+            storage.tpc_vote(transaction)
+        storage.tpc_abort(transaction)
+        assert store.count('GET', '/blobs/') <= 2 * blobs
+        store.heal()
+        assert next(loads).result() in contents.values()
+    assert {read(storage, place) for place in places} == {*contents.values()}
 
 
 def test_a_damaged_object_never_reaches_the_cache(cluster: Cluster, bucket: Bucket) -> None:

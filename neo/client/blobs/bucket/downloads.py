@@ -1,13 +1,26 @@
 """Gets the content of a blob in a bucket, from another cached revision if one has the same."""
+import os
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from hashlib import sha256
+from threading import RLock
 from typing import IO
+from weakref import WeakValueDictionary
 
+from ....runtime.system.locks import reentrant_lock
 from .buckets import Buckets
 from .content import BLOCK
 from .names import Reference
+from .tasks import Task
 
 REMEMBERED = 10_000             # cached files
+
+Write = Callable[[IO[bytes]], None]
+
+
+class NotCached(Exception):
+    """The file that had this content was evicted or changed."""
 
 
 class Downloads:
@@ -15,6 +28,8 @@ class Downloads:
     def __init__(self, buckets: Buckets) -> None:
         self._buckets = buckets
         self._places: dict[bytes, str] = {}     # by SHA-256
+        self._running = WeakValueDictionary[tuple[int, int, str], Task[None]]()
+        self._starting: dict[int, RLock] = {}   # by process
 
     def remember(self, digest: bytes, place: str) -> None:
         """Note where the cache has this content, or will have it."""
@@ -22,18 +37,33 @@ class Downloads:
             self._places.clear()
         self._places[digest] = place
 
-    def write(self, reference: Reference, size: int, file: IO[bytes], place: str) -> None:
-        """Write the verified content to an empty file, which is meant for `place`."""
-        if not self._copy(reference.digest, file):
-            file.truncate(0)
-            self._buckets.client(reference.bucket).download(reference, size, file)
+    def fetch(self, era: int, place: str, reference: Reference, size: int,
+              save: Callable[[Write], None]) -> None:
+        """Call `save(write)`; `write` puts the verified content into an empty file, which is meant
+        for `place`.  Threads that want the same file share one download, and its failure."""
+        with suppress(NotCached):
+            if reference.digest in self._places:
+                save(partial(self._copy, reference.digest))
+                return self.remember(reference.digest, place)
+        client, process = self._buckets.client(reference.bucket), os.getpid()
+
+        def start() -> Task[None]:
+            with self._starting.setdefault(process, reentrant_lock()):
+                task = self._running.get((process, era, place))
+                if task is None or task.done.is_set():
+                    task = self._running[process, era, place] = Task(
+                        partial(save, partial(client.download, reference, size)))
+                return task
+        client.prepare()
+        client.outages.wait(start)
         self.remember(reference.digest, place)
 
-    def _copy(self, digest: bytes, file: IO[bytes]) -> bool:
+    def _copy(self, digest: bytes, file: IO[bytes]) -> None:
         with suppress(KeyError, OSError), open(self._places[digest], 'rb', 0) as cached:
             found = sha256()
             while data := cached.read(BLOCK):
                 found.update(data)
                 file.write(data)
-            return found.digest() == digest
-        return False
+            if found.digest() == digest:
+                return
+        raise NotCached

@@ -46,6 +46,7 @@ class BucketClient:
         self.counters = Counter[str]() if counters is None else counters
         self._prefix = bucket.prefix + '/' if bucket.prefix else ''
         self._s3 = S3(bucket.endpoint, timeout, self.counters)
+        self.outages = self._s3.outages
         self._corrupt: set[Reference] = set()       # they are not reused
 
     def close(self) -> None:
@@ -60,7 +61,7 @@ class BucketClient:
 
     def _request(self, method: str, key: str, scope: Scope | None = None, **options: Any) -> Any:
         return self._s3.retry(self.url(key), lambda s3: getattr(s3, method)(
-            **self._address(key), **options), scope)
+            **self._address(key), **options), scope, is_patient=True)
 
     def _address(self, key: str) -> dict[str, str]:
         return {'Bucket': self.bucket.name, 'Key': self._prefix + key}
@@ -111,7 +112,7 @@ class BucketClient:
         try:
             answer = self._s3.retry(self.url(keys[0]), lambda s3: s3.delete_objects(
                 Bucket=self.bucket.name,
-                Delete={'Objects': [{'Key': self._prefix + key} for key in keys]}))
+                Delete={'Objects': [{'Key': self._prefix + key} for key in keys]}), is_patient=True)
         except Refused as error:
             if error.may_be_unsupported:
                 return keys
@@ -211,7 +212,8 @@ class BucketClient:
         try:
             parts = [*in_order(send, enumerate(content.parts, 1), PARTS_AT_ONCE, scope)]
             self._s3.retry(self.url(key), lambda s3: _acknowledged(s3.complete_multipart_upload(
-                **self._address(key), UploadId=id, MultipartUpload={'Parts': parts})), scope)
+                **self._address(key), UploadId=id, MultipartUpload={'Parts': parts})), scope,
+                is_patient=True)
         except BaseException as error:
             if isinstance(error, Refused) and error.code == 'NoSuchUpload':
                 if self.size(key) == content.size:

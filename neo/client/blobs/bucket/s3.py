@@ -12,12 +12,14 @@ from typing import Any, TypeVar
 from ....protocol.limits import MiB
 from ....runtime.system import clock
 from ...exception import BucketRefused, BucketUnavailable, MissingObject, NEOStorageError
+from .outages import Outages
 from .tasks import Scope
 
 Result = TypeVar('Result')
 
 ATTEMPTS = 6
 FIRST_DELAY = .1                # seconds before the first retry; it doubles each time
+STALLED_SHARE = 1 / 6           # of the timeout: a request that is silent for so long is repeated
 CONNECTIONS = 64
 SENT_AT_ONCE = 2 * MiB          # a larger body waits until the store has accepted the headers
 TRANSIENT_STATUS = {408, 409, 429}      # besides 5xx
@@ -57,19 +59,20 @@ class S3:
             raise BucketRefused('blobs in a bucket need boto3: install neo-zodb[s3]') from None
         self._new_session = boto3.Session
         self._endpoint, self.timeout, self._counters = endpoint, timeout, counters
-        self._clients: dict[None, Any] = {}     # one at most; `setdefault` needs no lock
+        self._clients: dict[float, Any] = {}    # by their timeout; `setdefault` needs no lock
+        self.outages = Outages(timeout)
 
     def close(self) -> None:
-        client = self._clients.pop(None, None)
-        if client is not None:
+        clients, self._clients = self._clients, {}
+        for client in list(clients.values()):
             client.close()
 
-    def _connect(self) -> Any:
+    def _connect(self, timeout: float) -> Any:
         from botocore.config import Config
         try:
             client = self._new_session().client(
                 's3', endpoint_url=self._endpoint or None, config=Config(
-                    connect_timeout=self.timeout, read_timeout=self.timeout, tcp_keepalive=True,
+                    connect_timeout=timeout, read_timeout=timeout, tcp_keepalive=True,
                     retries={'total_max_attempts': 1}, max_pool_connections=CONNECTIONS,
                     # Uploads bring their own checksums, and downloads are verified by SHA-256.
                     request_checksum_calculation='when_required',
@@ -79,17 +82,24 @@ class S3:
             raise BucketRefused('the S3 settings are invalid: %s' % error) from error
         client.meta.events.register('before-call.s3.DeleteObjects', _add_md5)
         client.meta.events.register('before-sign.s3', _send_at_once)
-        return self._clients.setdefault(None, client)
+        client.meta.events.register('after-call.s3', self._note_answer)
+        return self._clients.setdefault(timeout, client)
+
+    def _note_answer(self, parsed: dict[str, Any], **_: Any) -> None:
+        if 'Error' not in parsed or not isinstance(_of_answer('', '', parsed), BucketUnavailable):
+            self.outages.answered()
 
     def retry(self, url: str, attempt: Callable[[Any], Result],
-              scope: Scope | None = None) -> Result:
-        """Return `attempt(boto3 client)`, which is repeated after transient errors."""
+              scope: Scope | None = None, is_patient: bool = False) -> Result:
+        """Return `attempt(boto3 client)`, which is repeated after transient errors, and once if it
+        stalls.  A request `is_patient` if it may take long, or must not arrive after the next."""
+        timeout = self.timeout if is_patient else STALLED_SHARE * self.timeout
         scope, deadline, number = scope or Scope(), None, 0
         while True:
             scope.check()
             began, number = clock.now(), number + 1
             try:
-                return attempt(self._clients.get(None) or self._connect())
+                return attempt(self._clients.get(timeout) or self._connect(timeout))
             except Exception as error:
                 if 'Invalid header value' in str(error):        # it quotes the credentials
                     self.close()
@@ -101,10 +111,16 @@ class S3:
                 if not isinstance(translated, BucketUnavailable):
                     raise translated from error
                 # A transfer can be long without being stuck: it gets a second attempt.
-                is_long = clock.now() - began > 2 * self.timeout
+                is_long = clock.now() - began > 2 * timeout
+                if clock.now() - began >= timeout:
+                    timeout = self.timeout
+                    for client in list(self._clients.values()):
+                        client.close()          # its idle connections may be dead too
                 deadline = deadline or (clock.now() if is_long else began) + self.timeout
                 delay = FIRST_DELAY * 2 ** (number - 1) * random.uniform(.5, 1.5)
-                if number == ATTEMPTS or clock.now() + delay > deadline:
+                is_final = number == ATTEMPTS or clock.now() + delay > deadline
+                self.outages.failed(began, '%s: %s' % (url, _text(error)), is_final)
+                if is_final:
                     self._counters['failures'] += 1
                     raise BucketUnavailable(
                         '%s is unavailable (attempts: %d): %s. Check the store and its endpoint,'

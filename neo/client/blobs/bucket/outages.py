@@ -1,0 +1,57 @@
+"""A circuit breaker: an outage of a store must not take all threads of an application."""
+import math
+from collections.abc import Callable
+from weakref import WeakValueDictionary
+
+from ....runtime.system import clock
+from ...exception import BucketUnavailable
+from .tasks import Result, Task
+
+SILENT_SHARE = 1 / 3            # of the timeout: a store is down once it has failed for so long
+TRIAL = 1.0                     # seconds in which threads try a store that is down
+BETWEEN_TRIALS = 4.0            # seconds in which they are refused at once
+
+
+class Outages:
+    """Knows whether a store is down.  It has no lock, because signal handlers may use it: a race
+    only makes one more thread wait, or fail."""
+
+    def __init__(self, timeout: float, now: Callable[[], float] = clock.now) -> None:
+        self._timeout, self._now = timeout, now
+        self._answered = self._trial_ends = -math.inf
+        self._down_from = math.inf
+        self._cause = ''
+        self._patient = WeakValueDictionary[None, object]()     # one waiter at most
+
+    # -- requests ---------------------------------------------------------------------------------
+    def answered(self) -> None:
+        self._answered, self._down_from, self._trial_ends = self._now(), math.inf, -math.inf
+
+    def failed(self, began: float, cause: str, is_final: bool) -> None:
+        """Note that an attempt has failed.  Unless `is_final`, it will be repeated."""
+        if self._answered <= began:     # otherwise only this request has a problem
+            self._cause = cause
+            down_from = began if is_final else began + SILENT_SHARE * self._timeout
+            self._down_from = min(self._down_from, down_from)
+
+    # -- the application's threads ----------------------------------------------------------------
+    def wait(self, start: Callable[[], Task[Result]], tick: Callable[[], object] = int) -> Result:
+        """Return the result of the transfer `start()`, or raise BucketUnavailable while the store
+        is down.  One thread whose wait began before that waits to the end."""
+        began = self._now()
+        was_down = began >= self._down_from
+        if was_down and began >= self._trial_ends + BETWEEN_TRIALS:
+            self._trial_ends = began + TRIAL
+
+        def check() -> None:
+            tick()
+            if self._now() >= max(self._down_from, self._trial_ends) and (
+                    was_down or self._patient.setdefault(None, check) is not check):
+                raise BucketUnavailable('the blob store is down: %s. Check the store and its'
+                                        ' endpoint, and try again' % self._cause)
+        try:
+            check()
+            return start().result(check)
+        finally:
+            if self._patient.get(None) is check:
+                self._patient.pop(None, None)

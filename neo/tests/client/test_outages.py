@@ -1,0 +1,42 @@
+"""When the threads of an application may wait for a store."""
+import pytest
+
+from ...client.blobs.bucket.outages import Outages
+from ...client.blobs.bucket.tasks import Task
+from ...client.exception import BucketUnavailable
+
+
+class Store:
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        self.outages = Outages(30, lambda: self.now)
+
+    def tried_at(self, *times: float) -> list[float]:
+        tried, task = [], Task(int)
+        task.wait()
+        for self.now in times:
+            try:
+                self.outages.wait(lambda: task)
+                tried.append(self.now)
+            except BucketUnavailable as error:
+                assert 'the cause' in str(error)
+        return tried
+
+
+@pytest.mark.parametrize('is_final, tried', [(False, [5, 7, 10, 10.5, 15]),
+                                             (True, [5, 10, 10.5, 15])])
+def test_a_store_that_is_down_is_tried_now_and_then(is_final: bool, tried: list[float]) -> None:
+    store = Store()
+    store.outages.failed(0, 'the cause', is_final)
+    assert store.tried_at(5, 7, 10, 10.5, 11, 14, 15, 17) == tried
+    store.outages.answered()
+    assert store.tried_at(17, 19) == [17, 19]
+
+
+def test_one_failed_request_among_answered_ones_is_no_outage() -> None:
+    store = Store()
+    store.now = 1
+    store.outages.answered()
+    store.outages.failed(0, 'the cause', True)
+    assert store.tried_at(30, 32) == [30, 32]
