@@ -1,13 +1,14 @@
 """The command line of neobackup: its jobs, and the options of each."""
 import argparse
 import os
+import re
 import sys
 
 from .. import __version__
 from ..backup.store.branches import Span
 from ..backup.store.checksums_and_encryption import read_key
 from ..cluster.durations import months_advice, period_words, seconds_in
-from ..cluster.table.blob_settings import parse_endpoint, parse_url
+from ..cluster.table.blob_settings import SCHEME, overlap, parse_endpoint, parse_url
 from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_options,
                                             check_config, complete_client,
                                             complete_from_environment, compression, credentials,
@@ -16,18 +17,21 @@ from ..configuration.option_sources import CREDENTIALS, Settings, host_of
 from ..configuration.option_values import boolean, integer, path, period
 from ..configuration.options import Parser, UsageError, typed
 from ..ctl import tids
-from ..protocol.types import MAX_OID
+from ..protocol.types import MAX_OID, Bucket
 from .neomigrate import add_state_options, check_state_options
 
 EXAMPLE = """\
   neobackup /backup/test -f /etc/neo/neo.conf --keep 90d
+  neobackup s3://backups/test --endpoint https://s3.example.com -f /etc/neo/neo.conf
   neobackup --list /backup/test
   neobackup --restore /backup/test -m 127.0.0.1:10000 -c test --at '2026-12-19 22:00'
 
-To resume an interrupted backup or restore, run the same command again."""
+A backup in a bucket uses the AWS profile `neobackup` if there is one, and otherwise the
+default AWS credentials. To resume an interrupted backup or restore, run the same command again."""
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
 COMPARE = '--check with a cluster'
-LOCATION = 'blob_store', 'endpoint'     # of referenced blobs
+LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
+LIKE_URL = re.compile(r's3:|[a-z][a-z0-9]*://', re.IGNORECASE)
 # The options of each job, in addition to the common ones.
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'keep', 'dry_run', 'full', 'background_share',
@@ -85,7 +89,10 @@ def parser() -> Parser:
                     ' restore any point in time.', epilog=EXAMPLE, allow_abbrev=False,
                     formatter_class=argparse.RawDescriptionHelpFormatter)
     add = result.add_argument
-    add('directory', metavar='DIRECTORY', help='backup directory of one cluster; created if needed')
+    add('directory', metavar='DIRECTORY', help='backup of one cluster: a directory, which is'
+        ' created if needed, or `s3://BUCKET/PREFIX`')
+    add('--endpoint', metavar='URL', type=typed(parse_endpoint), help='address of the store of each'
+        ' `s3://` in this command (default: that of the AWS configuration)')
     add('-m', '--masters', metavar='"HOST:PORT …"', help='addresses of the masters')
     add('-c', '--cluster', metavar='NAME', help='cluster name')
     add('--follow', action='store_true', help='keep running, and back up each commit within a'
@@ -126,8 +133,8 @@ def parser() -> Parser:
         ' zlib[=LEVEL] or zstd[=LEVEL] (default: as it was stored)')
     add('--blob-store', metavar='URL', type=typed(parse_url), help='`s3://BUCKET/PREFIX` to which'
         ' referenced blobs have moved (default: where the cluster or the backup says)')
-    add('--endpoint', metavar='URL', type=typed(parse_endpoint), help='address of that store,'
-        ' unless it is AWS')
+    add('--blob-endpoint', metavar='URL', type=typed(parse_endpoint), help='address of that store,'
+        ' if the backup is in another one (default: --endpoint)')
     add('--encryption-key', metavar='FILE', help='key that encrypts the backup (default: none)')
     add_client_options(result, 'neobackup; a read-only one is enough for backups', '-s')
     add('-l', '--logfile', metavar='FILE', help='log to this file (default: stderr)')
@@ -158,8 +165,10 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     if is_preview and (options.keep is None or options.follow or options.full or has_blob_option):
         reader.error('-n shows what --keep would remove: give --keep, without --follow, --full or'
                      ' an option for blobs')
-    if options.endpoint and not options.blob_store:
-        reader.error('--endpoint is an option of --blob-store')
+    try:
+        locate_buckets(options)
+    except ValueError as error:
+        reader.error(str(error))
     if job in ('--object', '--standby') and not options.restore:
         reader.error('%s is an option of --restore' % job)
     if job == '--object' and options.at is None:
@@ -168,6 +177,26 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     if options.no_blobs and options.to_filestorage and options.blob_dir is None:
         options.blob_dir = options.to_filestorage + '.blobs'
     return job, options
+
+
+def locate_buckets(options: argparse.Namespace) -> None:
+    """Set `bucket` to that of the backup, and `blob_bucket` to that of --blob-store, or to None."""
+    options.bucket = options.blob_bucket = None
+    if options.directory.startswith(SCHEME):
+        options.bucket = Bucket(bytes(8), *parse_url(options.directory), options.endpoint or '')
+    elif LIKE_URL.match(options.directory) and not os.path.isdir(options.directory):
+        raise ValueError('a backup is in a directory, or in s3://BUCKET/PREFIX. Give the address of'
+                         ' the store with --endpoint')
+    if options.blob_store:
+        name, prefix = options.blob_store
+        endpoint = options.blob_endpoint or options.endpoint or ''
+        options.blob_bucket = Bucket(bytes(8), name, prefix, endpoint)
+        if options.bucket and overlap(options.bucket, options.blob_bucket):
+            raise ValueError('--blob-store overlaps the backup: give the prefix of the blobs')
+    elif options.blob_endpoint:
+        raise ValueError('--blob-endpoint is an option of --blob-store')
+    elif options.endpoint and not options.bucket:
+        raise ValueError('--endpoint is an option of --blob-store, or of a backup in a bucket')
 
 
 def settings_of(job: str, options: argparse.Namespace) -> Settings:

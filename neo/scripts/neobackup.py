@@ -44,7 +44,6 @@ from ..migrate.migration import Interrupted
 from ..migrate.progress import MB, Progress
 from ..migrate.sides import MigrationError, reason
 from ..migrate.without_history import check_has_history
-from ..protocol.types import Bucket
 from ..runtime.system import journal
 from .arguments import keep_private
 from .backup_options import COMPARE, oid, parse, parser, show_config, time_to_keep
@@ -66,6 +65,8 @@ class Command:
         self._source: Source | None = None
 
     def run(self, job: str) -> int:
+        if self.options.bucket:
+            raise BackupError('backups in a bucket are not supported yet')
         if job == COMPARE:
             return self.check_with_cluster()
         directory = self.directory()
@@ -93,9 +94,9 @@ class Command:
             yield
 
     def referenced_blobs(self, directory: Directory) -> ReferencedBlobs:
-        url, endpoint = self.options.blob_store, self.options.endpoint
+        moved = self.options.blob_bucket
         found = ReferencedBlobs(
-            directory, [Bucket(bytes(8), url[0], url[1], endpoint or '')] if url else [],
+            directory, [moved] if moved else [],
             lambda: self._source.read_state().buckets if self._source else ())
         directory.contents.read_referenced = found.read
         return found
