@@ -3,11 +3,12 @@ from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import IN_DOUBT, Refused, handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
                                 DescribeConflicts, DescribeHolds, DescribeIds, Drill, DropStorage,
-                                Error, Finalize, ForceStart, ForgetAdmin, KillNode, PlanFollowing,
-                                PlanForcedStart, PlanHistory, ReleaseHold, ResumePolicies, Retire,
-                                RetireHolder, SetBlobStore, SetClusterState, SetDeletion,
-                                SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
-                                SetReplicas, Shrink, Switchover, Takeover, Truncate, Tweak)
+                                Error, Finalize, ForceStart, ForgetAdmin, ForgetBucket, KillNode,
+                                PlanFollowing, PlanForcedStart, PlanHistory, ReleaseHold,
+                                ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
+                                SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
+                                SetPrimary, SetReplicas, Shrink, Switchover, Takeover, Truncate,
+                                Tweak)
 from ..protocol.types import ErrorCode, NodeKind
 
 CTL = NodeKind.CTL
@@ -83,7 +84,7 @@ def describe(admin, peer, packet, request_id):
          SetClusterState, ForceStart, AddStorages, Tweak, DropStorage, SetReplicas, KillNode, Check,
          Retire, Truncate, Shrink, SetPackGc, SetPrimary, PlanForcedStart, DescribeConflicts,
          PlanFollowing, SetPolicy, SetPackMetadata, PlanHistory, SetMaintenance, ReleaseHold,
-         ChangeMasters, ForgetAdmin, Switchover, Takeover, Finalize, sender=CTL)
+         ChangeMasters, ForgetAdmin, ForgetBucket, Switchover, Takeover, Finalize, sender=CTL)
 def pass_on(admin, peer, packet, request_id):
     if admin.primary is None:
         raise Refused(ErrorCode.NOT_READY, admin.why())

@@ -72,6 +72,10 @@ class MissingObject(NEOStorageError):
     """The bucket has no object with that key."""
 
 
+class BucketForgotten(MissingObject):
+    """The blob is in a prefix that an operator has declared gone for good."""
+
+
 class ClusterRefused(NEOStorageError):
     """The cluster rejects this client, for example because its name or version differs."""
 

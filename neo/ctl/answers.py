@@ -3,7 +3,7 @@ from ..cluster.addresses import readable
 from ..cluster.nodes.node import handles
 from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
                                 DescribeConflicts, DescribeHolds, Drill, DropStorage, Error,
-                                Finalize, ForceStart, ForgetAdmin, Identify, KillNode,
+                                Finalize, ForceStart, ForgetAdmin, ForgetBucket, Identify, KillNode,
                                 PlanFollowing, PlanForcedStart, PlanHistory, ReleaseHold,
                                 ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
                                 SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
@@ -27,7 +27,7 @@ def accepted(ctl, peer, answer, context):
 
 @handles(DescribeCluster.Answer, SetClusterState.Answer, ForceStart.Answer,
          PlanForcedStart.Answer, DescribeConflicts.Answer, AddStorages.Answer,
-         ChangeMasters.Answer, SetBlobStore.Answer, SetDeletion.Answer,
+         ChangeMasters.Answer, SetBlobStore.Answer, SetDeletion.Answer, ForgetBucket.Answer,
          DescribeHolds.Answer, RetireHolder.Answer, ResumePolicies.Answer,
          Check.Answer, Tweak.Answer, DropStorage.Answer, SetReplicas.Answer, KillNode.Answer,
          Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,

@@ -11,6 +11,7 @@ from .policies import value_words
 from .show import count
 
 RATE = 50                       # MB/s of a move
+SHOWN = 10                      # oids in a line
 REPAIR = ('To repair an object, bring back its previous version in the bucket, or upload an intact'
           ' file under its name: see "Recover from a loss" in the manual. A pack removes'
           ' older revisions')
@@ -54,6 +55,17 @@ def add_commands(what: Any, add: Add, number: Callable[[str], int]) -> None:
     sub = add(what, 'check', None, 'find objects that are missing from the buckets, or have the'
               ' wrong size')
     sub.add_argument('--contents', action='store_true', help='also download and verify all objects')
+    sub = add(what, 'forget', None, 'declare a prefix gone for good, so that the cluster, backups'
+              ' and migrations stop contacting it. This deletes nothing')
+    sub.add_argument('store', metavar='s3://BUCKET/PREFIX', type=_typed(parse_url),
+                     help='a prefix that gets no new blobs, and cannot be read')
+    sub.add_argument('--endpoint', metavar='URL', type=_typed(parse_endpoint),
+                     help='address of its store, if the cluster has that prefix in several')
+    sub.add_argument('--undo', action='store_true', help='use the prefix again')
+    sub.add_argument('--force', action='store_true', help='take refused or missing credentials as'
+                     ' a sign that it is gone')
+    sub.add_argument('-n', '--dry-run', action='store_true', help='only count the affected blobs')
+    sub.add_argument('-y', '--yes', action='store_true', help='do not ask for confirmation')
 
 
 # -- output ---------------------------------------------------------------------------------------
@@ -69,9 +81,9 @@ def lines(found: Data) -> list[str]:
                  ('trouble', deletion['problem'])]
     for bucket in found['buckets']:
         owner = bucket['owner']
+        note = ' (forgotten)' if bucket['forgotten'] else ' (gets no new blobs)'
         rows += [
-            ('bucket', bucket['url'] + (' at ' + bucket['endpoint'] if bucket['endpoint'] else '')
-             + ' (gets no new blobs)' * (not bucket['current'])),
+            ('bucket', _location(bucket) + note * (not bucket['current'])),
             ('  owner', owner and ('this cluster' if owner['is_this_cluster'] else
                                    'another cluster, named ' + owner['cluster'])),
             *[('  pin', '%(name)s: %(holder)s, written %(time)s' % pin
@@ -81,9 +93,25 @@ def lines(found: Data) -> list[str]:
     return ['%-10s %s' % row for row in rows if row[1]]
 
 
+def _location(bucket: Data) -> str:
+    return ' at '.join(filter(None, [bucket['url'], bucket['endpoint']]))
+
+
+def loss_text(loss: Data) -> str:
+    oids = ', '.join(loss['oids'][:SHOWN]) + ', …' * (loss['blobs'] > SHOWN)
+    details = oids and ' (%s: %s)' % (size_text(loss['bytes']), oids)
+    return '%s%s and %s' % (count(loss['blobs'], 'current blob'), details,
+                            count(loss['older_revisions'], 'older revision'))
+
+
+def _loss_lines(found: Data) -> list[str]:
+    return ['lost with the forgotten %s: %s' % (_location(loss), loss_text(loss))
+            for loss in found['forgotten']]
+
+
 def check_lines(found: Data) -> list[str]:
     result = ['%s was NOT checked: %s' % (bucket['url'], bucket['reason'])
-              for bucket in found['unchecked']]
+              for bucket in found['unchecked']] + _loss_lines(found)
     result += ['%s: %s; needed by %s' % (fault['url'], fault['problem'], ', '.join([
         'blob %(oid)s at %(tid)s' % revision + ' (an older revision)' * (not revision['current'])
         for revision in fault['revisions']])) for fault in found['faults']]
@@ -104,7 +132,8 @@ def move_lines(found: Data) -> list[str]:
                 for total in found[key]]
     left = places('left', 'blob', 'would move %s from %s' if found['dry_run'] else
                   'could not move %s from %s: run this command again')
-    return [found['setting'], *places('moved', 'blob', 'moved %s from %s'),
+    rest = 'other' if any(loss['blobs'] for loss in found['forgotten']) else 'current'
+    return [found['setting'], *_loss_lines(found), *places('moved', 'blob', 'moved %s from %s'),
             *['blob %(oid)s cannot be read: %(reason)s' % blob for blob in found['unreadable']],
-            *(left or ['all current blobs are where they belong']),
+            *(left or ['all %s blobs are where they belong' % rest]),
             *places('older', 'older revision', 'history keeps %s in %s until a pack')]

@@ -1427,6 +1427,17 @@ class SetBlobStore:
         message: Text
 
 
+@request(code=600, since=4, route='ctl -> admin, admin -> master')
+class ForgetBucket:
+    """Declare a listed bucket gone for good, unless its location has changed; or `undo` that."""
+    bucket: Bucket
+    undo: Bool
+    dry_run: Bool
+
+    class Answer:
+        message: Text
+
+
 @packet(code=258, route='master -> storage, storage -> master')
 class KeepNotes:
     """Keep these notes, unless newer versions are known.  A storage makes them durable with its

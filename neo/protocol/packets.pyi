@@ -827,6 +827,13 @@ class SetBlobStore(_Packet):
     class Answer(_Packet):
         message: str
 
+class ForgetBucket(_Packet):
+    bucket: Bucket
+    undo: bool
+    dry_run: bool
+    class Answer(_Packet):
+        message: str
+
 class KeepNotes(_Packet):
     notes: tuple[Note, ...]
 

@@ -217,7 +217,7 @@ Bucket = Struct('Bucket', """A `prefix` in the S3 bucket `name`, at the `endpoin
 default one).  Blob records name it by its `id`, which stays when the objects are copied elsewhere.
 """, id=BucketId, name=Name, prefix=Label, endpoint=Label)
 BucketRound = Struct('BucketRound', """The `id` of the last round of deletion that was committed for
-a bucket, and those of `earlier` ones.""",
+a bucket, and those of `earlier` ones.  The id 0 marks a bucket that is forgotten.""",
                      bucket=BucketId, id=Count, earlier=List(Count, limits.EARLIER_ROUNDS))
 PinnedStandby = Struct('PinnedStandby', """A cluster that has copied references to buckets.""",
                        cluster=Name, cluster_id=Uuid)

@@ -239,6 +239,9 @@ def run(options, admins=Admins):
         from ..procedures.blobs.unpinning import unpin
         text = unpin(options, answers)
         return report(options, {'message': text}, [text], 0)
+    if options.command == 'blobs' and options.what == 'forget':
+        from ..procedures.blobs.forgetting import forget
+        return report(options, *forget(options, answers, tls))
     if options.command in ('retire', 'resume') or getattr(options, 'what', None) == 'holds':
         return report(options, *holds.run(options, answers))
     if options.command == 'watch':

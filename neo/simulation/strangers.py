@@ -22,10 +22,10 @@ from ..protocol.declare import BY_CODE
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, ChangeMasters, Check,
                                 Conflict, Drill, DropStorage, Error, Finalize, Finish, ForceStart,
-                                GaveWay, GiveWay, Identify, KillNode, Lock, MarkPlaceholders,
-                                MasterListKnown, MastersKnown, MayBeAhead, OrderPack, Ping,
-                                RelaySite, ReportTakeover, ResumePolicies, Retire, RetireHolder,
-                                SetBlobStore, SetClusterState, SetDeletion, SetPackGc,
+                                ForgetBucket, GaveWay, GiveWay, Identify, KillNode, Lock,
+                                MarkPlaceholders, MasterListKnown, MastersKnown, MayBeAhead,
+                                OrderPack, Ping, RelaySite, ReportTakeover, ResumePolicies, Retire,
+                                RetireHolder, SetBlobStore, SetClusterState, SetDeletion, SetPackGc,
                                 SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Store,
                                 TableChanged, TableTaken, TakeOids, TakeTtids, Truncate, Tweak,
                                 Unlock, Vote, WhatBecameOf)
@@ -499,7 +499,7 @@ class Liar:
             return None
         elif kind is SetDeletion:
             packet.grace = None
-        elif kind in (SetBlobStore, RetireHolder, ResumePolicies):
+        elif kind in (SetBlobStore, ForgetBucket, RetireHolder, ResumePolicies):
             packet.dry_run = True
         elif kind is SetClusterState and packet.state in (
                 ClusterState.RUNNING, ClusterState.STOPPING):

@@ -9,7 +9,7 @@ from ...client.blobs.deletion import pins
 from ...cluster.durations import period_words
 from ...cluster.ids import time_of
 from ...cluster.nodes.roles import may_send_commands
-from ...cluster.table.blob_settings import pin_of
+from ...cluster.table.blob_settings import live_buckets, pin_of
 from ...migrate.progress import Progress
 from ...protocol.limits import SITE_FRESH, SITE_POLL
 from ...protocol.packets import DescribeSite, FinishSeeding
@@ -71,7 +71,7 @@ class Seeding(ClusterRestore):
         """Stop the deletion of objects until this standby has caught up.  What the cluster has
         confirmed as an earlier standby is not true of the restored state."""
         cluster_id = self.destination.read_state().cluster_id
-        for bucket in self._blobs.buckets:
+        for bucket in live_buckets(self._blobs):
             with closing(BucketClient(bucket)) as client:
                 pins.confirm(client, pin_of(cluster_id), 'cluster ' + self.destination.name, 0, ())
         if self._blobs.buckets and time.time() - self._as_of > self._blobs.grace:

@@ -22,6 +22,7 @@ from ...client.reading.iteration import chunks
 from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import without_chunks
+from ...cluster.table.blob_settings import forgotten_buckets, live_buckets
 from ...cluster.table.facts import Facts
 from ...cluster.table.sites import SiteRole, is_in_drill, role_of
 from ...cluster.table.timelines import since
@@ -52,8 +53,10 @@ class State(NamedTuple):
     collected: int              # objects are missing that were deleted as garbage up to there
     pruned: int = 0             # emptied transactions up to there may be absent
     prunes: bool = False        # the setting `pack-metadata`
-    buckets: tuple[Bucket, ...] = ()
+    buckets: tuple[Bucket, ...] = ()        # without the forgotten ones
     clean_cuts: tuple[bytes, ...] = ()      # see IsPacking
+    forgotten: tuple[Bucket, ...] = ()      # the buckets that are gone for good
+    current_bucket: bytes | None = None
 
     @property
     def whole_from(self) -> int:
@@ -280,8 +283,9 @@ def _with_chunks(storage: str | None, stop: int, core: Client, partitions: tuple
 
 
 def _state(core: Client, now: float, last: int, packs: IsPacking.Answer) -> State:
-    table = core.table
+    table, blobs = core.table, core.table.policies.blobs
     collected = max(table.last_pack.collected, packs.collected)
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
                  table.packed, collected, table.pruned, table.policies.prunes,
-                 tuple(table.policies.blobs.buckets), tuple(packs.clean_cuts))
+                 live_buckets(blobs), tuple(packs.clean_cuts), forgotten_buckets(blobs),
+                 blobs.current)

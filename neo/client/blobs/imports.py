@@ -90,7 +90,7 @@ def _known(storage, record, probes):
     if isinstance(blobs, Blobs) and blobs.buckets.are_in_use():
         blob = storage._reads.blob(u64(record.oid), u64(record.tid))
         if (reference := blob.reference) is not None:
-            if probes and blobs.buckets.client(reference.bucket).size(reference.key) is None:
+            if probes and not blobs.buckets.has(reference):
                 raise POSKeyError(record.oid)
             return blob.size, reference.digest
     return ()

@@ -14,7 +14,7 @@ from ..durations import period_text
 from ..formatting import duration
 from ..ids import moment, node_order, utc
 from ..placement import Placement
-from ..table.blob_settings import bucket_of, store_text, url_of
+from ..table.blob_settings import bucket_of, forgotten_buckets, location_of, store_text, url_of
 from ..table.cluster_version import CURRENT, RELEASES, is_finalized
 from ..table.facts import packed_so_far
 from ..table.partition_table import PartitionTable
@@ -305,8 +305,10 @@ def blob_store(description: DescribeCluster.Answer) -> Data | None:
     """Return where new blobs go, or None if the cluster has never had a bucket."""
     settings = Policies.of(description.table.policies).blobs if description.table else NO_BUCKETS
     bucket = bucket_of(settings, settings.current)
+    forgotten = ['%s is forgotten' % location_of(gone) for gone in forgotten_buckets(settings)]
+    text = '; '.join([store_text(settings), *forgotten])
     return {'url': bucket and url_of(bucket), 'endpoint': bucket and bucket.endpoint or None,
-            'above': settings.above, 'text': store_text(settings)} if settings.buckets else None
+            'above': settings.above, 'text': text} if settings.buckets else None
 
 
 def maintenance(description: DescribeCluster.Answer) -> list[Data]:

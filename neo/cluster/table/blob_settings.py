@@ -1,8 +1,8 @@
 """Where a cluster keeps its blobs (docs/blobs-in-s3.md)."""
 import re
 
-from ...protocol.limits import MAX_NAME, KiB, MiB
-from ...protocol.types import BlobSettings, Bucket, Policies
+from ...protocol.limits import EARLIER_ROUNDS, MAX_NAME, KiB, MiB
+from ...protocol.types import BlobSettings, Bucket, BucketRound, Policies
 
 CLUSTER, SCHEME = 'cluster', 's3://'
 NAME = re.compile(r'[A-Za-z0-9][A-Za-z0-9._-]{1,253}[A-Za-z0-9]')
@@ -12,6 +12,7 @@ ENDPOINT = re.compile(r'https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:(?P<port>
 UNITS = {'GB': 1024 * MiB, 'MB': MiB, 'KB': KiB, '': 1}
 LARGEST = 1024 * UNITS['GB']    # of `above`
 BY_OPERATOR = '`neoctl blobs suspend`'      # a reason for a suspension, as the table stores it
+FORGOTTEN = 0                   # instead of the id of a bucket's last round: it is gone for good
 NO_CREDENTIALS = ('a URL must not contain credentials, because the cluster would keep them: use'
                   ' AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or ~/.aws/credentials')
 
@@ -70,6 +71,17 @@ def location_of(bucket: Bucket) -> str:
     return url_of(bucket) + (bucket.endpoint and ' at ' + bucket.endpoint)
 
 
+def arguments_of(bucket: Bucket) -> str:
+    """Return the location as commands take it."""
+    return url_of(bucket) + (bucket.endpoint and ' --endpoint ' + bucket.endpoint)
+
+
+def distinct_url(settings: BlobSettings, bucket: Bucket) -> str:
+    """Return the URL, with --endpoint if the cluster has the same URL in another store."""
+    urls = [url_of(other) for other in settings.buckets]
+    return arguments_of(bucket) if urls.count(url_of(bucket)) > 1 else url_of(bucket)
+
+
 def bucket_of(settings: BlobSettings, id: bytes | None) -> Bucket | None:
     return next((bucket for bucket in settings.buckets if bucket.id == id), None)
 
@@ -77,6 +89,36 @@ def bucket_of(settings: BlobSettings, id: bytes | None) -> Bucket | None:
 def rounds_of(settings: BlobSettings, id: bytes) -> tuple[int, ...]:
     """Return the last committed rounds of deletion in this bucket, the newest first."""
     return next(((round.id, *round.earlier) for round in settings.rounds if round.bucket == id), ())
+
+
+def with_round(settings: BlobSettings, id: bytes, round: int) -> BlobSettings:
+    """Return the settings with a new last round for this bucket, or with FORGOTTEN."""
+    others = [other for other in settings.rounds if other.bucket != id]
+    earlier = tuple([known for known in rounds_of(settings, id) if known != FORGOTTEN])
+    return settings._replace(rounds=(*others, BucketRound(id, round, earlier[:EARLIER_ROUNDS])))
+
+
+def is_forgotten(settings: BlobSettings, id: bytes) -> bool:
+    """Return whether an operator has declared this bucket gone for good.  A primary of NEO 2.2
+    leaves the mark when it makes a bucket the current one."""
+    return id != settings.current and rounds_of(settings, id)[:1] == (FORGOTTEN,)
+
+
+def forgotten_buckets(settings: BlobSettings) -> tuple[Bucket, ...]:
+    return tuple([bucket for bucket in settings.buckets if is_forgotten(settings, bucket.id)])
+
+
+def live_buckets(settings: BlobSettings) -> tuple[Bucket, ...]:
+    """Return the buckets that are not forgotten.  Only these are ever contacted."""
+    return tuple([bucket for bucket in settings.buckets if not is_forgotten(settings, bucket.id)])
+
+
+def forget_advice(bucket: Bucket) -> str:
+    return 'If it is gone for good, run `neoctl blobs forget %s`' % arguments_of(bucket)
+
+
+def undo_advice(bucket: Bucket) -> str:
+    return 'If it comes back, run `neoctl blobs forget %s --undo`' % arguments_of(bucket)
 
 
 def store_text(settings: BlobSettings) -> str:

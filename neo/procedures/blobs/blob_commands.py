@@ -10,6 +10,7 @@ from ZODB.POSException import ReadOnlyError, StorageError
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.deletion import ownership, pins
 from ...client.blobs.upkeep.checking import BucketCheck
+from ...client.blobs.upkeep.losses import Loss, loss_of
 from ...client.blobs.upkeep.moving import Move, Tally
 from ...client.core.primary_requests import Question
 from ...client.tool_storages import WorkerStorage
@@ -17,7 +18,8 @@ from ...cluster.formatting import duration, size_text
 from ...cluster.ids import utc
 from ...cluster.monitoring import summary
 from ...cluster.monitoring.summary import Data, Nothing
-from ...cluster.table.blob_settings import bucket_of, pin_of, store_text, url_of
+from ...cluster.table.blob_settings import (bucket_of, forgotten_buckets, is_forgotten,
+                                            live_buckets, pin_of, store_text, url_of)
 from ...cluster.table.partition_table import read_only_text
 from ...cluster.table.sites import IMPORTING
 from ...ctl import blobs
@@ -63,6 +65,18 @@ def translated() -> Iterator[None]:
         raise NoAnswer(error) from error
 
 
+def loss_data(bucket: Bucket, loss: Loss) -> Data:
+    return {'url': url_of(bucket), 'endpoint': bucket.endpoint or None, **loss._asdict(),
+            'oids': ['%#x' % oid for oid in loss.oids]}
+
+
+def _losses(storage: Any, settings: BlobSettings, line: Line) -> list[Data]:
+    """Return the forgotten prefixes that revisions still refer to."""
+    losses = {bucket: loss_of(storage, bucket.id, counter(line))
+              for bucket in forgotten_buckets(settings)}
+    return [loss_data(bucket, loss) for bucket, loss in losses.items() if loss != Loss()]
+
+
 # -- print blobs ----------------------------------------------------------------------------------
 def describe(options: Namespace, description: DescribeCluster.Answer,
              tls: dict[str, Any]) -> Result:
@@ -79,7 +93,10 @@ def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
             timeout: float) -> Data:
     found: Data = {
         'id': bucket.id.hex(), 'url': url_of(bucket), 'endpoint': bucket.endpoint or None,
-        'current': bucket.id == settings.current, 'owner': None, 'pins': [], 'problem': None}
+        'current': bucket.id == settings.current, 'owner': None, 'pins': [], 'problem': None,
+        'forgotten': is_forgotten(settings, bucket.id)}
+    if found['forgotten']:
+        return found
     try:
         with closing(BucketClient(bucket, timeout)) as client:
             owner = ownership.read(client)
@@ -101,15 +118,17 @@ def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
 
 # -- blobs check ----------------------------------------------------------------------------------
 def check(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any]) -> Result:
-    contents = getattr(options, 'contents', False)
+    contents, settings = getattr(options, 'contents', False), settings_of(description)
     with translated(), connected(options, description, tls) as (storage, line):
-        done = BucketCheck(storage, settings_of(description).buckets, counter(line), contents).run()
+        done = BucketCheck(storage, live_buckets(settings), counter(line), contents).run()
+        losses = _losses(storage, settings, line)
+    unknown = done.others - {bucket.id for bucket in settings.buckets}
     unchecked = [{'url': url_of(bucket), 'reason': why} for bucket, why in done.unchecked.items()]
     unchecked += [
         {'url': 'the bucket with the id ' + id.hex(), 'reason': 'the cluster does not know its'
-         ' location: add it with `neoctl set blob-store URL`'} for id in sorted(done.others)]
+         ' location: add it with `neoctl set blob-store URL`'} for id in sorted(unknown)]
     found = {'objects': done.objects, 'bytes': done.bytes, 'contents': contents,
-             'damaged': done.faults,
+             'damaged': done.faults, 'forgotten': losses,
              'unchecked': unchecked,
              'faults': [{'url': fault.url, 'problem': fault.problem, 'revisions': [
                  {'oid': '%#x' % revision.oid, 'tid': '%#018x' % revision.tid,
@@ -135,6 +154,7 @@ def move(options: Namespace, description: DescribeCluster.Answer, tls: dict[str,
         found = {'setting': store_text(settings), 'dry_run': options.dry_run,
                  'moved': _places(moving.moved, settings), 'left': _places(moving.left, settings),
                  'older': _places(moving.older(), settings),
+                 'forgotten': _losses(storage, settings, line),
                  'unreadable': [{'oid': '%#x' % oid, 'reason': why}
                                 for oid, why in moving.unreadable.items()]}
     return found, blobs.move_lines(found), int(bool(found['left']) and not options.dry_run)

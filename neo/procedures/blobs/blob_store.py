@@ -11,7 +11,7 @@ from ...client.blobs.deletion.ownership import Owner
 from ...client.blobs.upkeep.checking import BucketCheck
 from ...client.exception import BucketRefused, MissingObject
 from ...cluster.monitoring.summary import Nothing
-from ...cluster.table.blob_settings import bucket_of, location_of, url_of
+from ...cluster.table.blob_settings import bucket_of, is_forgotten, location_of, url_of
 from ...ctl.commands import Misused
 from ...ctl.show import count
 from ...protocol.packets import DescribeCluster, SetBlobStore
@@ -71,7 +71,9 @@ def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
 
 def _named(options: Namespace, settings: BlobSettings) -> Bucket:
     """Return the listed bucket that the options name, or one with a new id."""
-    for bucket in sorted(settings.buckets, key=lambda bucket: bucket.id != settings.current):
+    def rank(bucket: Bucket) -> tuple[bool, bool]:
+        return bucket.id != settings.current, is_forgotten(settings, bucket.id)
+    for bucket in sorted(settings.buckets, key=rank):
         is_named = (bucket.name, bucket.prefix) == options.store
         if is_named and options.endpoint in (None, bucket.endpoint):
             return bucket

@@ -8,7 +8,7 @@ from ZODB.POSException import StorageError
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.deletion import ownership, pins
 from ...cluster.monitoring.summary import Nothing
-from ...cluster.table.blob_settings import pin_of, url_of
+from ...cluster.table.blob_settings import live_buckets, pin_of, url_of
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.packets import DescribeCluster, SetDeletion
 from ...protocol.types import Bucket
@@ -46,7 +46,7 @@ def find_pins(description: DescribeCluster.Answer,
     sites = [description.cluster_id, table.upstream and table.upstream.cluster_id]
     # A worker may write these at any moment.
     due = [pins.Pin(pin_of(id), 'cluster ' + name) for name, id in settings.standbys]
-    for bucket in settings.buckets:
+    for bucket in live_buckets(settings):
         try:
             with closing(BucketClient(bucket, timeout)) as client:
                 owner = ownership.read(client)
@@ -80,7 +80,7 @@ def unpin(options: Namespace, answers: Admins) -> str:
         raise Nothing('that is the pin of this cluster, which only blocks others')
     # First the table, or a worker would write the pin again.
     done = [answers(SetDeletion(None, None, name)).message]
-    for bucket in settings.buckets:
+    for bucket in live_buckets(settings):
         with closing(BucketClient(bucket, options.timeout)) as client:
             owner, pin = ownership.read(client), pins.read(client, name)
             if pin and owner and owner.cluster_id == description.cluster_id:

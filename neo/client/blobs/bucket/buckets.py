@@ -3,11 +3,13 @@ import os
 from collections import Counter
 from typing import NamedTuple
 
+from ....cluster.table.blob_settings import is_forgotten, location_of, undo_advice
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.types import Bucket
 from ...core.client import Client
-from ...exception import BucketRefused, BucketUnavailable
+from ...exception import BucketForgotten, BucketRefused, BucketUnavailable
 from ...session.access import Access
+from .names import Reference
 from .prefix import BucketClient
 
 TIMEOUTS = 2.0, 600.0           # the range to which `wait-timeout` is limited for a store
@@ -41,12 +43,20 @@ class Buckets:
     def are_in_use(self) -> bool:
         return bool(self._access.ready().core.table.policies.blobs.buckets)
 
+    def is_forgotten(self, id: bytes) -> bool:
+        return is_forgotten(self._access.ready().core.table.policies.blobs, id)
+
     def client(self, id: bytes) -> BucketClient:
         """Return the client for the bucket with this id, at its current location."""
         if self._find(id) is None:
             self._access.run(Client.sync)       # a record can arrive before the table
         bucket = self._find(id)
         if bucket is not None:
+            if self.is_forgotten(id):
+                raise BucketForgotten(
+                    'the file of this blob is lost: %s was declared gone for good. Restore or'
+                    ' replace the blob; a migration needs --lost-blobs. %s'
+                    % (location_of(bucket), undo_advice(bucket)))
             return self.client_of(bucket)
         if self._access.core.table.follows:
             raise BucketUnavailable('this standby has not yet received the location of bucket %s'
@@ -54,6 +64,10 @@ class Buckets:
         raise BucketRefused(
             'a blob is in the bucket with the id %s, which the cluster does not know: add it with'
             ' `neoctl set blob-store URL`' % id.hex())
+
+    def has(self, reference: Reference) -> bool:
+        return (not self.is_forgotten(reference.bucket)
+                and self.client(reference.bucket).size(reference.key) is not None)
 
     def _find(self, id: bytes) -> Bucket | None:
         buckets = self._access.ready().core.table.policies.blobs.buckets

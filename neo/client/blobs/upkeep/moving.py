@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain, takewhile
+from itertools import chain
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
@@ -17,10 +17,10 @@ from ZODB.utils import p64, u64
 
 from ....protocol.checksum import checksum
 from ....protocol.limits import MiB
-from ....protocol.types import CHUNKS, Encoding, StoredRecord
+from ....protocol.types import Encoding, StoredRecord
 from ...core.client import Client
 from ...exception import BrokenData, BucketUnavailable, MissingObject, OutcomeUnknown
-from ...reading.iteration import Asked, Objects, Revisions, chunks, merged
+from ...reading.iteration import Revisions, chunks
 from .. import record as blob_record
 from ..bucket.buckets import Target, target_of
 from ..bucket.content import measure
@@ -29,6 +29,7 @@ from ..bucket.tasks import Scope, Task
 from ..directory import discard
 from ..moved import DESCRIPTION, USER
 from ..uploads import pinned_table
+from .references import current_records
 
 BATCH_BLOBS, BATCH_BYTES = 100, 64 * MiB        # a transaction ends at either
 AT_ONCE = 8                     # blobs in transfer
@@ -59,12 +60,6 @@ class Tally:
 
     def __sub__(self, other: 'Tally') -> 'Tally':
         return Tally(self.blobs - other.blobs, self.sizes - other.sizes)
-
-
-class CurrentBlobs(Objects):
-
-    def __call__(self, core: Client, partitions: tuple[int, ...], position: int) -> Any:
-        return core.list_objects(partitions, position, core.last_tid + 1, True, True)
 
 
 class Move:
@@ -108,10 +103,7 @@ class Move:
 
     # -- finding ----------------------------------------------------------------------------------
     def _current(self) -> Iterator[Misplaced]:
-        access = self._storage._access
-        access.run(Client.sync)
-        records = merged(partial(Asked, access), self._storage._history.groups(), CurrentBlobs(), 0)
-        return self._misplaced(takewhile(lambda record: record.oid < CHUNKS, records))
+        return self._misplaced(current_records(self._storage))
 
     def _misplaced(self, records: Iterable[StoredRecord]) -> Iterator[Misplaced]:
         storage = self._storage
@@ -121,7 +113,8 @@ class Move:
                         else storage._reads.blob(oid, tid))
                 place = blob.reference and blob.reference.bucket
                 target = target_of(storage._history.table(), blob.size)
-                if place != (target and target.bucket.id):
+                is_lost = place and storage._blobs.buckets.is_forgotten(place)
+                if place != (target and target.bucket.id) and not is_lost:
                     yield Misplaced(oid, tid, blob.size, place)
 
     # -- one transaction --------------------------------------------------------------------------

@@ -1,13 +1,14 @@
 """The scan that finds the revisions whose blobs are in a bucket."""
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 from ....protocol.checksum import checksum
-from ....protocol.types import Encoding, StoredRecord
+from ....protocol.types import CHUNKS, Encoding, StoredRecord
 from ...core.client import Client
 from ...reading.all_copies import by_storage
-from ...reading.iteration import Revisions, chunks
+from ...reading.iteration import Asked, Objects, Revisions, chunks, merged
 from .. import record as blob_record
 from ..bucket.names import Reference
 
@@ -17,6 +18,12 @@ class InBucket(NamedTuple):
     size: int
     oid: int
     tid: int
+
+
+class CurrentBlobs(Objects):
+
+    def __call__(self, core: Client, partitions: tuple[int, ...], position: int) -> Any:
+        return core.list_objects(partitions, position, core.last_tid + 1, True, True)
 
 
 def has_blobs(storage: Any) -> bool:
@@ -55,13 +62,29 @@ def between(storage: Any, start: int, stop: int, every_copy: bool = False,
             for id, partitions in by_storage(readable, range(len(readable))).items()]:
         for page in found:
             on_page()
-            for record in page:
-                if record.encoding == Encoding.BLOB and record.data is not None:
-                    blob = (blob_record.parse(record.data)
-                            if checksum(record.data) == record.checksum else
-                            storage._reads.blob(record.oid, record.tid))
-                    if blob.reference is not None:
-                        yield InBucket(blob.reference, blob.size, record.oid, record.tid)
+            yield from _in_buckets(storage, page)
+
+
+def current_records(storage: Any) -> Iterator[StoredRecord]:
+    """Yield the current record of each blob, wherever its bytes are."""
+    access = storage._access
+    access.run(Client.sync)
+    records = merged(partial(Asked, access), storage._history.groups(), CurrentBlobs(), 0)
+    return takewhile(lambda record: record.oid < CHUNKS, records)
+
+
+def current(storage: Any) -> Iterator[InBucket]:
+    """Yield the current revisions that are in a bucket, by oid."""
+    return _in_buckets(storage, current_records(storage))
+
+
+def _in_buckets(storage: Any, records: Iterable[StoredRecord]) -> Iterator[InBucket]:
+    for record in records:
+        if record.encoding == Encoding.BLOB and record.data is not None:
+            blob = (blob_record.parse(record.data) if checksum(record.data) == record.checksum
+                    else storage._reads.blob(record.oid, record.tid))
+            if blob.reference is not None:
+                yield InBucket(blob.reference, blob.size, record.oid, record.tid)
 
 
 def _pages(access: Any, start: int, stop: int, id: str | None,

@@ -13,9 +13,10 @@ from ....cluster.formatting import printable
 from ....cluster.ids import utc
 from ....cluster.nodes.context import Context
 from ....cluster.nodes.node import Node, Peer, refused
-from ....cluster.table.blob_settings import bucket_of, rounds_of, suspend_deletion, url_of
+from ....cluster.table.blob_settings import (bucket_of, is_forgotten, live_buckets,
+                                             suspend_deletion, url_of, with_round)
 from ....cluster.table.partition_table import PartitionTable
-from ....protocol.limits import EARLIER_ROUNDS, MAX_MESSAGE, MAX_NAME, CollectLimits
+from ....protocol.limits import MAX_MESSAGE, MAX_NAME, CollectLimits
 from ....protocol.packets import CollectProgress, CommitRound, Error, StopSweeping, Sweep
 from ....protocol.types import (MAX_ID, NOT_SWEPT, BlobSettings, BucketRound, ClusterState,
                                 ConfirmedRound, PolicyStatus, Swept, TableKey)
@@ -88,7 +89,7 @@ class BlobDeletion:
     def table_changed(self) -> None:
         table = self._tables.in_force
         settings = table.policies.blobs
-        seen = settings._replace(generation=0, rounds=(), above=0)
+        seen = settings._replace(generation=0, rounds=(), above=0, buckets=live_buckets(settings))
         if seen != self._seen:
             now, period = self._node.now, self._period() if self._seen else 0
             self._seen = seen
@@ -96,7 +97,7 @@ class BlobDeletion:
                 prefix.due, prefix.pause = min(prefix.due, now + min(period, SETTLING)), 0.0
             first_due = now + min(period, IDLE)
             self._prefixes = {bucket.id: self._prefixes.get(bucket.id) or Prefix(first_due)
-                              for bucket in settings.buckets}
+                              for bucket in seen.buckets}
             self._confirmed = {standby.cluster_id: self._confirmed.get(standby.cluster_id, ())
                                for standby in settings.standbys}
         if table.last_pack != self._packed:
@@ -123,14 +124,13 @@ class BlobDeletion:
                 or table.policies.blobs != round.settings):
             raise refused('this round of deletion was stopped')
         settings, id = round.settings, round.bucket
-        rounds = tuple([other for other in settings.rounds if other.bucket != id])
         if not packet.forgets:
-            earlier = rounds_of(settings, id)[:EARLIER_ROUNDS]
-            settings = settings._replace(rounds=(*rounds, BucketRound(id, packet.key, earlier)))
+            settings = with_round(settings, id, packet.key)
         elif id == settings.current:
             raise refused('the current bucket cannot be forgotten')
         else:
             self._node.log('no blob is left in %s: the cluster no longer uses it', self._url(round))
+            rounds = tuple([other for other in settings.rounds if other.bucket != id])
             buckets = tuple([other for other in settings.buckets if other.id != id])
             settings = settings._replace(rounds=rounds, buckets=buckets,
                                          standbys=settings.standbys if buckets else (),
@@ -274,6 +274,8 @@ class BlobDeletion:
 
 def _outdates(settings: BlobSettings, round: Round) -> bool:
     """Return whether these settings end the round.  After its commit, stopping leaves markers."""
+    if is_forgotten(settings, round.bucket):
+        return True
     if round.is_committed:
         return bool(settings.suspended and not round.settings.suspended)
     return settings != round.settings

@@ -1,10 +1,11 @@
-"""The command that sets where new blobs go (docs/blobs-in-s3.md)."""
+"""The commands that set where new blobs go, and that forget a prefix (docs/blobs-in-s3.md)."""
 from ....cluster.nodes.node import Peer, handles, refused
-from ....cluster.table.blob_settings import (bucket_of, location_of, store_text, suspension_text,
-                                             why_invalid, with_suspension)
+from ....cluster.table.blob_settings import (FORGOTTEN, bucket_of, is_forgotten, location_of,
+                                             store_text, suspension_text, undo_advice, why_invalid,
+                                             with_round, with_suspension)
 from ....protocol.limits import MAX_BUCKETS
-from ....protocol.packets import SetBlobStore
-from ....protocol.types import MAX_ID, BlobSettings, NodeKind
+from ....protocol.packets import ForgetBucket, SetBlobStore
+from ....protocol.types import MAX_ID, BlobSettings, Bucket, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
 
@@ -44,10 +45,56 @@ def set_blob_store(master: MasterWithServing, peer: Peer, packet: SetBlobStore,
     if packet.bucket is not None and packet.adopts:
         # All clusters begin with the same generation, and the prefix may have its markers.
         settings = settings._replace(generation=master.rnd.randint(1, MAX_ID))
+    if packet.bucket is not None and is_forgotten(table.policies.blobs, packet.bucket.id):
+        settings = _recalled(master, settings, packet.bucket)
+        text += '. It is no longer forgotten'
+        if not packet.adopts:
+            text += '; ' + suspension_text(settings)
+    _apply(master, peer, request_id, settings, packet, text)
+
+
+@handles(ForgetBucket, sender=NodeKind.ADMIN)
+def forget_bucket(master: MasterWithServing, peer: Peer, packet: ForgetBucket,
+                  request_id: int) -> None:
+    master.status.check_runs()
+    master.check_writable()
+    settings, bucket = master.tables.newest.policies.blobs, packet.bucket
+    if bucket not in settings.buckets:
+        raise refused('the cluster no longer has a prefix at that location')
+    location, verb = location_of(bucket), 'would be' if packet.dry_run else 'is'
+    was_forgotten = is_forgotten(settings, bucket.id)
+    if packet.undo and was_forgotten:
+        settings = _recalled(master, settings, bucket)
+        text = '%s %s used again' % (location, verb)
+        if not packet.dry_run:
+            text += '. Let each backup run once; ' + suspension_text(settings)
+    elif packet.undo:
+        text = '%s is not forgotten' % location
+    elif was_forgotten:
+        text = '%s is already forgotten' % location
+    elif bucket.id == settings.current:
+        raise refused('%s is in use for new blobs: first name its replacement with `neoctl set'
+                      ' blob-store URL`, or `cluster` for none', location)
+    else:
+        settings = with_round(settings, bucket.id, FORGOTTEN)
+        text = '%s %s forgotten, which deletes nothing. %s' % (location, verb, undo_advice(bucket))
+    _apply(master, peer, request_id, settings, packet, text)
+
+
+def _recalled(master: MasterWithServing, settings: BlobSettings, bucket: Bucket) -> BlobSettings:
+    """Return the settings with a forgotten bucket in use again.  Nobody could write a pin there
+    meanwhile.  A round without a list voids all confirmations, and restarts the grace period."""
+    settings = with_round(settings, bucket.id, master.rnd.randint(1, MAX_ID))
+    return with_suspension(settings, 'the return of a forgotten prefix')
+
+
+def _apply(master: MasterWithServing, peer: Peer, request_id: int, settings: BlobSettings,
+           packet: SetBlobStore | ForgetBucket, text: str) -> None:
+    table = master.tables.newest
     policies = table.policies._replace(blobs=settings)
     if packet.dry_run or policies == table.policies == master.tables.in_force.policies:
-        master.answer(peer, request_id, SetBlobStore.Answer(text))
+        master.answer(peer, request_id, packet.Answer(text))
         return
     ordered(master, peer, '%s', text)
     master.serving.commands.write(peer, request_id, table.with_policies(policies),
-                                  SetBlobStore.Answer(text))
+                                  packet.Answer(text))

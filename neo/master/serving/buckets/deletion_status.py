@@ -2,7 +2,7 @@
 from dataclasses import dataclass
 
 from ....cluster.formatting import count, duration, size_text
-from ....cluster.table.blob_settings import suspension_text, url_of
+from ....cluster.table.blob_settings import distinct_url, live_buckets, suspension_text
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.policies import BLOB_GRACE
 from ....protocol.types import MAX_ID, Figure, PolicyStatus, Swept, as_reason
@@ -36,8 +36,8 @@ def status(table: PartitionTable, prefixes: dict[bytes, Prefix], activity: str,
     if settings.suspended:
         texts.append(suspension_text(settings))
         problems.append(texts[0])
-    for bucket in settings.buckets:
-        prefix, url = prefixes.get(bucket.id, Prefix()), url_of(bucket)
+    for bucket in live_buckets(settings):
+        prefix, url = prefixes.get(bucket.id, Prefix()), distinct_url(settings, bucket)
         if prefix.result is not None:
             texts.append('%s: %s' % (url, _result_text(url, prefix.result)))
             problems.append(_result_problem(url, prefix.result, settings.grace))

@@ -1,0 +1,85 @@
+"""`neoctl blobs forget` (docs/design/buckets.md, "Forgotten prefixes")."""
+from argparse import Namespace
+from contextlib import closing, suppress
+from typing import Any
+
+from ...client.blobs.bucket.names import BLOBS, reference_of
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.bucket.s3 import Refused
+from ...client.blobs.deletion import ownership
+from ...client.blobs.upkeep.losses import Loss, loss_of
+from ...client.exception import BucketRefused, BucketUnavailable
+from ...cluster.monitoring.summary import Nothing
+from ...cluster.table.blob_settings import forgotten_buckets, location_of
+from ...ctl.blobs import loss_text
+from ...protocol.packets import DescribeCluster, ForgetBucket
+from ...protocol.types import BlobSettings, Bucket
+from ..admin_connection import Admins
+from ..confirmation import asks, confirm_plan
+from .blob_commands import Result, connected, counter, loss_data, settings_of, translated
+
+
+@translated()
+def forget(options: Namespace, answers: Admins, tls: dict[str, Any]) -> Result:
+    """Raises Nothing and NoAnswer."""
+    description = answers(DescribeCluster())
+    settings = settings_of(description)
+    bucket = _named(options, settings)
+    answers(ForgetBucket(bucket, options.undo, True))       # it may refuse, before the long part
+    with connected(options, description, tls) as (storage, line):
+        loss = loss_of(storage, bucket.id, counter(line))
+    found = loss_data(bucket, loss)
+    lines = ['the cluster has %s there' % loss_text(found)]
+    if not options.undo and bucket not in forgotten_buckets(settings):
+        lines.insert(0, _why_gone(options, bucket, loss))
+        if asks(options):
+            confirm_plan('; '.join(lines), 'Is it gone for good?')
+            _why_gone(options, bucket, loss)        # the store may be back by now
+    text = answers(ForgetBucket(bucket, options.undo, options.dry_run)).message
+    return {**found, 'dry_run': options.dry_run, 'message': text}, [*lines, text], 0
+
+
+def _named(options: Namespace, settings: BlobSettings) -> Bucket:
+    namesakes = [bucket for bucket in settings.buckets
+                 if (bucket.name, bucket.prefix) == options.store]
+    for bucket in namesakes:
+        if bucket.endpoint == (options.endpoint or ''):
+            return bucket
+    if options.endpoint or not namesakes:
+        raise Nothing('this cluster does not use that prefix. It has %s'
+                      % (', '.join(map(location_of, settings.buckets)) or 'none'))
+    if len(namesakes) > 1:
+        raise Nothing('this cluster has %s: choose one with --endpoint'
+                      % ' and '.join(map(location_of, namesakes)))
+    return namesakes[0]
+
+
+def _why_gone(options: Namespace, bucket: Bucket, loss: Loss) -> str:
+    """Return the evidence that the prefix is gone, or raise Nothing."""
+    location = location_of(bucket)
+    try:
+        with closing(BucketClient(bucket, options.timeout)) as client:
+            if not _is_readable(client, loss):
+                return '%s has no blob of this cluster' % location
+    except BucketUnavailable as error:
+        return '%s is unavailable: %s' % (location, error.__cause__ or error)
+    except BucketRefused as error:
+        if isinstance(error, Refused) and error.code == 'NoSuchBucket':
+            return 'the bucket of %s does not exist' % location
+        if options.force:
+            return '%s was not checked: %s' % (location, error)
+        raise Nothing('%s may be readable for others: %s. If nobody has access any more, add'
+                      ' --force' % (location, error)) from error
+    raise Nothing('%s is readable, so nothing was changed. The cluster stops using it after'
+                  ' `neoctl blobs move`, a pack and blob-grace' % location)
+
+
+def _is_readable(client: BucketClient, loss: Loss) -> bool:
+    has_blobs = any(reference_of(client.bucket, listed.key) for listed in client.list(BLOBS))
+    owner = None
+    with suppress(BucketRefused, BucketUnavailable):
+        owner = ownership.read(client)
+    if owner is None:
+        return has_blobs
+    # The owner alone proves little: a round of deletion claims an emptied prefix again.
+    return owner.bucket == client.bucket.id and (has_blobs or loss == Loss())
