@@ -140,7 +140,7 @@ def _choose(options: Namespace, answers: Admins) -> Holder:
 
 def _named(holders: list[Holder], name: str) -> list[Holder]:
     by_id = [holder for holder in holders if name in (holder.info.id, holder.info.pin)]
-    by_name = [holder for holder in holders if holder.info.name == name]
+    by_name = [holder for holder in holders if holder.info.name in (name, name.rstrip('/'))]
     by_path = [holder for holder in holders if name.startswith('/')
                and holder.info.name.endswith(':' + name.rstrip('/'))]
     return by_id or by_name or by_path

@@ -41,11 +41,11 @@ class BucketClient:
     client; a forked process needs its own."""
 
     def __init__(self, bucket: Bucket, timeout: float = WAIT_TIMEOUT,
-                 counters: Counter[str] | None = None) -> None:
+                 counters: Counter[str] | None = None, profile: str = '') -> None:
         self.bucket = bucket
         self.counters = Counter[str]() if counters is None else counters
         self._prefix = bucket.prefix + '/' if bucket.prefix else ''
-        self._s3 = S3(bucket.endpoint, timeout, self.counters)
+        self._s3 = S3(bucket.endpoint, timeout, self.counters, profile)
         self.outages = self._s3.outages
         self._corrupt: set[Reference] = set()       # they are not reused
 

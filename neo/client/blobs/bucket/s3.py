@@ -50,14 +50,16 @@ class Refused(BucketRefused):
 
 class S3:
     """`timeout` is in seconds: it limits each wait for the store, and the time in which a failed
-    request is retried.  `counters` are those of the client statistics."""
+    request is retried.  `counters` are those of the client statistics.  If the AWS configuration
+    has this `profile`, its settings take precedence over the environment."""
 
-    def __init__(self, endpoint: str, timeout: float, counters: Counter[str]) -> None:
+    def __init__(self, endpoint: str, timeout: float, counters: Counter[str],
+                 profile: str = '') -> None:
         try:
             import boto3
         except ImportError:
-            raise BucketRefused('blobs in a bucket need boto3: install neo-zodb[s3]') from None
-        self._new_session = boto3.Session
+            raise BucketRefused('buckets need boto3: install neo-zodb[s3]') from None
+        self._new_session, self._profile = boto3.Session, profile
         self._endpoint, self.timeout, self._counters = endpoint, timeout, counters
         self._clients: dict[float, Any] = {}    # by their timeout; `setdefault` needs no lock
         self.outages = Outages(timeout)
@@ -67,11 +69,21 @@ class S3:
         for client in list(clients.values()):
             client.close()
 
+    def _session(self) -> tuple[Any, str]:
+        """Return a new session, and its endpoint if that is not the default."""
+        from botocore.session import Session
+        settings = self._profile and Session().full_config['profiles'].get(self._profile)
+        if not settings:
+            return self._new_session(), self._endpoint
+        session = self._new_session(profile_name=self._profile, region_name=settings.get('region'))
+        return session, self._endpoint or settings.get('endpoint_url', '')
+
     def _connect(self, timeout: float) -> Any:
         from botocore.config import Config
         try:
-            client = self._new_session().client(
-                's3', endpoint_url=self._endpoint or None, config=Config(
+            session, endpoint = self._session()
+            client = session.client(
+                's3', endpoint_url=endpoint or None, config=Config(
                     connect_timeout=timeout, read_timeout=timeout, tcp_keepalive=True,
                     retries={'total_max_attempts': 1}, max_pool_connections=CONNECTIONS,
                     # Uploads bring their own checksums, and downloads are verified by SHA-256.

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from ....cluster.formatting import printable
 from ....cluster.ids import LAST_BACKUP, standby_key
 from ....cluster.nodes.node import refused
-from ....cluster.table.blob_settings import pin_of
+from ....cluster.table.blob_settings import SCHEME, pin_of
 from ....cluster.table.cluster_version import CURRENT, PREVIOUS
 from ....protocol.limits import MAX_NAME, MAX_STANDBYS, HoldLimits
 from ....protocol.types import Backup, HoldKind
@@ -45,6 +45,11 @@ class Dependent(NamedTuple):
     @property
     def id(self) -> str:
         return '%08x' % self.key if self.key or self.kind == STANDBY else LAST_BACKUP
+
+    @property
+    def path(self) -> str:
+        """The name of a backup without its host."""
+        return self.name if self.name.startswith(SCHEME) else self.name.partition(':')[2]
 
     @property
     def title(self) -> str:
@@ -184,9 +189,8 @@ class Registry:
         if last and is_last_backup:
             self._notes.put(RELEASED, last.tid, int(last.time))
         # Checks are reported by path, which another host may use too.
-        paths = [other.name.partition(':')[2] for other in self.of_kind(BACKUP)]
-        if (path := entry.name.partition(':')[2]) not in paths:
-            self._backups.checked(path, passed=True)
+        if entry.path not in [other.path for other in self.of_kind(BACKUP)]:
+            self._backups.checked(entry.path, passed=True)
 
     def release(self, holder: str) -> str:
         """Carry out `neoctl release`, and return what it has released.  Raises Refused."""
