@@ -54,11 +54,11 @@ $(VENV)/.installed: pyproject.toml $(VERSIONS) tools/make-venv
 	@touch $@
 
 $(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/install-packages \
-    tools/install-programs tools/install-mariadb tools/install-seaweedfs
+    tools/install-programs tools/install-mariadb tools/install-s3-servers
 	tools/make-venv $(VENV)
 	tools/install-programs $(VENV)
 	tools/install-mariadb $(VENV)
-	tools/install-seaweedfs $(VENV)
+	tools/install-s3-servers $(VENV)
 	$(INSTALL) --editable '.[$(EXTRA)]'
 	@touch $(VENV)/.installed $@
 

@@ -1,30 +1,39 @@
-"""Buckets for tests: one S3 server for each process that runs tests, started on first use."""
+"""Buckets for tests: each process that runs tests starts its S3 servers on first use."""
 import atexit
 import os
-from functools import cache
+from typing import Any, TypeVar
 
 import pytest
 
 from ..protocol.packets import SetBlobStore
 from ..protocol.types import Bucket
 from .daemons import Cluster
-from .servers.seaweedfs import SeaweedFS, program
+from .servers.s3_server import S3Server
+from .servers.seaweedfs import SeaweedFS
+
+Server = TypeVar('Server', bound=S3Server)
+_running: dict[type[S3Server], Any] = {}
 
 
-@cache
-def server() -> SeaweedFS:
+def running(kind: type[Server]) -> Server:
     """Call this from the main thread first.  A test that stops a server needs one of its own."""
-    if program() is None:
-        pytest.skip('no S3 server: install micromamba, then run tools/install-seaweedfs')
-    seaweedfs = SeaweedFS()
-    atexit.register(seaweedfs.close)
-    return seaweedfs.__enter__()
+    if kind not in _running:
+        if kind.program() is None:
+            pytest.skip('no S3 server: install micromamba, then run tools/install-s3-servers')
+        _running[kind] = kind().__enter__()
+        atexit.register(_running[kind].close)
+    found: Server = _running[kind]
+    return found
 
 
-def new_prefix() -> Bucket:
+def server() -> SeaweedFS:
+    return running(SeaweedFS)
+
+
+def new_prefix(store: S3Server | None = None) -> Bucket:
     """Return an empty prefix."""
     id = os.urandom(8)
-    return Bucket(id, 'neo', 'site-' + id.hex(), server().endpoint)
+    return Bucket(id, 'neo', 'site-' + id.hex(), (store or server()).endpoint)
 
 
 def use_bucket(cluster: Cluster, bucket: Bucket | None = None, above: int = 0) -> Bucket:

@@ -62,7 +62,7 @@ def test_backups():
 
 
 @pytest.mark.skipif(program() is None,
-                    reason='no S3 server: install micromamba, then run tools/install-seaweedfs')
+                    reason='no S3 server: install micromamba, then run tools/install-s3-servers')
 def test_buckets():
     found = json.loads(bench('--json', '--buckets', '1'))['1 MB']
     assert all(found[way + ' (ratio)'] > 0 for way in ('upload', 'download'))

@@ -83,7 +83,7 @@ def measure(peer: Any, s3: Any, writer: Any, reader: Any, megabytes: int,
 
 def buckets(options: Any) -> None:
     if program() is None:
-        raise BenchError('--buckets needs SeaweedFS: run tools/install-seaweedfs')
+        raise BenchError('--buckets needs SeaweedFS: run tools/install-s3-servers')
     isolate_aws(os.environ)
     with SeaweedFS() as server, NEO() as peer:
         peer.cluster.ask(SetBlobStore(
