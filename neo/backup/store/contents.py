@@ -15,7 +15,7 @@ from ...protocol.limits import MiB
 from .checksums_and_encryption import TAG, Encryption, content_name, seal_of
 from .entries import LOST, REFERENCED, Entry
 from .errors import BackupError, Damaged
-from .syncing import fsync_paths, start_writeback
+from ..medium.syncing import fsync_paths, start_writeback
 from .workers import Workers
 
 BLOBS = 'blobs'                 # a subdirectory

@@ -23,7 +23,7 @@ from .checksums_and_encryption import TAG, Seal, seal_of
 from .contents import UNFINISHED, Additions, Contents, NewContent
 from .entries import CHUNK, LOST, REMOVED, STARTS, STORED_BLOB, Entry
 from .errors import BackupError, Damaged
-from .syncing import start_writeback
+from ..medium.syncing import start_writeback
 from .workers import Workers
 
 MAGIC = b'NEO backup\n'

@@ -1,0 +1,1 @@
+"""Where the files of a backup lie.  Nothing here knows their format."""

@@ -1,0 +1,133 @@
+"""A directory as the medium of a backup."""
+import errno
+import os
+import socket
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
+from stat import S_ISDIR
+from typing import cast
+
+from ...disk import make_directories
+from .file_locks import FileLocks
+from .interface import UNFINISHED, Listed, Medium, NewFile, Stream
+from .syncing import fsync_paths, start_writeback
+
+
+class LocalFile(NewFile):
+
+    def __init__(self, folder: str) -> None:
+        self.path, self.name = os.path.join(folder, UNFINISHED + os.urandom(8).hex()), ''
+        self._file = open(self.path, 'xb')
+
+    def write(self, data: bytes) -> None:
+        self._file.write(data)
+
+    def start_saving(self) -> None:
+        start_writeback(self._file.fileno())
+
+    def save(self) -> None:
+        self._file.flush()
+        os.fsync(self._file.fileno())
+
+    def finish(self, name: str) -> None:
+        self._file.close()
+        self.name = name
+
+    def discard(self) -> None:
+        with suppress(OSError):         # a full disk refuses again what it has refused
+            self._file.close()
+        with suppress(FileNotFoundError):
+            os.remove(self.path)
+
+
+class LocalMedium(Medium):
+    is_remote = False
+
+    def __init__(self, path: str) -> None:
+        self.path, self.coordination = path, FileLocks(path)
+        self.location = '%s:%s' % (socket.gethostname(), os.path.abspath(path))
+        self._prefix = os.path.join(path, '')
+
+    def local_path(self, name: str) -> str:
+        return self._prefix + name if name else self.path
+
+    def names(self, folder: str = '') -> list[str]:
+        try:
+            return sorted(os.listdir(self.local_path(folder)))
+        except FileNotFoundError:
+            if not folder:
+                raise
+            return []
+
+    def files(self, folder: str = '', recursive: bool = False) -> Iterator[Listed]:
+        prefix = folder and folder + '/'
+        for name in self.names(folder):
+            try:
+                found = os.stat(self._prefix + prefix + name)
+            except OSError as error:
+                if error.errno not in (errno.EIO, errno.ENOENT):
+                    raise
+                continue
+            if not S_ISDIR(found.st_mode):
+                yield _listed(prefix + name, found)
+            elif recursive and name != 'lost+found':
+                yield from self.files(prefix + name, True)
+
+    def stat(self, name: str) -> Listed:
+        return _listed(name, os.stat(self._prefix + name))
+
+    @contextmanager
+    def open(self, name: str, start: int = 0, stop: int | None = None) -> Iterator[Stream]:
+        with open(self._prefix + name, 'rb') as file:
+            if start:
+                file.seek(start)
+            yield Stream(os.fstat(file.fileno()).st_size, file.read)
+
+    def create(self, folder: str = '', name: str | None = None) -> LocalFile:
+        try:
+            return LocalFile(self.local_path(folder))
+        except FileNotFoundError:
+            self._make_folder(folder)
+            return LocalFile(self.local_path(folder))
+
+    def _make_folder(self, folder: str) -> None:
+        """It belongs to the owner of its parent, also if root runs `--check`."""
+        path, parent = self.local_path(folder), os.path.dirname(folder)
+        if folder and not os.path.lexists(path):
+            self._make_folder(parent)
+            owner = os.stat(self.local_path(parent))
+            make_directories(path)
+            if not os.geteuid():
+                with suppress(PermissionError):         # NFS may map root to another user
+                    os.chown(path, owner.st_uid, owner.st_gid)
+
+    def publish(self, files: Collection[NewFile] = (), folders: Collection[str] = ()) -> None:
+        """Make the files durable, and only then give them their names."""
+        new = cast(Collection[LocalFile], files)
+        fsync_paths([file.path for file in new])
+        changed = {os.path.dirname(file.name) for file in new}
+        for folder in filter(None, changed):
+            with suppress(FileExistsError):
+                os.mkdir(self.local_path(folder))
+        for file in new:
+            os.rename(file.path, self.local_path(file.name))
+        changed.update(folders)
+        changed.update([os.path.dirname(folder) for folder in changed if '/' in folder])
+        fsync_paths(list(filter(os.path.exists, map(self.local_path, sorted(changed)))))
+
+    def put(self, name: str, data: bytes = b'') -> None:
+        self._make_folder(os.path.dirname(name))
+        with open(self.local_path(name), 'wb') as file:
+            file.write(data)
+
+    def remove(self, name: str) -> None:
+        with suppress(FileNotFoundError):
+            os.remove(self.local_path(name))
+
+
+def as_medium(place: str | Medium) -> Medium:
+    return place if isinstance(place, Medium) else LocalMedium(place)
+
+
+def _listed(name: str, found: os.stat_result) -> Listed:
+    return Listed(name, found.st_size, found.st_mtime, str(found.st_mtime_ns))
