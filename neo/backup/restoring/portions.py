@@ -228,8 +228,8 @@ class Portions:
     def _content(self, entry: Entry) -> Content:
         contents, (size, digest) = self._source.contents, entry[6:]
         is_plain = entry[0] == STORED_BLOB and contents.key is None
-        return Content(size, digest, partial(contents.read_blob, entry),
-                       contents.path(contents.name(digest)) if is_plain else None)
+        path = contents.medium.local_path(contents.path(contents.name(digest)))
+        return Content(size, digest, partial(contents.read_blob, entry), path if is_plain else None)
 
     def _placed(self, pickle: Record, content: Content) -> Iterator[Record | Upload]:
         """Store a blob where the destination wants it."""

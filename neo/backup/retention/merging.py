@@ -97,7 +97,7 @@ def remove_merged(directory: Directory, now: float) -> Iterator[None]:
 
 
 def _is_in_grace(directory: Directory, name: Name, now: float) -> bool:
-    age = now - directory.stat(name).st_mtime
+    age = now - directory.stat(name).time
     grace = LONG_GRACE if name.rewrite else GRACE
     # A time far ahead comes from a wrong clock, and must not stop the expiry until then.
     return -LONG_GRACE < age < grace
@@ -126,7 +126,7 @@ def remove_old_extents(directory: Directory, now: float) -> None:
     for extent, following in pairwise(sorted(directory.extents)):
         with suppress(FileNotFoundError):
             if (extent.branch == following.branch
-                    and now - directory.stat(following).st_mtime >= GRACE):
+                    and now - directory.stat(following).time >= GRACE):
                 old.append(extent)
     directory.remove_extents(old)
 

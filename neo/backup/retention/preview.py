@@ -1,8 +1,6 @@
 """`--keep -n`: what would expire, when the rest will, and the space that this frees."""
-import os
 from collections import deque
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 
 from ...cluster.ids import tid_text, utc
 from ...migrate.progress import MB
@@ -109,7 +107,7 @@ class Preview:
 
     def _unnamed(self) -> int:
         """Return the bytes of the contents that a sweep would remove."""
-        directory, size = self._directory, 0
+        directory = self._directory
         if is_in_doubt(directory):
             doubtful = [name for branch in directory.branches if branch.problem
                         for name in branch.names]
@@ -117,8 +115,4 @@ class Preview:
                 return 0
         used = {file.name for branch in directory.branches for file in branch.files}
         deque(self._named.add_files(directory, used - self._gone), 0)
-        for name in directory.contents.names():
-            with suppress(FileNotFoundError):
-                if name not in self._named:
-                    size += os.stat(directory.contents.path(name)).st_size
-        return size
+        return sum(size for name, size in directory.contents.sizes() if name not in self._named)

@@ -4,7 +4,6 @@ import os
 from collections.abc import Callable, Iterable, Iterator
 from hashlib import blake2b
 
-from ...disk import fsync_path
 from ...protocol.limits import MiB
 from ..store.directory import Directory
 from ..store.file_format import Name
@@ -53,7 +52,7 @@ def sweep(directory: Directory, notify: Callable[[str], None]) -> Iterator[None]
     count = size = 0
     if next(contents.names(), None):
         with contents.sweeping() as remove:
-            fsync_path(directory.path)  # no removed file may return after a power failure
+            directory.sync()            # no removed file may return after a power failure
             directory.refresh()
             if is_in_doubt(directory):
                 return

@@ -1,10 +1,7 @@
 """A directory that only references blobs, and its pins (docs/design/backups.md, "Buckets")."""
-import os
-import socket
-import zlib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import partial
 
 from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.names import Reference
@@ -13,10 +10,9 @@ from ...client.blobs.bucket.tasks import Task
 from ...client.blobs.deletion import pins
 from ...client.exception import BucketUnavailable
 from ...cluster.table.blob_settings import url_of
-from ...disk import fsync_path
 from ...protocol.types import Bucket
 from ..source.source import Source, State
-from ..store.directory import LOCK, Directory
+from ..store.directory import Directory
 from ..store.entries import REFERENCED, Entry
 from ..store.errors import BackupError, Damaged
 from ..store.file_format import Name
@@ -27,29 +23,24 @@ CHOICE = 'reference-blobs'      # an empty file: new files only reference the bl
 
 
 class Pinning:
-    """Keeps the pins of a directory that is locked for writing.  The name of a pin depends on the
-    path and on an inode, so that a copy of the directory does not confirm a round for the original,
-    also if it has the same path on another host.
+    """Keeps the pins of a directory that is locked for writing.  A copy of the directory has other
+    pins, so that it does not confirm a round for the original.
 
     `was_unpinned` is set once a pin was found missing although files need it."""
 
     def __init__(self, directory: Directory, notify: Callable[[str], None]) -> None:
         self._directory, self._notify = directory, notify
-        self._holder = 'backup %s on %s' % (os.path.realpath(directory.path), socket.gethostname())
+        self._name, self._holder = directory.identity.pin, directory.identity.holder
+        self._medium = directory.medium
         self._pinned: set[Bucket] = set()
         self._needs: dict[Name, set[bytes]] = {}        # the buckets that each file refers to
-        self.references = os.path.exists(self._path(CHOICE))
+        self.references = self._medium.exists(CHOICE)
         self.was_unpinned = False
-
-    @cached_property
-    def _name(self) -> str:
-        inode = os.stat(self._path(LOCK)).st_ino
-        return 'backup-%08x' % zlib.crc32(b'%d' % inode, self._directory.key_of_hold)
 
     @property
     def name_in_use(self) -> str:
         """The name of this directory's pins, or '' if it needs none."""
-        return self._name if self.references or os.path.exists(self._path(self._name + PIN)) else ''
+        return self._name if self.references or self._medium.exists(self._name + PIN) else ''
 
     def choose(self, references: bool) -> None:
         """Record whether this and later runs only reference."""
@@ -59,16 +50,13 @@ class Pinning:
             self._notify('blobs in a bucket are %s from now on' % (
                 'only referenced' if references else 'included'))
 
-    def _path(self, name: str) -> str:
-        return os.path.join(self._directory.path, name)
-
     def _set(self, name: str, exists: bool) -> None:
-        if exists != os.path.exists(self._path(name)):
+        if exists != self._medium.exists(name):
             if exists:
-                open(self._path(name), 'ab').close()
+                self._medium.put(name)
             else:
-                os.remove(self._path(name))
-            fsync_path(self._directory.path)
+                self._medium.remove(name)
+            self._directory.sync()
 
     # -- before references are read ---------------------------------------------------------------
     def pin(self, source: Source, state: State) -> None:

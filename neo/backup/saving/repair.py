@@ -1,17 +1,14 @@
 """Replacing missing and damaged contents with what the cluster still has."""
-import os
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from functools import partial
-from pathlib import Path
 
 from ZODB.POSException import POSKeyError
 
 from ...client.exception import BrokenData, MissingObject, NoObject, NoRevision
-from ...disk import make_directories
 from ..source.source import Source
 from ..store.contents import Additions, Contents
-from ..store.directory import LOCK, Directory
+from ..store.directory import Directory
 from ..store.file_format import IndexedBlob
 from ..store.tasks import in_thread
 from ..store.workers import Workers
@@ -27,10 +24,9 @@ def repair(directory: Directory, source: Source, notify: Callable[[str], None]) 
 
     This is a chore.  It looks at all contents only after `--check` has removed the file SEEN, or
     if the directory was copied: a copy may be incomplete, and its lock has another identity."""
-    contents, lock = directory.contents, os.stat(os.path.join(directory.path, LOCK))
-    seen, identity = Path(contents.root, SEEN), b'%d %d\n' % (lock.st_ino, lock.st_ctime_ns)
+    contents, identity = directory.contents, directory.identity.incarnation
     with suppress(OSError):
-        if seen.read_bytes() == identity:
+        if directory.medium.get(SEEN) == identity:
             return
     indexed = [name for name, file in directory.intact.items() if file.blobs and file.format > 1]
     unusable = dict[bytes, list[IndexedBlob]]()
@@ -57,8 +53,7 @@ def repair(directory: Directory, source: Source, notify: Callable[[str], None]) 
         notify('%s, and the backup cannot replace it' % harmed[0])
     elif indexed:
         with suppress(OSError):         # on a full disk, look again the next time
-            make_directories(contents.root)
-            seen.write_bytes(identity)
+            directory.medium.put(SEEN, identity)
 
 
 def _replace(contents: Contents, source: Source, revisions: list[IndexedBlob]) -> bool:

@@ -3,7 +3,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from threading import Lock
-from typing import BinaryIO, NamedTuple
+from typing import NamedTuple
 
 from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.names import Reference
@@ -11,6 +11,7 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Task
 from ...client.exception import BrokenData, MissingObject
 from ...protocol.limits import MiB
+from ..medium.interface import NewFile
 from ..store.contents import Additions
 from ..store.entries import LOST, REFERENCED, STORED_BLOB, Entry
 from ..store.errors import BackupError
@@ -33,7 +34,7 @@ class Download(NamedTuple):
     oid: int
     size: int
     reference: Reference
-    task: Task[BinaryIO | None]
+    task: Task[NewFile | None]
 
 
 class Downloads:
@@ -83,7 +84,7 @@ class Downloads:
                 self._download, tid, client, reference, size))))
 
     def _download(self, tid: int, client: BucketClient, reference: Reference,
-                  size: int) -> BinaryIO | None:
+                  size: int) -> NewFile | None:
         """Return a new content file, or None if the directory has an intact one."""
         contents = self._additions.contents
         if contents.is_usable(reference.digest, size) and contents.is_intact(
@@ -91,7 +92,7 @@ class Downloads:
             return None
         content = self._additions.new()
 
-        def write(data: bytes, is_last: bool) -> BinaryIO:
+        def write(data: bytes, is_last: bool) -> NewFile:
             with self._lock:
                 if self._is_closed:
                     raise Cancelled

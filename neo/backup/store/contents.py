@@ -10,18 +10,16 @@ from contextlib import contextmanager, suppress
 from hashlib import sha256
 from typing import Any, BinaryIO
 
-from ...disk import make_directories
 from ...protocol.limits import MiB
+from ..medium.interface import UNFINISHED, Medium, NewFile
 from .checksums_and_encryption import TAG, Encryption, content_name, seal_of
 from .entries import LOST, REFERENCED, Entry
 from .errors import BackupError, Damaged
-from ..medium.syncing import fsync_paths, start_writeback
 from .workers import Workers
 
 BLOBS = 'blobs'                 # a subdirectory
-DAMAGED = 'damaged'             # in it: an empty file for each content that was found damaged
-UNFINISHED = '.unfinished-'     # name prefix of a file that is being written
-NOTE = UNFINISHED + 'index-'    # … and of a note on the blobs of an unfinished transaction
+DAMAGED = BLOBS + '/damaged'    # has an empty file for each content that was found damaged
+NOTE = UNFINISHED + 'index-'    # name prefix of a note on the blobs of an unfinished transaction
 NAME = re.compile('[0-9a-f]{64}')
 PIECE = MiB                     # bytes that are read, written or sealed at once
 LARGE = MiB // 8                # smaller blobs are not worth a thread, or an early writeback
@@ -29,13 +27,12 @@ SALT = 32                       # bytes at the start of an encrypted content
 
 
 class Contents:
-    """The content files of a backup `directory`.  Any thread may read them.
+    """The content files of a backup.  Any thread may read them.
 
     `read_referenced(entry)` returns the bytes of a REFERENCED or LOST blob."""
 
-    def __init__(self, directory: str, key: bytes | None) -> None:
-        self.directory, self.key = directory, key
-        self.root = os.path.join(directory, BLOBS)
+    def __init__(self, medium: Medium, key: bytes | None) -> None:
+        self.medium, self.key = medium, key
         self.read_referenced: Callable[[Entry], Iterator[bytes]] = _not_included
         self._lock = threading.Lock()
         # The names that each open writer relies on, and those that each sweep has to spare.
@@ -47,7 +44,8 @@ class Contents:
         return content_name(digest, self.key)
 
     def path(self, name: str) -> str:
-        return '%s/%s/%s' % (self.root, name[:2], name)
+        """Return the name of a content file in the medium."""
+        return '%s/%s/%s' % (BLOBS, name[:2], name)
 
     def file_size(self, size: int) -> int:
         """Return the size of the file for a blob of `size` bytes."""
@@ -56,7 +54,7 @@ class Contents:
     def is_present(self, digest: bytes, size: int) -> bool:
         """Return whether the file exists with the right size, without reading it."""
         try:
-            return os.stat(self.path(self.name(digest))).st_size == self.file_size(size)
+            return self.medium.stat(self.path(self.name(digest))).size == self.file_size(size)
         except OSError as error:
             if error.errno not in (errno.EIO, errno.ENOENT):
                 raise
@@ -64,7 +62,8 @@ class Contents:
 
     def is_usable(self, digest: bytes, size: int) -> bool:
         """Return whether the file is present, and was not found damaged."""
-        return self.is_present(digest, size) and not os.path.exists(self._mark(self.name(digest)))
+        mark = self._mark(self.name(digest))
+        return self.is_present(digest, size) and not self.medium.exists(mark)
 
     def is_intact(self, digest: bytes, size: int) -> bool:
         with suppress(Damaged):
@@ -81,8 +80,8 @@ class Contents:
         """Yield the bytes in pieces.  Raises Damaged, at the latest instead of the last piece."""
         name = self.name(digest)
         try:
-            with open(self.path(name), 'rb') as file:
-                if os.fstat(file.fileno()).st_size != self.file_size(size):
+            with self.medium.open(self.path(name)) as file:
+                if file.size != self.file_size(size):
                     raise self.damage(name, 'has the wrong size')
                 seal = self.key and Encryption(file.read(SALT), self.key)
                 found, held = sha256(), b''
@@ -117,56 +116,54 @@ class Contents:
             return self.read_referenced(entry)
         return self.read(entry[7], entry[6])
 
+    def sizes(self) -> Iterator[tuple[str, int]]:
+        """Yield the name and size of each content file."""
+        for file in self.medium.files(BLOBS, recursive=True):
+            name = file.name[-64:]
+            if file.name == self.path(name) and NAME.fullmatch(name):
+                yield name, file.size
+
     def names(self) -> Iterator[str]:
-        """Yield the names of all content files, in order."""
-        for part in _listing(self.root):
-            if len(part) == 2:
-                yield from filter(NAME.fullmatch, _listing(os.path.join(self.root, part)))
+        return (name for name, _ in self.sizes())
 
     # -- changes ----------------------------------------------------------------------------------
     def recover(self) -> None:
         """Clean up after a killed writer.  The caller has the writers' lock."""
-        for name in _listing(self.root):
+        for name in self.medium.names(BLOBS):
             if name.startswith(UNFINISHED) and not name.startswith(NOTE):
-                os.remove(os.path.join(self.root, name))
+                self.medium.remove(BLOBS + '/' + name)
 
     def _mark(self, name: str) -> str:
-        return '%s/%s/%s' % (self.root, DAMAGED, name)
+        return DAMAGED + '/' + name
 
     def marked(self) -> list[str]:
-        return _listing(os.path.join(self.root, DAMAGED))
+        return self.medium.names(DAMAGED)
 
     def mark(self, name: str) -> None:
-        """Keep later backups from relying on a damaged content.  The marks belong to the owner of
-        the contents, also if root has found the damage."""
-        owner, marks = os.stat(self.root), os.path.join(self.root, DAMAGED)
-        make_directories(marks)
-        if not os.geteuid():
-            os.chown(marks, owner.st_uid, owner.st_gid)
-        open(self._mark(name), 'ab').close()
+        """Keep later backups from relying on a damaged content."""
+        self.medium.put(self._mark(name))
 
     def unmark(self, name: str) -> None:
-        with suppress(FileNotFoundError):
-            os.remove(self._mark(name))
+        self.medium.remove(self._mark(name))
 
     def add_note(self, tid: int, data: bytes) -> None:
         """Save `data` until a file reaches `tid`.  Losing it only costs time."""
         salt = os.urandom(SALT)
-        with open('%s/%s%016x-%s' % (self.root, NOTE, tid, salt[:8].hex()), 'xb') as file:
-            file.write(salt + seal_of(salt, self.key, 2).seal(0, data))
+        self.medium.put('%s/%s%016x-%s' % (BLOBS, NOTE, tid, salt[:8].hex()),
+                        salt + seal_of(salt, self.key, 2).seal(0, data))
 
     def notes(self) -> Iterator[bytes]:
-        for name in _listing(self.root):
+        for name in self.medium.names(BLOBS):
             if name.startswith(NOTE):
-                with suppress(FileNotFoundError), open(os.path.join(self.root, name), 'rb') as file:
-                    if data := seal_of(file.read(SALT), self.key, 2).open(0, file.read()):
+                with suppress(FileNotFoundError):
+                    note = self.medium.get(BLOBS + '/' + name)
+                    if data := seal_of(note[:SALT], self.key, 2).open(0, note[SALT:]):
                         yield data
 
     def remove_notes(self, last: int) -> None:
-        for name in _listing(self.root):
+        for name in self.medium.names(BLOBS):
             if NOTE < name < '%s%016x' % (NOTE, last + 1):
-                with suppress(FileNotFoundError):
-                    os.remove(os.path.join(self.root, name))
+                self.medium.remove(BLOBS + '/' + name)
 
     @contextmanager
     def sweeping(self) -> Iterator[Callable[[str], int]]:
@@ -178,8 +175,8 @@ class Contents:
         def remove(name: str) -> int:
             with self._lock, suppress(FileNotFoundError):
                 if name not in self._spared[remove]:
-                    size = os.stat(self.path(name)).st_size
-                    os.remove(self.path(name))
+                    size = self.medium.stat(self.path(name)).size
+                    self.medium.remove(self.path(name))
                     self.unmark(name)
                     return size
             return 0
@@ -209,9 +206,9 @@ class Additions:
     def __init__(self, contents: Contents, workers: Workers) -> None:
         self.contents, self.workers = contents, workers
         self.added = self.written = 0
-        self._new: dict[str, tuple[str, int]] = {}      # by name: the temporary path, and the size
+        self._new: dict[str, tuple[NewFile, int]] = {}  # by name, with the size of the blob
         self._good: set[str] = set()                    # names that were written or verified
-        self._temporary: dict[str, BinaryIO] = {}
+        self._temporary: set[NewFile] = set()
         self._expected: set[bytes] = set()              # digests: see `expect`
         self._parts: set[str] = set()                   # subdirectories that have to be synced
 
@@ -250,45 +247,31 @@ class Additions:
     def new(self) -> 'NewContent':
         return NewContent(self)
 
-    def create(self) -> BinaryIO:
-        path = os.path.join(self.contents.root, UNFINISHED + os.urandom(8).hex())
-        try:
-            file = open(path, 'xb')
-        except FileNotFoundError:
-            make_directories(self.contents.root)
-            file = open(path, 'xb')
-        self._temporary[path] = file
+    def create(self) -> NewFile:
+        file = self.contents.medium.create(BLOBS)
+        self._temporary.add(file)
         return file
 
-    def keep(self, file: BinaryIO, digest: bytes, size: int) -> None:
-        file.close()
-        name, new = self.hold(digest), (file.name, size)
-        if self._new.setdefault(name, new) is not new:
+    def keep(self, file: NewFile, digest: bytes, size: int) -> None:
+        name, new = self.hold(digest), (file, size)
+        if self._new.setdefault(name, new) is new:
+            file.finish(self.contents.path(name))
+        else:
             self.discard(file)
         self._good.add(name)
 
-    def discard(self, file: BinaryIO) -> None:
-        with suppress(OSError):         # a full disk refuses again what it has refused
-            file.close()
-        with suppress(FileNotFoundError):
-            os.remove(file.name)
-        del self._temporary[file.name]
+    def discard(self, file: NewFile) -> None:
+        file.discard()
+        self._temporary.remove(file)
 
     def publish(self) -> None:
-        """Make the finished contents durable, and only then give them their names."""
+        """Make the finished contents durable under their names."""
         self.workers.wait()
-        contents = self.contents
-        fsync_paths([path for path, _ in self._new.values()])
-        for part in {name[:2] for name in self._new}:
-            with suppress(FileExistsError):
-                os.mkdir(os.path.join(contents.root, part))
-        for name, (path, size) in self._new.items():
-            os.rename(path, contents.path(name))
-            del self._temporary[path]
-            self.written += contents.file_size(size)
-        if self._parts:
-            paths = [contents.root, *[os.path.join(contents.root, part) for part in self._parts]]
-            fsync_paths([path for path in paths if os.path.exists(path)])
+        contents, files = self.contents, [file for file, _ in self._new.values()]
+        contents.medium.publish(files, [BLOBS + '/' + part for part in self._parts])
+        self._temporary.difference_update(files)
+        self.written += sum(contents.file_size(size) for _, size in self._new.values())
+        if files:
             for name in self._new.keys() & contents.marked():
                 contents.unmark(name)
         self._parts.clear()
@@ -296,7 +279,7 @@ class Additions:
 
     def close(self) -> None:
         """Remove what was not published.  The workers have stopped."""
-        for file in list(self._temporary.values()):
+        for file in list(self._temporary):
             self.discard(file)
         self.contents.release(self)
 
@@ -311,7 +294,7 @@ class NewContent:
         self._previous: Future[Any] | None = None
         # Only the workers use these:
         self._hash, self._size = sha256(), 0
-        self._file: BinaryIO | None = None
+        self._file: NewFile | None = None
         self._seal: Encryption | None = None
         self._unsealed, self._sealed = bytearray(), 0
 
@@ -333,7 +316,7 @@ class NewContent:
     def discard(self) -> None:
         self._submit(self._discard)
 
-    def write(self, data: bytes, is_last: bool) -> BinaryIO:
+    def write(self, data: bytes, is_last: bool) -> NewFile:
         """Write in this thread, instead of `add`.  Return the file for `Additions.keep`."""
         return self._append(data, is_last)
 
@@ -364,7 +347,7 @@ class NewContent:
             self._additions.keep(self._append(data, True), digest, self._size)
         return self._size, digest
 
-    def _append(self, data: bytes, is_last: bool = False) -> BinaryIO:
+    def _append(self, data: bytes, is_last: bool = False) -> NewFile:
         if self._file is None:
             self._file, key = self._additions.create(), self._additions.contents.key
             if key is not None:
@@ -380,7 +363,7 @@ class NewContent:
                 del self._unsealed[:PIECE]
                 self._sealed += 1
         if len(data) >= LARGE:
-            start_writeback(self._file.fileno())
+            self._file.start_saving()
         return self._file
 
 
@@ -406,10 +389,3 @@ class _Reader(io.RawIOBase):
 def _not_included(entry: Entry) -> Iterator[bytes]:
     raise BackupError('blob %#x is only referenced by the backup: its bytes are in a bucket'
                       % entry[1])
-
-
-def _listing(path: str) -> list[str]:
-    try:
-        return sorted(os.listdir(path))
-    except FileNotFoundError:
-        return []

@@ -1,23 +1,21 @@
 """A backup directory: its files, and the locks for reading, adding and removing them."""
-import fcntl
-import os
-import socket
-import zlib
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
-from pathlib import Path
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from typing import TypeVar
 
-from ...disk import fsync_path, make_directories
 from ...protocol.limits import MiB
+from ..medium.coordination import Identity
+from ..medium.interface import UNFINISHED, Listed, Medium
+from ..medium.local import as_medium
 from .branches import Branch, branches_of
-from .contents import UNFINISHED, Contents
+from .contents import Contents
 from .entries import STARTS, Entry, logical, stored
 from .errors import BackupError, Damaged
 from .file_format import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer, read_entries,
                           read_frames, read_index, read_summary)
 
-LOCK = 'lock'                   # a file; it contains a random token
+T = TypeVar('T')
 UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names
 STEP_BYTES, STEP_FILES = 256 * MiB, 1000        # that are removed at once by a chore
 
@@ -29,17 +27,17 @@ class Directory:
     A writer ignores the small files that an intact merged file replaces: they can be the great
     majority.  `covered` has their names, by merged file."""
 
-    def __init__(self, path: str, key: bytes | None = None) -> None:
-        self.path, self.key = path, key
-        self.contents = Contents(path, key)
+    def __init__(self, path: str | Medium, key: bytes | None = None) -> None:
+        self.medium, self.key = as_medium(path), key
+        self.path, self.location = self.medium.path, self.medium.location
+        self.contents = Contents(self.medium, key)
         self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
         self.extents: set[Extent] = set()
         self.covered: dict[Name, list[str]] = {}
         self.unswept = 0                # the removals since the last sweep: see sweep.py
-        self.location = '%s:%s' % (socket.gethostname(), os.path.abspath(path))
-        self.key_of_hold = 0            # by which the cluster knows it; set by `writing`
-        self._stamps: dict[Name, tuple[int, int] | None] = {}   # size and mtime at load
+        self.identity = Identity(0, '', '', b'')                # set by `writing`
+        self._stamps: dict[Name, tuple[int, str] | None] = {}   # size and version at load
         self._is_writer = False
         self._harmed: set[int] = set()  # branches in which a writer reads all summaries too
         self._branches: list[Branch] | None = None
@@ -48,7 +46,7 @@ class Directory:
     @contextmanager
     def reading(self) -> Iterator['Directory']:
         """Lock the directory for reading: files may be added meanwhile, but not removed."""
-        with _locked(self.path, os.O_RDONLY | os.O_DIRECTORY, fcntl.LOCK_SH):
+        with self.medium.coordination.reading():
             self.refresh()
             if not self.branches:
                 raise BackupError('there is no backup in %s' % self.path)
@@ -56,55 +54,47 @@ class Directory:
 
     @contextmanager
     def writing(self) -> Iterator['Directory']:
-        """Create the directory if necessary, and lock it for writing.  After a failure, the new
-        directories are removed again if nothing was written."""
-        path = Path(self.path).absolute()
-        new = [directory for directory in (path, *path.parents) if not os.path.lexists(directory)]
-        make_directories(self.path)
-        with self.alone() as lock:
-            self.key_of_hold = _key_of_hold(lock, self.path)
-            for name in os.listdir(self.path):
+        """Create the directory if necessary, and lock it for writing."""
+        with self._exclusive(self.medium.coordination.writing()) as self.identity:
+            for name in self.medium.names():
                 if name == UNSWEPT:
                     self.unswept = 1
                 elif name.startswith(UNFINISHED):
-                    os.remove(os.path.join(self.path, name))
-            fsync_path(self.path)      # a killed writer may have left a name that is not durable
+                    self.medium.remove(name)
+            self.sync()                 # a killed writer may have left a name that is not durable
             self._is_writer = True
             self.refresh()
             self.contents.recover()
-            try:
-                yield self
-            except BaseException:
-                with suppress(OSError):
-                    if new and os.listdir(path) == [LOCK]:
-                        os.remove(path / LOCK)
-                        for directory in new:
-                            directory.rmdir()
-                raise
+            yield self
+
+    @property
+    def key_of_hold(self) -> int:
+        return self.identity.key_of_hold
+
+    def alone(self) -> AbstractContextManager[object]:
+        """Prevent other processes from adding files."""
+        return self._exclusive(self.medium.coordination.alone())
 
     @contextmanager
-    def alone(self) -> Iterator[int]:
-        """Prevent other processes from adding files, and yield the descriptor of the lock."""
+    def _exclusive(self, lock: AbstractContextManager[T]) -> Iterator[T]:
         with ExitStack() as stack:
             try:
-                lock = stack.enter_context(_locked(
-                    os.path.join(self.path, LOCK), os.O_RDWR | os.O_CREAT,
-                    fcntl.LOCK_EX | fcntl.LOCK_NB))
+                held = stack.enter_context(lock)
             except BlockingIOError:
                 raise BackupError('another neobackup is using %s: stop it, or let it finish'
                                   % self.path)
-            yield lock
+            yield held
 
     # -- contents -----------------------------------------------------------------------------
     def refresh(self) -> None:
-        listing = sorted(os.listdir(self.path))
+        listing = self.medium.names()
         extents = set(filter(None, map(Extent.parse, listing[:bisect_left(listing, '0001')])))
         if extents != self.extents:
             self.extents, self._branches = extents, None
         self.covered = {}
         # A reader lists again, because the writer adds an extent after the files that it counts.
         names = set(self._uncovered(listing) if self._is_writer else
-                    filter(None, map(Name.parse, os.listdir(self.path))))
+                    filter(None, map(Name.parse, self.medium.names())))
         for name in self._stamps.keys() - names:
             self.forget(name)
         for name in sorted(names - self.covered.keys()):
@@ -159,16 +149,16 @@ class Directory:
         self.forget(name)
         self._stamps[name] = self._stamp(name)
         try:
-            self.intact[name] = read_summary(self.path, name, self.key)
+            self.intact[name] = read_summary(self.medium, name, self.key)
         except Damaged as error:
             self.damaged[name] = str(error)
 
-    def _stamp(self, name: Name) -> tuple[int, int] | None:
+    def _stamp(self, name: Name) -> tuple[int, str] | None:
         try:
             found = self.stat(name)
         except OSError:
             return None
-        return found.st_size, found.st_mtime_ns
+        return found.size, found.version
 
     def forget(self, name: Name) -> None:
         """Act as if the file did not exist, until the next `refresh`."""
@@ -194,8 +184,8 @@ class Directory:
         """The summary of any file, which identifies the cluster."""
         return next(iter(self.intact.values()), None)
 
-    def stat(self, name: Name | Extent) -> os.stat_result:
-        return os.stat(os.path.join(self.path, str(name)))
+    def stat(self, name: Name | Extent) -> Listed:
+        return self.medium.stat(str(name))
 
     def size(self, names: Iterable[Name]) -> int:
         return sum((self._stamps.get(name) or self._stamp(name) or (0,))[0] for name in names)
@@ -203,12 +193,12 @@ class Directory:
     def frames(self, name: Name) -> Iterator[bytes]:
         """Yield the frames of a file.  On Damaged, stop using that file."""
         with self._watched(name):
-            yield from read_frames(self.path, name, self.key)
+            yield from read_frames(self.medium, name, self.key)
 
     def file_entries(self, name: Name) -> Iterator[Entry]:
         """Yield the entries as the file has them.  On Damaged, stop using that file."""
         with self._watched(name):
-            yield from read_entries(self.path, name, self.key)
+            yield from read_entries(self.medium, name, self.key)
 
     @contextmanager
     def _watched(self, name: Name) -> Iterator[None]:
@@ -225,7 +215,7 @@ class Directory:
 
     def blobs(self, name: Name) -> Iterator[IndexedBlob]:
         """Yield the blobs of a file that have a content file or a reference.  Raises Damaged."""
-        return read_index(self.path, name, self.key)
+        return read_index(self.medium, name, self.key)
 
     def set_damaged(self, name: Name, error: str) -> None:
         """Stop using a file, until it changes."""
@@ -248,7 +238,7 @@ class Directory:
             if file.name.after >= point:
                 return
             last = min(last, point)
-            for entry in read_entries(self.path, file.name, self.key):
+            for entry in read_entries(self.medium, file.name, self.key):
                 if entry[0] in STARTS and entry[1] > last:
                     break
                 yield entry
@@ -264,6 +254,10 @@ class Directory:
             raise Damaged('a file just written to %s cannot be read back: %s' % (
                 self.path, self.damaged[summary.name]))
 
+    def sync(self) -> None:
+        """Make durable which files exist, contents aside."""
+        self.medium.publish(folders=[''])
+
     def record_extent(self) -> None:
         current = self.current
         if current is not None and not current.problem:
@@ -271,8 +265,8 @@ class Directory:
 
     def _add_extent(self, extent: Extent) -> None:
         if extent not in self.extents:
-            open(os.path.join(self.path, str(extent)), 'ab').close()
-            fsync_path(self.path)
+            self.medium.put(str(extent))
+            self.sync()
             self.extents.add(extent)
 
     def next_number(self) -> int:
@@ -282,23 +276,19 @@ class Directory:
 
     def remove_extents(self, extents: Iterable[Extent]) -> None:
         for extent in list(extents):
-            with suppress(FileNotFoundError):
-                os.remove(os.path.join(self.path, str(extent)))
+            self.medium.remove(str(extent))
             self.extents.discard(extent)
             self._branches = None
 
-    @contextmanager
-    def without_readers(self) -> Iterator[None]:
+    def without_readers(self) -> AbstractContextManager[object]:
         """Keep readers out.  Raises BlockingIOError if there is one."""
-        with _locked(self.path, os.O_RDONLY, fcntl.LOCK_EX | fcntl.LOCK_NB):
-            yield
+        return self.medium.coordination.removing()
 
     def swept(self, removals: int) -> None:
         """Note that a sweep has ended, which began when `unswept` had this value."""
         if removals == self.unswept:
             self.unswept = 0
-            with suppress(FileNotFoundError):
-                os.remove(os.path.join(self.path, UNSWEPT))
+            self.medium.remove(UNSWEPT)
 
     def remove_in_steps(self, names: Iterable[Name],
                         frees_contents: bool = True) -> Generator[None, None, bool]:
@@ -339,32 +329,13 @@ class Directory:
             if frees_contents:
                 self.unswept += 1
                 with suppress(OSError):         # a full disk must not keep us from making room
-                    open(os.path.join(self.path, UNSWEPT), 'ab').close()
+                    self.medium.put(UNSWEPT)
             self.remove_extents([extent for extent in self.extents if extent.branch in gone])
             for name in sorted(names, reverse=True):
-                with suppress(FileNotFoundError):
-                    os.remove(os.path.join(self.path, str(name)))
+                self.medium.remove(str(name))
                 self.forget(name)
                 self.covered.pop(name, None)
             for extent in discarded:
                 self._add_extent(extent)
             return True
         return False
-
-
-def _key_of_hold(lock: int, path: str) -> int:
-    """Return a number that differs from that of a copy, and of the same path on another host."""
-    with suppress(OSError):             # a full disk must not keep the chores from making room
-        if not os.pread(lock, 1, 0):
-            os.pwrite(lock, os.urandom(8).hex().encode(), 0)
-    return zlib.crc32(os.pread(lock, 16, 0) + os.fsencode(os.path.realpath(path))) or 1
-
-
-@contextmanager
-def _locked(path: str, flags: int, how: int) -> Iterator[int]:
-    file = os.open(path, flags, 0o666)
-    try:
-        fcntl.flock(file, how)
-        yield file
-    finally:
-        os.close(file)

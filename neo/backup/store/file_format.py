@@ -1,29 +1,30 @@
 """One file of a backup: a header, frames and a summary (docs/design/backups.md, "The format")."""
 import errno
+import io
 import os
 import re
 import struct
 import zlib
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future
-from contextlib import contextmanager, suppress
-from typing import Any, BinaryIO, NamedTuple
+from contextlib import closing, contextmanager
+from typing import Any, NamedTuple
 
 import msgpack
 
 from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.names import Reference
 from ...cluster.table.facts import Facts
-from ...disk import fsync_path
 from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
 from ...protocol.types import Encoding, Policies
+from ..medium.interface import Medium
+from ..medium.local import as_medium
 from .checksums_and_encryption import TAG, Seal, seal_of
-from .contents import UNFINISHED, Additions, Contents, NewContent
+from .contents import Additions, Contents, NewContent
 from .entries import CHUNK, LOST, REMOVED, STARTS, STORED_BLOB, Entry
 from .errors import BackupError, Damaged
-from ..medium.syncing import start_writeback
 from .workers import Workers
 
 MAGIC = b'NEO backup\n'
@@ -36,6 +37,7 @@ SUMMARY = (1 << 64) - 1         # the frame number of the summary
 PLAIN, ZLIB, INDEX = b'\0', b'\1', b'\2'        # the first byte of a frame
 CHECKPOINT = 32 * MiB           # bytes of blobs in one transaction, after which they are saved
 INDEXED = 4096                  # blobs in an INDEX frame
+EDGE = 16384                    # bytes that are read at once from either end of a file
 NAME = re.compile(r'(\d{4,})-(\d{4,})-([0-9a-f]{16})-([0-9a-f]{16})(?:\.r([1-9]\d*))?\.neobackup')
 DISCARDED = 0                   # replaces the number of a full backup: see Extent
 EXTENT = re.compile(r'0000-(\d{4,})-(\d{4,})-([0-9a-f]{16})\.extent')
@@ -138,9 +140,8 @@ class Writer:
     def __init__(self, contents: Contents) -> None:
         salt, key = os.urandom(32), contents.key
         self._contents = contents
-        self._directory, self._seal = contents.directory, seal_of(salt, key, self.format)
-        self._path = os.path.join(self._directory, UNFINISHED + salt[:8].hex())
-        self._file = open(self._path, 'xb')
+        self._medium, self._seal = contents.medium, seal_of(salt, key, self.format)
+        self._file = self._medium.create()
         header = HEADER.pack(MAGIC, self.format, key is not None, salt, self._seal.key_check)
         self._file.write(header + checksum(header))
         self.size = START
@@ -282,15 +283,14 @@ class Writer:
             self._file.write(sealed)
             self.size += LENGTH.size + len(sealed)
             if number % 8 == 7:
-                self._workers.submit(start_writeback, self._file.fileno())
+                self._workers.submit(self._file.start_saving)
 
     def sync(self) -> None:
         """Make durable what was added, so that `finish` takes no time."""
         self._flush()
         self._write(0)
-        self._file.flush()
         self.contents.publish()
-        os.fsync(self._file.fileno())
+        self._file.save()
 
     def finish(self, summary: Summary) -> None:
         """Make the contents durable, then the file, then its name: only then does it count."""
@@ -303,21 +303,16 @@ class Writer:
             del fields['omitted']
         sealed = self._seal.seal(SUMMARY, self._pack(fields))
         self._file.write(sealed + LENGTH.pack(len(sealed)))
-        self._file.flush()
         self.contents.publish()
-        os.fsync(self._file.fileno())
-        self._file.close()
-        os.rename(self._path, os.path.join(self._directory, str(summary.name)))
-        fsync_path(self._directory)
+        self._medium.coordination.confirm()
+        self._file.finish(str(summary.name))
+        self._medium.publish([self._file])
         self._contents.remove_notes(summary.name.last)
 
     def close(self) -> None:
         self._workers.close()
         self.contents.close()
-        with suppress(OSError):         # a full disk refuses again what it has refused
-            self._file.close()
-        with suppress(FileNotFoundError):
-            os.remove(self._path)
+        self._file.discard()
 
 
 def _compressed(data: bytes) -> bytes:
@@ -330,38 +325,36 @@ def _compressed(data: bytes) -> bytes:
     return ZLIB + zlib.compress(data, 1)
 
 
-def read_summary(directory: str, name: Name, key: bytes | None) -> Summary:
+def read_summary(medium: str | Medium, name: Name, key: bytes | None) -> Summary:
     """Return the summary.  Raises Damaged for a torn file, BackupError for a wrong key."""
-    with _opened(directory, name, key) as opened:
+    with _opened(medium, name, key) as opened:
         return opened.summary
 
 
-def read_frames(directory: str, name: Name, key: bytes | None) -> Iterator[bytes]:
+def read_frames(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[bytes]:
     """Yield the frames as passed to `Writer.add_frame`.  Raises Damaged."""
-    with _opened(directory, name, key) as opened:
-        opened.file.seek(START)
-        number = 0
-        while opened.file.tell() < opened.end:
-            yield opened.frame(number)
-            number += 1
+    with _opened(medium, name, key) as opened:
+        yield from opened.frames(0, START, opened.end)
 
 
-def read_entries(directory: str, name: Name, key: bytes | None) -> Iterator[Entry]:
+def read_entries(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[Entry]:
     """Yield the entries as the file has them: a merged one can have both kinds.  Raises Damaged."""
     entries = msgpack.Unpacker(use_list=False, max_buffer_size=0)
-    for frame in read_frames(directory, name, key):
+    for frame in read_frames(medium, name, key):
         if frame[:1] != INDEX:
             data = memoryview(frame)[1:]
             entries.feed(zlib.decompress(data) if frame[:1] == ZLIB else data)
             yield from entries
 
 
-def read_index(directory: str, name: Name, key: bytes | None) -> Iterator[IndexedBlob]:
+def read_index(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[IndexedBlob]:
     """Yield the blobs that have a digest, in no particular order.  Raises Damaged."""
-    with _opened(directory, name, key) as opened:
+    with _opened(medium, name, key) as opened:
         for number, place in opened.index_frames:
-            opened.file.seek(place)
-            yield from _index_of(opened.frame(number))
+            stop = min(opened.end, place + LENGTH.size + 2 * FRAME)
+            with closing(opened.frames(number, place, stop)) as frames:
+                frame = next(frames)
+            yield from _index_of(frame)
 
 
 def read_notes(contents: Contents) -> Iterator[IndexedBlob]:
@@ -375,37 +368,67 @@ def _index_of(frame: bytes) -> list[IndexedBlob]:
             for row in msgpack.unpackb(frame[1:])]
 
 
+class Ranges:
+    """Reads parts of a file.  Its two ends are read only once, and a small file is nothing else."""
+
+    def __init__(self, medium: Medium, name: str) -> None:
+        self._medium, self._name = medium, name
+        with medium.open(name, 0, EDGE) as stream:
+            self.size, self.head = stream.size, stream.read(EDGE)
+        self._tail, self._tail_start = self.head, max(0, self.size - EDGE)
+        if self._tail_start:
+            with medium.open(name, self._tail_start) as stream:
+                self._tail = stream.read(EDGE)
+
+    @contextmanager
+    def open(self, start: int, stop: int) -> Iterator[Callable[[int], bytes]]:
+        if start >= self._tail_start:
+            yield io.BytesIO(self._tail[start - self._tail_start:]).read
+        else:
+            with self._medium.open(self._name, start, stop) as stream:
+                yield stream.read
+
+    def read(self, start: int, stop: int) -> bytes:
+        with self.open(start, stop) as read:
+            return read(stop - start)
+
+
 class Opened(NamedTuple):
-    file: BinaryIO
+    file: Ranges
     seal: Seal
     summary: Summary
     end: int                    # of its frames
     index_frames: tuple[tuple[int, int], ...]
 
-    def frame(self, number: int) -> bytes:
-        """Read the frame at the current position."""
-        place = self.file.tell()
-        length = int.from_bytes(self.file.read(LENGTH.size), 'big')
-        frame = self.seal.open(number, self.file.read(length)) if length <= 2 * FRAME else None
-        if frame is None:
-            raise Damaged('%s is damaged after byte %d' % (self.summary.name, place))
-        return frame
+    def frames(self, number: int, place: int, stop: int) -> Generator[bytes, None, None]:
+        """Yield the frames between two offsets.  The first one has this number."""
+        if place >= stop:
+            return
+        with self.file.open(place, stop) as read:
+            while place < stop:
+                length = int.from_bytes(read(LENGTH.size), 'big')
+                fits = length <= min(2 * FRAME, stop - place - LENGTH.size)
+                frame = self.seal.open(number, read(length)) if fits else None
+                if frame is None:
+                    raise Damaged('%s is damaged after byte %d' % (self.summary.name, place))
+                yield frame
+                number, place = number + 1, place + LENGTH.size + length
 
 
 @contextmanager
-def _opened(directory: str, name: Name, key: bytes | None) -> Iterator[Opened]:
+def _opened(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[Opened]:
     try:
-        with open(os.path.join(directory, str(name)), 'rb') as file:
-            yield _read_summary(file, name, *_read_header(file, name, key))
+        file = Ranges(as_medium(medium), str(name))
+        yield _read_summary(file, name, *_read_header(file.head, name, key))
     except OSError as error:
         if error.errno not in (errno.EIO, errno.ENOENT):
             raise
         raise Damaged('%s cannot be read: %s' % (name, error.strerror))
 
 
-def _read_header(file: BinaryIO, name: Name, key: bytes | None) -> tuple[Seal, int]:
-    header = file.read(HEADER.size)
-    if file.read(TAG) != checksum(header) or not header.startswith(MAGIC):
+def _read_header(head: bytes, name: Name, key: bytes | None) -> tuple[Seal, int]:
+    header = head[:HEADER.size]
+    if head[HEADER.size:START] != checksum(header) or not header.startswith(MAGIC):
         raise Damaged('%s is damaged at its beginning' % (name,))
     _, version, encrypted, salt, key_check = HEADER.unpack(header)
     if not 1 <= version <= FORMAT:
@@ -422,13 +445,12 @@ def _read_header(file: BinaryIO, name: Name, key: bytes | None) -> tuple[Seal, i
     return seal, version
 
 
-def _read_summary(file: BinaryIO, name: Name, seal: Seal, format: int) -> Opened:
-    stop = file.seek(-LENGTH.size, os.SEEK_END)
-    end = stop - int.from_bytes(file.read(), 'big')
+def _read_summary(file: Ranges, name: Name, seal: Seal, format: int) -> Opened:
+    stop = file.size - LENGTH.size
+    end = stop - int.from_bytes(file.read(stop, file.size), 'big')
     data = None
     if START <= end and stop - end <= 16 * FRAME:
-        file.seek(end)
-        data = seal.open(SUMMARY, file.read(stop - end))
+        data = seal.open(SUMMARY, file.read(end, stop))
     found = data and msgpack.unpackb(data, use_list=False)
     if not found or found['end'] != end:
         raise Damaged('%s is truncated, or damaged at its end' % (name,))

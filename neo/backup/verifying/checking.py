@@ -1,5 +1,4 @@
 """Finding damaged files and contents, for `--check`, `--list` and restores."""
-import os
 import sqlite3
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -16,7 +15,7 @@ from ..store.errors import BackupError, Damaged
 from ..store.file_format import IndexedBlob, Name, read_frames
 from ..store.workers import Workers
 
-SEEN = '.seen'                  # a file beside the contents: see repair.py
+SEEN = 'blobs/.seen'            # a file beside the contents: see repair.py
 TASK = 8 * MiB                  # bytes of contents that a thread takes at once
 LEAST = 16384                   # bytes that a content counts as for that
 
@@ -95,7 +94,7 @@ def read_all(directory: Directory, progress: Progress) -> None:
 
     def read_file(name: Name) -> Callable[[], None] | None:
         try:
-            deque(read_frames(directory.path, name, directory.key), 0)
+            deque(read_frames(directory.medium, name, directory.key), 0)
         except Damaged as error:
             return partial(directory.set_damaged, name, str(error))
         return None
@@ -138,7 +137,7 @@ def read_all(directory: Directory, progress: Progress) -> None:
         finish(0)
     if find_missing(directory, damage, directory.intact):
         with suppress(OSError):
-            os.remove(os.path.join(contents.root, SEEN))
+            directory.medium.remove(SEEN)
     progress.clear()
 
 

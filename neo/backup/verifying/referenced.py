@@ -1,5 +1,4 @@
 """Reading and verifying the blobs that a directory only references, or has recorded as lost."""
-import os
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
@@ -30,7 +29,7 @@ MOVED = 'If the bucket has moved, give its location with --blob-store'
 
 
 def pin_names(directory: Directory) -> list[str]:
-    return sorted(name.removesuffix(PIN) for name in os.listdir(directory.path)
+    return sorted(name.removesuffix(PIN) for name in directory.medium.names()
                   if name.endswith(PIN) and pins.NAME.fullmatch(name))
 
 

@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 
+from neo.backup.medium.interface import UNFINISHED
 from neo.backup.saving.reuse import Reuse
 from neo.backup.source.source import Source
-from neo.backup.store.contents import PIECE, UNFINISHED
+from neo.backup.store.contents import PIECE
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK, METADATA, REMOVED, STORED, STORED_BLOB, Entry
 from neo.backup.store.errors import Damaged
@@ -73,7 +74,7 @@ def test_any_size_is_stored_once_and_any_damage_is_noticed(folder: Directory,
     assert b''.join([it[1] for it in entries if it[0] == CHUNK]) == b''.join(4 * blobs)
     for data in blobs[1:]:
         digest = sha256(data).digest()
-        path = Path(folder.contents.path(folder.contents.name(digest)))
+        path = Path(folder.path, folder.contents.path(folder.contents.name(digest)))
         whole = path.read_bytes()
         assert (digest.hex() == path.name) == (whole == data) == (key is None)
         with folder.contents.open(digest, len(data)) as file:

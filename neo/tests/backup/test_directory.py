@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from neo.backup.store.contents import UNFINISHED
+from neo.backup.medium.interface import UNFINISHED
 from neo.backup.store.directory import STEP_BYTES, Directory
 from neo.backup.store.entries import RECORD
 from neo.backup.store.errors import BackupError, Damaged
