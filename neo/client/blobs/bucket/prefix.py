@@ -12,6 +12,7 @@ from ....protocol.limits import WAIT_TIMEOUT
 from ....protocol.types import MAX_ID, Bucket
 from ...exception import BrokenData, BucketUnavailable, MissingObject, NEOStorageError
 from .content import BLOCK, Body, Content, Part, SharedFile, ranges
+from .fencing import Fence
 from .names import CONDEMNED, Reference, keys_of, reference_of
 from .s3 import S3, Refused, content_md5
 from .tasks import Scope, Task, in_order
@@ -55,6 +56,10 @@ class BucketClient:
     def prepare(self) -> None:
         """Load the library and the credentials now, rather than in several tasks at once."""
         self._s3.retry(self.url(''), lambda s3: None)
+
+    def fence_with(self, fence: Fence) -> None:
+        self._s3.fence = fence
+        self._s3.close()
 
     def url(self, key: str) -> str:
         return 's3://%s/%s%s' % (self.bucket.name, self._prefix, key)

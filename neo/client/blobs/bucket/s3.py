@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from ....protocol.limits import MiB
 from ....runtime.system import clock
 from ...exception import BucketRefused, BucketUnavailable, MissingObject, NEOStorageError
+from .fencing import Fence, without_signature
 from .outages import Outages
 from .tasks import Scope
 
@@ -63,6 +64,7 @@ class S3:
         self._endpoint, self.timeout, self._counters = endpoint, timeout, counters
         self._clients: dict[float, Any] = {}    # by their timeout; `setdefault` needs no lock
         self.outages = Outages(timeout)
+        self.fence: Fence | None = None
 
     def close(self) -> None:
         clients, self._clients = self._clients, {}
@@ -95,6 +97,8 @@ class S3:
         client.meta.events.register('before-call.s3.DeleteObjects', _add_md5)
         client.meta.events.register('before-sign.s3', _send_at_once)
         client.meta.events.register('after-call.s3', self._note_answer)
+        if self.fence is not None:
+            self.fence.attach(client)
         return self._clients.setdefault(timeout, client)
 
     def _note_answer(self, parsed: dict[str, Any], **_: Any) -> None:
@@ -168,7 +172,7 @@ class S3:
 
 def _text(error: Exception) -> str:
     """Return the message without botocore's own count of retries, which is always 0."""
-    return str(error).replace(' (reached max retries: 0)', '').rstrip('.')
+    return without_signature(str(error)).replace(' (reached max retries: 0)', '').rstrip('.')
 
 
 def _of_answer(url: str, message: str, answer: dict[str, Any]) -> NEOStorageError:

@@ -1,0 +1,324 @@
+"""What takes the place of file locks in a bucket (docs/design/backup-leases.md).
+
+A process announces itself with an empty object of its own, and then lists those of the others: of
+two that conflict, at least one sees the other.  A lease lapses unless it is written again.  The
+store itself refuses the changes of a process whose lease has lapsed."""
+import os
+import random
+import re
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import NamedTuple
+
+from ...client.blobs.bucket.fencing import Fence, Window
+from ...client.blobs.bucket.prefix import BucketClient, Listed
+from ...client.exception import BucketRefused, NEOStorageError
+from ...migrate.migration import Interrupted
+from ...migrate.sides import MigrationError
+
+FOLDER = 'leases/'
+WRITE = 'write'                 # its holder alone changes the backup
+EXPIRE = 'expire'               # its holder alone merges and expires, whenever it also has WRITE
+WAIT = 'wait'                   # a backup asks an expiry for WRITE
+READ, REMOVE = 'read', 'remove'         # they exclude each other
+EXCLUSIVE = WRITE, EXPIRE, REMOVE
+KEY = re.compile(FOLDER + r'(?P<name>(?P<kind>[a-z]+)\.(?P<term>\d{1,4})\.(?P<holder>[\w@-]+)\.\w+)'
+                 r'\.\d+')
+
+TERM = 60                       # seconds for which others respect a lease after its last renewal
+# Shares of the term:
+RENEWAL = 1 / 4                 # between two renewals
+USABLE = 3 / 4                  # in which changes may arrive; the store has the rest to finish them
+TURN = 1 / 2                    # for which an expiry lets a backup wait
+
+POLL = 1.0                      # seconds between two listings while waiting
+VERSIONS = 100                  # renewals under one key: Object Lock keeps each as a version
+FAR_AHEAD = 3600                # seconds: the store's clock was wrong when it dated such a lease
+
+
+class LeaseLost(MigrationError):
+    """Another process may have changed the backup.  All that was read from it is outdated."""
+
+
+class Other(NamedTuple):
+    """The lease of another process."""
+    name: str
+    kind: str
+    holder: str
+    ends: float                 # by the store's clock
+
+
+class Lease:
+    """One of this process.  No name is used twice, so a late request cannot end a later lease."""
+
+    def __init__(self, kind: str, term: int) -> None:
+        host = re.sub('[^A-Za-z0-9]', '-', socket.gethostname())
+        self.name = '%s.%d.%d@%s.%s' % (kind, term, os.getpid(), host, os.urandom(8).hex())
+        self.keys: list[str] = []       # that may be valid; the last one is in use
+        self._writes = 0
+        self.stamp = self.sent = 0.0    # its last renewal: by the store's clock, and by ours
+        self.has_lapsed = False
+
+    def next_key(self) -> str:
+        if not self._writes % VERSIONS:
+            key = '%s%s.%06d' % (FOLDER, self.name, self._writes // VERSIONS)
+            self.keys = [*self.keys[-1:], key]
+        self._writes += 1
+        return self.keys[-1]
+
+
+class Leases:
+    """The leases of one process on the prefix of `client`, whose changes they fence.  Objects that
+    are put below `unfenced` may arrive at any time.  One thread calls the methods."""
+
+    def __init__(self, client: BucketClient, unfenced: str) -> None:
+        self.notify: Callable[[str], None] = lambda text: None
+        self._client, self._unfenced, self._term = client, unfenced, TERM
+        self._url = client.url('').rstrip('/')
+        self._held: dict[str, Lease] = {}       # by kind; replaced rather than changed
+        self._lock = threading.RLock()          # against the thread that renews
+        self._renewer: threading.Event | None = None    # set to end that thread
+        self._listing: list[Listed] = []
+        self._now = self._now_seen = 0.0        # at most the store's time; when we learned that
+        self._turn_began = 0.0
+        self._is_writer, self._may_delete = False, True
+        self._fence = Fence(self._window_of)
+        client.fence_with(self._fence)
+
+    # -- the locks --------------------------------------------------------------------------------
+    @contextmanager
+    def reading(self) -> Iterator[None]:
+        """Keep files from being removed, if the credentials and the store let us say so."""
+        with ExitStack() as stack:
+            stack.callback(self._release, READ)
+            try:
+                self._announce(READ)
+            except NEOStorageError:
+                self._release(READ)
+                self.notify('cannot write to %s/%s, so an expiry would not wait for this command.'
+                            ' If it misses a file, run it again' % (self._url, FOLDER))
+            while READ in self._held and self._others(REMOVE):
+                self._poll()
+            yield
+
+    @contextmanager
+    def writing(self, is_expiry: bool = False) -> Iterator[None]:
+        """Become the only writer.  Raises BlockingIOError if another process has the same job."""
+        with ExitStack() as stack:
+            stack.callback(self._release, WRITE, EXPIRE)
+            if is_expiry:
+                self._acquire(EXPIRE)
+            self._acquire(WRITE)
+            self._is_writer = True
+            stack.callback(setattr, self, '_is_writer', False)
+            self._remove_ended()
+            try:
+                yield
+            except BucketRefused:
+                self.confirm()          # the store may have refused a late request
+                raise
+
+    @contextmanager
+    def without_readers(self) -> Iterator[None]:
+        """Raises BlockingIOError if there is a reader.  Afterwards no deletion is on its way."""
+        try:
+            if not self._try(REMOVE, READ):
+                raise BlockingIOError
+            yield
+            self.settle()
+        finally:
+            self._release(REMOVE)
+
+    @property
+    def has_other_expiry(self) -> bool:
+        return bool(self._others(EXPIRE))
+
+    def give_turn(self, stop: Callable[[], bool]) -> bool:
+        """Let a waiting expiry or backup write, and wait for the next turn.  Return whether that
+        has happened.  Raises Interrupted if `stop()`."""
+        is_expiry = EXPIRE in self._held
+        if is_expiry and time.monotonic() < self._turn_began + TURN * self._term:
+            return False
+        kind = WAIT if is_expiry else EXPIRE
+        waiting = {other.name for other in self._others(kind)}
+        if not waiting:
+            return False
+        self.settle()
+        self._release(WRITE)
+        while not self._expected(WRITE) and waiting & {it.name for it in self._expected(kind)}:
+            self._poll(stop)
+        self._acquire(WRITE, stop)
+        self.confirm()
+        return True
+
+    def confirm(self) -> float:
+        """Raise LeaseLost unless the leases have lasted until now.  Return the store's time."""
+        self._renew()
+        self.check()
+        return self._now
+
+    def check(self) -> None:
+        """Raise LeaseLost if a lapse is known, without a request."""
+        oldest = time.monotonic() - USABLE * self._term
+        has_lapsed = any(lease.has_lapsed or lease.sent < oldest for lease in self._exclusive())
+        if has_lapsed or WRITE not in self._held:
+            raise LeaseLost('the lease on %s has lapsed: the store was unavailable, or this process'
+                            ' was suspended. To resume, run the same command' % self._url)
+
+    def settle(self) -> None:
+        """Wait until no change that the store has left unanswered can still take effect."""
+        while not self._is_quiet():
+            time.sleep(POLL)
+            self.check()
+
+    def _is_quiet(self) -> bool:
+        return self._fence.is_quiet(self._now - (1 - USABLE) * self._term)
+
+    def _exclusive(self) -> list[Lease]:
+        return [lease for kind, lease in self._held.items() if kind in EXCLUSIVE and lease.stamp]
+
+    def _window_of(self, key: str, is_deletion: bool) -> Window | None:
+        key = key.removeprefix(self._client.bucket.prefix).lstrip('/')
+        is_harmless = key.startswith(FOLDER) or key.startswith(self._unfenced) and not is_deletion
+        if is_harmless or not self._is_writer:
+            return None
+        stamps = [lease.stamp for lease in self._exclusive()]
+        self.check()
+        return Window(int(min(stamps)), int(USABLE * self._term))
+
+    # -- taking a lease ---------------------------------------------------------------------------
+    def _try(self, kind: str, conflict: str) -> bool:
+        self._announce(kind)
+        if self._others(conflict):
+            self._release(kind)
+        return kind in self._held
+
+    def _acquire(self, kind: str, stop: Callable[[], bool] = bool) -> None:
+        first_seen: dict[str, float] = {}
+        try:
+            while self._expected(kind) or not self._try(kind, kind):
+                if not self._is_writer:
+                    self._refuse_rival(kind, first_seen)
+                if kind == WRITE and self.has_other_expiry and WAIT not in self._held:
+                    self._announce(WAIT)
+                self._poll(stop)
+        finally:
+            self._release(WAIT)
+        self._turn_began = time.monotonic()
+
+    def _refuse_rival(self, kind: str, first_seen: dict[str, float]) -> None:
+        """Raise BlockingIOError once a process with the same job proves to be alive."""
+        takes_turns = kind == WRITE and (EXPIRE in self._held or self.has_other_expiry)
+        for other in self._others(kind):
+            if not first_seen:
+                self.notify('waiting for process %s, which is using %s. If it was killed, that'
+                            ' takes up to %d s' % (other.holder, self._url, self._term))
+            if other.ends > first_seen.setdefault(other.name, other.ends) and not takes_turns:
+                raise BlockingIOError
+
+    def _poll(self, stop: Callable[[], bool] = bool) -> None:
+        time.sleep(POLL * random.uniform(.2, 1.8))      # rivals must not stay in step
+        if stop():
+            raise Interrupted
+        with self._lock:
+            self._listing = list(self._client.list(FOLDER))
+
+    def _others(self, kind: str) -> list[Other]:
+        """Return the leases that may have been valid at the last listing."""
+        with self._lock:
+            own = {lease.name for lease in self._held.values()}
+            found = sorted(filter(None, map(self._valid, self._listing)))
+        return list({other.name: other for other in found
+                     if other.kind == kind and other.name not in own}.values())
+
+    def _expected(self, kind: str) -> list[Other]:
+        """Return those that have probably not lapsed since.  This only decides when to try."""
+        now = self._now + time.monotonic() - self._now_seen
+        return [other for other in self._others(kind) if other.ends >= now]
+
+    def _valid(self, listed: Listed) -> Other | None:
+        match = KEY.fullmatch(listed.key)
+        if match is None or listed.size:
+            return None
+        ends = listed.modified + int(match['term'])
+        latest = self._now + time.monotonic() - self._now_seen + FAR_AHEAD
+        if not self._now <= ends <= latest:
+            return None
+        return Other(match['name'], match['kind'], match['holder'], ends)
+
+    # -- its object -------------------------------------------------------------------------------
+    def _announce(self, kind: str) -> None:
+        with self._lock:
+            self._held = {**self._held, kind: Lease(kind, self._term)}
+            self._write([self._held[kind]])
+            if self._renewer is None:
+                self._renewer = threading.Event()
+                threading.Thread(target=self._keep_renewing, args=(self._renewer,),
+                                 name='neobackup leases', daemon=True).start()
+
+    def _keep_renewing(self, ended: threading.Event) -> None:
+        pause = interval = RENEWAL * self._term
+        while not ended.wait(pause):
+            try:
+                self._renew()
+                pause = interval
+            except NEOStorageError:
+                pause = POLL
+
+    def _renew(self) -> None:
+        with self._lock:
+            if leases := [lease for kind, lease in self._held.items()
+                          if not (lease.has_lapsed and kind in EXCLUSIVE)]:
+                self._write(leases)
+
+    def _write(self, leases: list[Lease]) -> None:
+        sent = time.monotonic()
+        for lease in leases:
+            self._client.put(lease.next_key(), b'')
+        listing = list(self._client.list(FOLDER))
+        stamps = {listed.key: listed.modified for listed in listing}
+        for lease in leases:
+            stamp = stamps.get(lease.keys[-1])
+            if stamp is None:
+                raise BucketRefused('%s does not list an object that was just written. Backups need'
+                                    ' a store with strong consistency' % self._url)
+            if lease.stamp and stamp > lease.stamp + USABLE * self._term:
+                lease.has_lapsed = True
+            else:
+                lease.sent, lease.stamp = sent, stamp
+            self._listing, self._now, self._now_seen = listing, stamp, time.monotonic()
+
+    def _release(self, *kinds: str) -> None:
+        """End leases.  If that fails, or a change may still arrive, they are left to lapse."""
+        with self._lock:
+            leases = [self._held[kind] for kind in kinds if kind in self._held]
+            self._held = {kind: lease for kind, lease in self._held.items() if kind not in kinds}
+            if not self._held and self._renewer is not None:
+                self._renewer.set()
+                self._renewer = None
+            keys = [key for lease in leases for key in lease.keys]
+            self._listing = [listed for listed in self._listing if listed.key not in keys]
+            with suppress(NEOStorageError):
+                if keys and self._is_quiet() and not self._delete(keys):
+                    for key in keys:
+                        self._client.put(key, b'released')
+
+    def _remove_ended(self) -> None:
+        with self._lock:
+            self._delete([listed.key for listed in self._listing
+                          if KEY.fullmatch(listed.key) and self._has_ended(listed)])
+
+    def _has_ended(self, listed: Listed) -> bool:
+        """A process that was suspended takes valid leases for ones that are FAR_AHEAD."""
+        return listed.modified <= self._now and not self._valid(listed)
+
+    def _delete(self, keys: list[str]) -> bool:
+        if self._may_delete:
+            try:
+                self._client.delete(keys)
+            except BucketRefused:
+                self._may_delete = False
+        return self._may_delete

@@ -1,0 +1,153 @@
+"""The locks of a backup in a bucket, on real servers."""
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, suppress
+
+import pytest
+
+from neo.backup.medium import leases
+from neo.backup.medium.leases import FOLDER, LeaseLost, Leases
+from neo.client.blobs.bucket.prefix import BucketClient
+from neo.client.exception import BucketUnavailable
+from neo.protocol.types import Bucket
+
+from ..bucket_faults import Exchange, FaultyStore, away, denied
+from ..buckets import new_prefix, running, server
+from ..servers.garage import Garage
+from ..servers.minio import MinIO
+from ..servers.s3_server import S3Server
+from ..servers.seaweedfs import SeaweedFS
+
+SHORT = 6                       # seconds: the term of a lease whose end a test waits for
+STORES = SeaweedFS, *[pytest.param(kind, marks=pytest.mark.long) for kind in (MinIO, Garage)]
+
+
+def process(bucket: Bucket, proxy: FaultyStore | None = None,
+            term: int = 600) -> tuple[Leases, BucketClient]:
+    client = BucketClient(bucket._replace(endpoint=proxy.endpoint) if proxy else bucket)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(leases, 'TERM', term)
+        found = Leases(client, 'blobs/')
+    client.delete(['connected'])
+    list(client.list())
+    return found, client
+
+
+@pytest.fixture
+def proxy() -> Iterator[FaultyStore]:
+    with FaultyStore(server().endpoint) as found:
+        yield found
+
+
+@pytest.fixture(autouse=True)
+def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leases, 'POLL', .1)
+    monkeypatch.setattr('neo.client.blobs.bucket.s3.ATTEMPTS', 2)
+
+
+class Delayed(list[Exchange]):
+    """The fault of a request that is still on its way when its sender gives up."""
+
+    def __call__(self, exchange: Exchange) -> None:
+        self.append(exchange)
+        away(exchange)
+
+    def arrive(self) -> set[int]:
+        for exchange in self:
+            exchange.sent = None
+            exchange.forward()
+        return {exchange.status for exchange in self}
+
+
+@pytest.mark.parametrize('kind', STORES)
+def test_the_store_refuses_changes_that_arrive_in_the_next_turn(kind: type[S3Server]) -> None:
+    bucket, late = new_prefix(running(kind)), Delayed()
+    with FaultyStore(bucket.endpoint) as proxy:
+        (old, sender), (new, client) = process(bucket, proxy, SHORT), process(bucket)
+        with old.writing():
+            for key in 'file', 'blobs/a', 'blobs/b', 'x', 'y', 'z':
+                sender.put(key, b'kept')
+            sender.delete(['x'])
+            sender.delete(['y', 'z'])
+            for path in '/file', '/blobs/', '?delete':
+                proxy.inject(late, path=path)
+            for keys in ['blobs/a'], ['blobs/a', 'blobs/b'], None:
+                with pytest.raises(BucketUnavailable) as error:
+                    sender.delete(keys) if keys else sender.put('file', b'late')
+                assert 'X-Amz' not in str(error.value)
+        with new.writing():
+            assert late.arrive() <= {400, 403}
+    assert {listed.key: client.get(listed.key) for listed in client.list()} == dict.fromkeys(
+        ['file', 'blobs/a', 'blobs/b'], b'kept')
+
+
+def test_a_repeated_deletion_cannot_hit_what_its_sender_writes_next(proxy: FaultyStore) -> None:
+    (writer, client), late = process(new_prefix(), proxy, SHORT), Delayed()
+    proxy.inject(late, 'DELETE', '/blobs/', times=1)
+    with suppress(LeaseLost), writer.writing():         # a loaded machine may miss a renewal
+        with writer.without_readers():
+            client.delete(['blobs/a'])
+        client.put('blobs/a', b'again')
+        assert late.arrive() == {403}
+
+
+def test_a_lapsed_lease_stays_lost(proxy: FaultyStore) -> None:
+    bucket = new_prefix()
+    (old, client), (new, _) = process(bucket, proxy, 2), process(bucket)
+    with old.writing():
+        proxy.inject(away)
+        with new.writing():
+            proxy.heal()
+        with pytest.raises(LeaseLost):
+            old.confirm()
+        with pytest.raises(LeaseLost):
+            client.put('file', b'')
+
+
+@pytest.mark.parametrize('is_expiry', [False, True])
+def test_a_second_process_with_the_same_job_is_refused(is_expiry: bool) -> None:
+    bucket = new_prefix()
+    (first, _), (second, _) = process(bucket), process(bucket)
+    with ThreadPoolExecutor() as pool, first.writing(is_expiry):
+        rival = pool.submit(second.writing(is_expiry).__enter__)
+        while not wait([rival], .2).done:
+            first.confirm()
+        assert isinstance(rival.exception(), BlockingIOError)
+
+
+def test_a_reader_waits_for_no_writer_and_prevents_removals() -> None:
+    bucket = new_prefix()
+    (writer, _), (reader, _) = process(bucket), process(bucket)
+    with writer.writing():
+        with reader.reading(), pytest.raises(BlockingIOError), writer.without_readers():
+            pass
+        with writer.without_readers():
+            pass
+
+
+def test_a_reader_waits_for_a_removal(proxy: FaultyStore) -> None:
+    bucket = new_prefix()
+    (writer, _), (reader, _) = process(bucket), process(bucket, proxy)
+    with ThreadPoolExecutor() as pool, ExitStack() as stack, writer.writing():
+        with writer.without_readers():
+            begun = pool.submit(stack.enter_context, reader.reading())
+            while proxy.count('GET', 'leases') < 3:
+                assert not wait([begun], .05).done
+        begun.result()
+
+
+def test_leases_end_without_deletion_and_have_few_versions(
+        proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leases, 'VERSIONS', 2)
+    bucket, said = new_prefix(), list[str]()
+    (first, _), (second, client) = process(bucket, proxy), process(bucket)
+    proxy.inject(denied, 'DELETE')
+    proxy.inject(denied, 'POST')
+    with first.writing():
+        first.confirm()
+        first.confirm()
+    assert len(list(client.list(FOLDER))) == 2
+    second.notify = said.append
+    with second.writing():
+        pass
+    assert not said and not list(client.list(FOLDER))
