@@ -1,7 +1,15 @@
 """Who may use a backup at once: one writer, and any readers while nothing is being removed."""
+import time
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import NamedTuple
+
+from ...migrate.sides import MigrationError
+
+
+class LeaseLost(MigrationError):
+    """Another process may have changed the backup.  All that was read from it is outdated."""
 
 
 class Identity(NamedTuple):
@@ -14,6 +22,8 @@ class Identity(NamedTuple):
 
 class Coordination(ABC):
     """Whatever a killed process has held becomes free without an operator."""
+
+    notify: Callable[[str], None] = staticmethod(lambda text: None)     # of waits and of risks
 
     @abstractmethod
     def reading(self) -> AbstractContextManager[object]:
@@ -32,7 +42,28 @@ class Coordination(ABC):
     def removing(self) -> AbstractContextManager[object]:
         """As the writer, keep readers out.  Raises BlockingIOError if there is one."""
 
+    def expiring(self) -> AbstractContextManager[object]:
+        """Be the writer, only to merge and expire.  Raises BlockingIOError like `alone`."""
+        return self.alone()
+
+    @property
+    def has_other_expiry(self) -> bool:
+        """Whether another process is `expiring`, or waits for its turn."""
+        return False
+
+    def give_turn(self, stop: Callable[[], bool]) -> bool:
+        """Let a waiting expiry or backup write, and wait for the next turn.  Return whether that
+        has happened.  Raises Interrupted if `stop()`."""
+        return False
+
     def confirm(self) -> None:
-        """Raise an error if what this process holds may have lapsed.  The writer calls this just
-        before a file of transactions gets its name."""
+        """Raise LeaseLost unless this process has been the writer until now."""
         return
+
+    def settle(self) -> None:
+        """Wait until no change whose outcome is unknown can still take effect."""
+        return
+
+    def now(self) -> float:
+        """Return the time by the clock that dates the files."""
+        return time.time()

@@ -10,16 +10,17 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from typing import NamedTuple
 
 from ...client.blobs.bucket.fencing import Fence, Window
 from ...client.blobs.bucket.prefix import BucketClient, Listed
 from ...client.exception import BucketRefused, NEOStorageError
 from ...migrate.migration import Interrupted
-from ...migrate.sides import MigrationError
+from .coordination import Coordination, Identity, LeaseLost
 
 FOLDER = 'leases/'
+CONTENTS = 'blobs/'             # their names depend on their bytes, so they may arrive late
 WRITE = 'write'                 # its holder alone changes the backup
 EXPIRE = 'expire'               # its holder alone merges and expires, whenever it also has WRITE
 WAIT = 'wait'                   # a backup asks an expiry for WRITE
@@ -37,10 +38,6 @@ TURN = 1 / 2                    # for which an expiry lets a backup wait
 POLL = 1.0                      # seconds between two listings while waiting
 VERSIONS = 100                  # renewals under one key: Object Lock keeps each as a version
 FAR_AHEAD = 3600                # seconds: the store's clock was wrong when it dated such a lease
-
-
-class LeaseLost(MigrationError):
-    """Another process may have changed the backup.  All that was read from it is outdated."""
 
 
 class Other(NamedTuple):
@@ -70,13 +67,12 @@ class Lease:
         return self.keys[-1]
 
 
-class Leases:
-    """The leases of one process on the prefix of `client`, whose changes they fence.  Objects that
-    are put below `unfenced` may arrive at any time.  One thread calls the methods."""
+class Leases(Coordination):
+    """The leases of one process on the prefix of `client`, whose changes they fence: the medium
+    has to use the same client.  The writer calls `identify`.  One thread calls the methods."""
 
-    def __init__(self, client: BucketClient, unfenced: str) -> None:
-        self.notify: Callable[[str], None] = lambda text: None
-        self._client, self._unfenced, self._term = client, unfenced, TERM
+    def __init__(self, client: BucketClient, identify: Callable[[], Identity]) -> None:
+        self._client, self._identify, self._term = client, identify, TERM
         self._url = client.url('').rstrip('/')
         self._held: dict[str, Lease] = {}       # by kind; replaced rather than changed
         self._lock = threading.RLock()          # against the thread that renews
@@ -105,8 +101,15 @@ class Leases:
             yield
 
     @contextmanager
-    def writing(self, is_expiry: bool = False) -> Iterator[None]:
-        """Become the only writer.  Raises BlockingIOError if another process has the same job."""
+    def writing(self) -> Iterator[Identity]:
+        with self.alone():
+            yield self._identify()
+
+    def expiring(self) -> AbstractContextManager[None]:
+        return self.alone(is_expiry=True)
+
+    @contextmanager
+    def alone(self, is_expiry: bool = False) -> Iterator[None]:
         with ExitStack() as stack:
             stack.callback(self._release, WRITE, EXPIRE)
             if is_expiry:
@@ -122,8 +125,8 @@ class Leases:
                 raise
 
     @contextmanager
-    def without_readers(self) -> Iterator[None]:
-        """Raises BlockingIOError if there is a reader.  Afterwards no deletion is on its way."""
+    def removing(self) -> Iterator[None]:
+        """Afterwards no deletion is on its way."""
         try:
             if not self._try(REMOVE, READ):
                 raise BlockingIOError
@@ -137,8 +140,6 @@ class Leases:
         return bool(self._others(EXPIRE))
 
     def give_turn(self, stop: Callable[[], bool]) -> bool:
-        """Let a waiting expiry or backup write, and wait for the next turn.  Return whether that
-        has happened.  Raises Interrupted if `stop()`."""
         is_expiry = EXPIRE in self._held
         if is_expiry and time.monotonic() < self._turn_began + TURN * self._term:
             return False
@@ -154,11 +155,12 @@ class Leases:
         self.confirm()
         return True
 
-    def confirm(self) -> float:
-        """Raise LeaseLost unless the leases have lasted until now.  Return the store's time."""
+    def confirm(self) -> None:
         self._renew()
         self.check()
-        return self._now
+
+    def now(self) -> float:
+        return self._now + time.monotonic() - self._now_seen if self._now else time.time()
 
     def check(self) -> None:
         """Raise LeaseLost if a lapse is known, without a request."""
@@ -169,7 +171,6 @@ class Leases:
                             ' was suspended. To resume, run the same command' % self._url)
 
     def settle(self) -> None:
-        """Wait until no change that the store has left unanswered can still take effect."""
         while not self._is_quiet():
             time.sleep(POLL)
             self.check()
@@ -182,7 +183,7 @@ class Leases:
 
     def _window_of(self, key: str, is_deletion: bool) -> Window | None:
         key = key.removeprefix(self._client.bucket.prefix).lstrip('/')
-        is_harmless = key.startswith(FOLDER) or key.startswith(self._unfenced) and not is_deletion
+        is_harmless = key.startswith(FOLDER) or key.startswith(CONTENTS) and not is_deletion
         if is_harmless or not self._is_writer:
             return None
         stamps = [lease.stamp for lease in self._exclusive()]
@@ -236,16 +237,14 @@ class Leases:
 
     def _expected(self, kind: str) -> list[Other]:
         """Return those that have probably not lapsed since.  This only decides when to try."""
-        now = self._now + time.monotonic() - self._now_seen
-        return [other for other in self._others(kind) if other.ends >= now]
+        return [other for other in self._others(kind) if other.ends >= self.now()]
 
     def _valid(self, listed: Listed) -> Other | None:
         match = KEY.fullmatch(listed.key)
         if match is None or listed.size:
             return None
         ends = listed.modified + int(match['term'])
-        latest = self._now + time.monotonic() - self._now_seen + FAR_AHEAD
-        if not self._now <= ends <= latest:
+        if not self._now <= ends <= self.now() + FAR_AHEAD:
             return None
         return Other(match['name'], match['kind'], match['holder'], ends)
 

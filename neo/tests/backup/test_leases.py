@@ -6,7 +6,8 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from neo.backup.medium import leases
-from neo.backup.medium.leases import FOLDER, LeaseLost, Leases
+from neo.backup.medium.coordination import Identity, LeaseLost
+from neo.backup.medium.leases import FOLDER, Leases
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.exception import BucketUnavailable
 from neo.protocol.types import Bucket
@@ -27,7 +28,7 @@ def process(bucket: Bucket, proxy: FaultyStore | None = None,
     client = BucketClient(bucket._replace(endpoint=proxy.endpoint) if proxy else bucket)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(leases, 'TERM', term)
-        found = Leases(client, 'blobs/')
+        found = Leases(client, lambda: Identity(1, '', '', b''))
     client.delete(['connected'])
     list(client.list())
     return found, client
@@ -76,7 +77,7 @@ def test_the_store_refuses_changes_that_arrive_in_the_next_turn(kind: type[S3Ser
                     sender.delete(keys) if keys else sender.put('file', b'late')
                 assert 'X-Amz' not in str(error.value)
         with new.writing():
-            assert late.arrive() <= {400, 403}
+            late.arrive()               # MinIO refuses the keys of a batch within a "200 OK"
     assert {listed.key: client.get(listed.key) for listed in client.list()} == dict.fromkeys(
         ['file', 'blobs/a', 'blobs/b'], b'kept')
 
@@ -85,7 +86,7 @@ def test_a_repeated_deletion_cannot_hit_what_its_sender_writes_next(proxy: Fault
     (writer, client), late = process(new_prefix(), proxy, SHORT), Delayed()
     proxy.inject(late, 'DELETE', '/blobs/', times=1)
     with suppress(LeaseLost), writer.writing():         # a loaded machine may miss a renewal
-        with writer.without_readers():
+        with writer.removing():
             client.delete(['blobs/a'])
         client.put('blobs/a', b'again')
         assert late.arrive() == {403}
@@ -104,12 +105,12 @@ def test_a_lapsed_lease_stays_lost(proxy: FaultyStore) -> None:
             client.put('file', b'')
 
 
-@pytest.mark.parametrize('is_expiry', [False, True])
-def test_a_second_process_with_the_same_job_is_refused(is_expiry: bool) -> None:
+@pytest.mark.parametrize('job', ['writing', 'expiring'])
+def test_a_second_process_with_the_same_job_is_refused(job: str) -> None:
     bucket = new_prefix()
     (first, _), (second, _) = process(bucket), process(bucket)
-    with ThreadPoolExecutor() as pool, first.writing(is_expiry):
-        rival = pool.submit(second.writing(is_expiry).__enter__)
+    with ThreadPoolExecutor() as pool, getattr(first, job)():
+        rival = pool.submit(getattr(second, job)().__enter__)
         while not wait([rival], .2).done:
             first.confirm()
         assert isinstance(rival.exception(), BlockingIOError)
@@ -119,9 +120,9 @@ def test_a_reader_waits_for_no_writer_and_prevents_removals() -> None:
     bucket = new_prefix()
     (writer, _), (reader, _) = process(bucket), process(bucket)
     with writer.writing():
-        with reader.reading(), pytest.raises(BlockingIOError), writer.without_readers():
+        with reader.reading(), pytest.raises(BlockingIOError), writer.removing():
             pass
-        with writer.without_readers():
+        with writer.removing():
             pass
 
 
@@ -129,7 +130,7 @@ def test_a_reader_waits_for_a_removal(proxy: FaultyStore) -> None:
     bucket = new_prefix()
     (writer, _), (reader, _) = process(bucket), process(bucket, proxy)
     with ThreadPoolExecutor() as pool, ExitStack() as stack, writer.writing():
-        with writer.without_readers():
+        with writer.removing():
             begun = pool.submit(stack.enter_context, reader.reading())
             while proxy.count('GET', 'leases') < 3:
                 assert not wait([begun], .05).done
